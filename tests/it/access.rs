@@ -374,6 +374,47 @@ fn the_acl_at_delivery_follows_changes_of_rules_and_settings() {
 }
 
 #[test]
+fn the_queue_of_an_absent_session_takes_only_what_the_acl_of_the_moment_allows() {
+    let nodes = cluster_with(2, |node| {
+        node.set("mqtt.session_durability", "quorum");
+        node.set("acl_read_check", "delivery");
+    });
+    nodes[1].ctl(&["acl", "add", "_all", "secret/#", "receive", "deny"]).ok();
+    let mut reader = nodes[1].connect("reader").expiry(600).open();
+    reader.subscribe("#", 1);
+    reader.close();
+    let mut publisher = nodes[0].client("publisher");
+    // A client is not listed while its connection ends.
+    let field = |name: &str| {
+        let shown = nodes[0].ctl(&["clients", "show", "reader", "--json"]);
+        serde_json::from_str::<serde_json::Value>(&shown.out).expect("JSON")[name].take()
+    };
+    let queue = || field("mqueue_len").as_u64();
+    until("the session is absent", || field("connected") == false);
+    let mut is_queued = |topic| {
+        let before = queue();
+        publisher.publish(topic, "x", 1);
+        before.zip(queue()).map(|(before, after)| after > before)
+    };
+    until("the queue takes only readable messages", || {
+        [is_queued("secret/a"), is_queued("open/a")] == [Some(false), Some(true)]
+    });
+    nodes[1].ctl(&["acl", "add", "clientid", "reader", "secret/a", "receive", "allow"]).ok();
+    until("the new right counts", || is_queued("secret/a") == Some(true));
+    until("the other denial still counts", || is_queued("secret/b") == Some(false));
+
+    let mut reader = nodes[1].connect("reader").expiry(600).open();
+    nodes[1].ctl(&["conf", "set", "listener.tcp.external.zone", "internal"]).ok();
+    until("the client has left the zone that checks", || field("zone") == "internal");
+    nodes[1].client("last").publish("last", "end", 1);
+    reader.lines_until("end");
+    reader.close();
+    until("the session is absent", || field("connected") == false);
+    (1..=5).for_each(|_| publisher.publish("secret/b", "x", 1));
+    until("the rules of the former zone have dropped nothing", || queue() == Some(5));
+}
+
+#[test]
 fn rights_set_by_command_may_depend_on_the_qos_and_the_retain_flag_and_are_exported() {
     let (mut node, _) = with_rules("{deny, all}.\n");
     node.start();

@@ -332,7 +332,7 @@ impl Sources {
     }
 
     /// Collects the rules that [`Sources::authorize`] applies to the deliveries to a client; `None` if there are too many.
-    fn read_rules(&self, who: &AclSubject<'_>) -> Option<ReadRules> {
+    pub fn read_rules(&self, who: &AclSubject<'_>) -> Option<ReadRules> {
         let mut rules = ReadRules::default();
         if who.grant.is_some_and(|grant| grant.is_superuser) {
             rules.add_default(Verdict::Allow);

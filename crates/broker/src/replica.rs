@@ -17,7 +17,7 @@
 //! | `walk`, `image`, `import`, `sweep` | walks through all queues: for checkpoints and snapshots, imports, maintenance |
 //! | `instance`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
 //! | `admission`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
-//! | `rezoning` | new limits for absent sessions |
+//! | `rezoning`, `readers` | new limits and read rules for absent sessions |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
 //! | `patience`, `unreleased` | the time that clients wait for a quorum; QoS 2 messages that a client may repeat |
@@ -46,6 +46,7 @@ mod packed;
 mod paged;
 pub(crate) mod patience;
 pub(crate) mod queue;
+mod readers;
 pub(crate) mod records;
 pub(crate) mod relay;
 mod relay_feed;
@@ -79,6 +80,7 @@ pub use item::BufferRecordId;
 pub use log_position::LogPosition;
 pub use notice::Notices;
 pub use patience::{long_wait_ms, short_wait_ms};
+pub use readers::ReadRuleSource;
 pub use records::{Buffer, PublishOrigin, RecordTrigger, Records};
 pub use replicas::{
     DivisionJob, DivisionRefusal, DivisionStage, LayoutChange, Recoveries, Replicas, ReplicasOutput, SeatTurn,

@@ -6,7 +6,7 @@ use postcard::ser_flavors::Flavor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Bytes that are written in one piece, and borrowed when they are read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Raw<'a>(pub &'a [u8]);
 
 impl Raw<'_> {

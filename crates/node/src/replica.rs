@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker::replica::{
-    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, DivisionRefusal, Recoveries, Replicas,
-    ReplicasOutput, RequestBatch, SessionGroup, Sessions,
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, DivisionRefusal, ReadRuleSource, Recoveries,
+    Replicas, ReplicasOutput, RequestBatch, SessionGroup, Sessions,
 };
 use cluster::NodeId;
 use config::{SessionDurability, Settings, Zones};
@@ -79,6 +79,7 @@ pub struct ReplicaHost {
     alone_after: Option<Duration>,
     move_rate: Option<u64>,
     zones: Zones,
+    read_rule_source: Option<ReadRuleSource>,
     /// True while a replaced session state is still in memory. See [`Capacity::holds_old_state`].
     pub holds_old_state: bool,
     /// Callers that wait until their import proposals are applied.
@@ -110,6 +111,7 @@ impl ReplicaHost {
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
             zones: all.zones.clone(),
+            read_rule_source: None,
             holds_old_state: false,
             importers: VecDeque::new(),
             copy_queries: PendingQueries(BTreeMap::new()),
@@ -177,6 +179,11 @@ impl ReplicaHost {
     pub fn set_zones(&mut self, zones: &Zones) {
         self.zones.clone_from(zones);
         self.replicas_mut().into_iter().for_each(|replica| replica.set_zones(zones));
+    }
+
+    pub fn set_read_rule_source(&mut self, source: ReadRuleSource) {
+        self.replicas_mut().into_iter().for_each(|replica| replica.set_read_rule_source(source.clone()));
+        self.read_rule_source = Some(source);
     }
 
     /// True if the next turn should not run on a shard: it may take long, or the twelve groups are under load.
@@ -262,6 +269,7 @@ impl ReplicaHost {
             };
             let mut replica = Replicas::new(setup, recovery, now);
             replica.set_zones(&self.zones);
+            self.read_rule_source.iter().for_each(|source| replica.set_read_rule_source(source.clone()));
             replica.set_wants_division(self.wants_division);
             replica
         };

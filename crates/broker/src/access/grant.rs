@@ -35,7 +35,12 @@ pub struct Grant {
 }
 
 impl Grant {
-    pub(super) fn common_name(&self) -> Option<&str> {
+    /// True if the ACL needs nothing from this login but the client's names.
+    pub(crate) fn has_only_names(&self) -> bool {
+        !self.is_superuser && self.acl.is_none() && self.acts_as.is_none() && self.attributes.is_empty()
+    }
+
+    pub(crate) fn common_name(&self) -> Option<&str> {
         self.certificate.as_deref().map(|[name, _]| name.as_str()).filter(|name| !name.is_empty())
     }
 }

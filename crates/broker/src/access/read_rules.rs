@@ -1,6 +1,8 @@
 //! The rules that decide which messages one client may receive, collected from all ACL sources and with their placeholders
 //! filled in. A check takes no lock and allocates no memory (ADR 0094).
 
+use consensus::codec::{self, Raw};
+
 use super::filter::resolve_filter;
 use super::rules::{Conditions, Rules, Topics};
 use super::{AclSubject, Operation, QoS, Verdict};
@@ -32,6 +34,9 @@ struct ReadRule {
     conditions: Conditions,
     verdict: Verdict,
 }
+
+/// The filter, the QoS bits and the verdict of each rule, and the default. A verdict is true if it allows.
+type EncodedRules<'a> = (Vec<(Option<Raw<'a>>, u8, bool)>, bool);
 
 impl ReadRules {
     /// Adds the rules of a file or token that apply to the client. Returns `None` if there are too many.
@@ -70,10 +75,7 @@ impl ReadRules {
             return Some(());
         }
         self.has_catch_all |= is_unconditional && bytes == b"#";
-        // The prefix of `a/#` is `a`, as the filter also matches that topic.
-        let wildcard = bytes.iter().position(|byte| matches!(byte, b'+' | b'#'));
-        let prefix_len = wildcard.map_or(bytes.len(), |at| at.saturating_sub(1));
-        self.rules.push(ReadRule { filter: filter.map(Vec::into_boxed_slice), prefix_len, conditions, verdict });
+        self.rules.push(ReadRule::new(filter.map(Vec::into_boxed_slice), conditions, verdict));
         (self.rules.len() <= RULES_MAX).then_some(())
     }
 
@@ -106,6 +108,46 @@ impl ReadRules {
         })
     }
 
+    /// True if the topics of a filter may all be received. It may be false in unusual cases although they may.
+    pub(crate) fn allow_all_of(&self, filter: &str) -> bool {
+        for rule in &self.rules {
+            let own = rule.filter.as_deref().and_then(|own| str::from_utf8(own).ok());
+            if rule.verdict == Verdict::Deny && own.is_none_or(|own| shared_topic(own, filter, 0).is_some()) {
+                return false;
+            }
+            let is_as_deep = own.is_some_and(|own| own.ends_with('#') || !filter.ends_with('#'));
+            if rule.conditions == Conditions::default() && is_as_deep && rule.matches(filter.as_bytes()) {
+                return rule.verdict == Verdict::Allow;
+            }
+        }
+        self.default == Some(Verdict::Allow)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rules.len()
+    }
+
+    /// Encodes the rules for the Raft log.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let rules = self.rules.iter();
+        let rules = rules.map(|it| (it.filter.as_deref().map(Raw), it.conditions.qos, it.verdict == Verdict::Allow));
+        let (encoded, mut bytes): (EncodedRules<'_>, _) =
+            ((rules.collect(), self.default == Some(Verdict::Allow)), Vec::new());
+        codec::put(&mut bytes, &encoded);
+        bytes
+    }
+
+    /// The inverse of [`ReadRules::encode`].
+    pub(crate) fn decode(mut bytes: &[u8]) -> Option<ReadRules> {
+        let (rules, allows_others): EncodedRules<'_> = codec::take(&mut bytes)?;
+        let verdict = |allows| if allows { Verdict::Allow } else { Verdict::Deny };
+        let rule = |(filter, qos, allows): (Option<Raw<'_>>, u8, bool)| {
+            ReadRule::new(filter.map(|filter| filter.0.into()), Conditions { qos, retain: None }, verdict(allows))
+        };
+        let rules = (rules.len() <= RULES_MAX).then(|| rules.into_iter().map(rule).collect())?;
+        Some(ReadRules { rules, default: Some(verdict(allows_others)), has_catch_all: false })
+    }
+
     /// Decides about a delivery. Without a default, a topic that no rule matches is denied.
     #[inline]
     pub fn verdict(&self, topic: &str, qos: QoS) -> Verdict {
@@ -116,6 +158,14 @@ impl ReadRules {
 }
 
 impl ReadRule {
+    fn new(filter: Option<Box<[u8]>>, conditions: Conditions, verdict: Verdict) -> ReadRule {
+        let bytes = filter.as_deref().unwrap_or_default();
+        // The prefix of `a/#` is `a`, as the filter also matches that topic.
+        let wildcard = bytes.iter().position(|byte| matches!(byte, b'+' | b'#'));
+        let prefix_len = wildcard.map_or(bytes.len(), |at| at.saturating_sub(1));
+        ReadRule { filter, prefix_len, conditions, verdict }
+    }
+
     #[inline]
     fn matches(&self, topic: &[u8]) -> bool {
         let Some(filter) = &self.filter else { return true };
@@ -189,9 +239,11 @@ mod tests {
     fn assert_same_verdicts(rules: Vec<Rule>, client: &AclSubject<'_>, topics: &[String]) {
         let rules = Rules(rules.into());
         let read = rules.read_rules(client).unwrap();
+        let decoded = ReadRules::decode(&read.encode()).unwrap();
         for (topic, qos) in topics.iter().flat_map(|topic| [(topic, QoS::AtMostOnce), (topic, QoS::ExactlyOnce)]) {
             let expected = rules.check_permission(client, Operation::Receive { qos }, topic);
-            assert_eq!(read.verdict(topic, qos), expected, "{topic} {client:?} {rules:?}");
+            let verdicts = [&read, &decoded].map(|rules| rules.verdict(topic, qos));
+            assert_eq!(verdicts, [expected; 2], "{topic} {client:?} {rules:?}");
         }
     }
 
@@ -253,6 +305,26 @@ mod tests {
         assert!(
             Rules::default().read_rules(&user(None, Verdict::Allow)).unwrap().allow_any_of("$s/#", QoS::AtMostOnce)
         );
+    }
+
+    #[test]
+    fn a_filter_needs_no_check_if_all_its_topics_are_allowed() {
+        for (denied, allowed, filter, are_all_allowed) in [
+            ("x", "job/#", "job/+", true),
+            ("x", "job/#", "job/#", true),
+            ("x/a", "+/b", "job/b", true),
+            ("x", "job/#", "#", false),
+            ("x", "job/+", "job/#", false),
+            ("x", "job/a", "job/+", false),
+            ("x", "#", "$s/#", false),
+            ("job/a", "#", "job/+", false),
+            ("+/a/b", "#", "job/#", false),
+        ] {
+            let all = [(Verdict::Deny, denied), (Verdict::Allow, allowed)];
+            let rules = Rules(all.map(|(verdict, it)| rule(verdict, Operations::Both, Topics::parse(it))).into());
+            let read = rules.read_rules(&user(None, Verdict::Deny)).unwrap();
+            assert_eq!(read.allow_all_of(filter), are_all_allowed, "{denied} {allowed} {filter}");
+        }
     }
 
     #[test]

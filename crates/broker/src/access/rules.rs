@@ -66,7 +66,7 @@ pub enum Topics {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conditions {
     /// A bit for each QoS; 0: any.
-    qos: u8,
+    pub(super) qos: u8,
     /// The retain flag that a PUBLISH must have; `None` matches any. Ignored for reading.
     pub retain: Option<bool>,
 }

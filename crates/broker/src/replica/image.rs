@@ -51,6 +51,8 @@ enum ImageRecord<'a> {
     Division(DivisionProgress),
     /// Only a part has these records.
     Ended(EndedSubscription),
+    /// See [`Counters::are_readers_suspended`].
+    ReadersSuspended,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -103,6 +105,9 @@ impl SessionsImage {
         codec::put(&mut piece, &ImageRecord::Counters(counters));
         if progress != DivisionProgress::Undivided {
             codec::put(&mut piece, &ImageRecord::Division(progress));
+        }
+        if counters.are_readers_suspended {
+            codec::put(&mut piece, &ImageRecord::ReadersSuspended);
         }
         SessionsImage { walk, copies, fingerprints: Vec::new(), piece, has_addresses: true }
     }
@@ -186,6 +191,7 @@ impl ImageLoader {
         while !piece.is_empty() {
             match codec::take(&mut piece)? {
                 ImageRecord::Counters(counters) => self.sessions.counters = counters,
+                ImageRecord::ReadersSuspended => self.sessions.counters.are_readers_suspended = true,
                 ImageRecord::Division(progress) => {
                     if let DivisionProgress::Part { group, .. } = progress {
                         group.is_part().then_some(())?;

@@ -14,6 +14,7 @@ use super::relay::{RelayEnds, RelayNotice};
 use super::request::{AttachmentToken, ConnAddress, Subscription};
 use super::session_group::SessionGroup;
 use crate::clients::will::ConnectionEnd;
+use crate::routing::groups::PassStep;
 use crate::{ConnectionEndCause, DropReason, EventKind, OwnedProfile, Selection, SessionChange};
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
@@ -80,6 +81,8 @@ pub(crate) enum Notice {
     FullBuffers(BTreeSet<Arc<str>>),
     /// This many queued messages have expired.
     Expired(u64),
+    /// This many messages were not queued for absent sessions that may not read them.
+    Denied(u64),
     /// A session event to count in the metrics of the node.
     Count(CountedSessionEvent),
     /// A session event to report to the observers.
@@ -181,6 +184,8 @@ pub(crate) enum FetchPurpose {
     Orphan { key: Arc<str>, hops: u8 },
     /// The shard has asked for the message, for its own members of this shared group.
     Yielded(Arc<str>),
+    /// No absent member of the message's shared group may read it. It goes to the members from this step on.
+    Denied(PassStep),
     /// The message's session has ended, and the Raft log knows the shared group only by its tag.
     Stray,
     /// This offline client has left the message's shared group. The client keeps the message unless the group has another

@@ -28,6 +28,7 @@ use super::buffer_query::{BufferAnswer, BufferQuery};
 use super::copies::{DelayedCopyAnswer, DelayedCopyQuery};
 use super::instance::{Replica, ReplicaMetrics};
 use super::notice::Notices;
+use super::readers::ReadRuleSource;
 use super::request::RequestBatch;
 use super::session_group::{SessionGroup, SessionGroups};
 use crate::routing::routes::Change;
@@ -76,6 +77,7 @@ pub struct Replicas {
     /// The last inputs that new seats need.
     nodes: Vec<(NodeKey, MemberState)>,
     zones: Option<Zones>,
+    read_rule_source: Option<ReadRuleSource>,
     capacity: Capacity,
     may_found: bool,
     is_stopping: bool,
@@ -108,6 +110,7 @@ impl Replicas {
             shards,
             nodes: Vec::new(),
             zones: None,
+            read_rule_source: None,
             capacity: Capacity::default(),
             may_found: true,
             is_stopping: false,
@@ -139,6 +142,12 @@ impl Replicas {
     pub fn set_zones(&mut self, zones: &Zones) {
         self.zones = Some(zones.clone());
         self.seats_mut().for_each(|seat| seat.set_zones(zones));
+    }
+
+    /// Sets the ACL for absent sessions. A driver calls it once the ACL is complete, and after each change.
+    pub fn set_read_rule_source(&mut self, source: ReadRuleSource) {
+        self.seats_mut().for_each(|seat| seat.set_read_rule_source(&source));
+        self.read_rule_source = Some(source);
     }
 
     /// Sets which events the present seats report to observers. A driver calls it before each turn.

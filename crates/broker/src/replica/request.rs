@@ -160,6 +160,17 @@ pub(crate) enum Extension<'a> {
     /// Only the parts of a divided cluster have these requests.
     Relay(#[serde(borrow)] RelayRequest<'a>),
     Divide(DivideStep),
+    /// Sets [`ConnectionFacts::read_rules`] of an absent session, unless a connection has attached after the entry
+    /// `attached_in`. Needs state machine version 3.
+    ReadRules {
+        id: &'a str,
+        attached_in: u64,
+        rules: Raw<'a>,
+    },
+    /// Clears [`ConnectionFacts::reader`], as the connection has got another zone or address. Needs state machine version 3.
+    ForgetReader(AttachmentToken),
+    /// Sets whether the read rules of all absent sessions are ignored. Needs state machine version 3.
+    SuspendReaders(bool),
 }
 
 /// The state of an imported session, in addition to the state in [`AdoptedSession`].
@@ -419,6 +430,13 @@ pub(crate) struct ConnectionFacts<'a> {
     /// Limits which sessions the connection may take over. Used from state machine version 3 on.
     #[serde(deserialize_with = "codec::or_default")]
     pub restriction: TakeoverRestriction,
+    /// Set if the zone checks deliveries, and the ACL needs no more of the login than these facts. It has the common name of
+    /// the client's certificate, or an empty text. It has no effect on the replicated state.
+    #[serde(borrow, deserialize_with = "codec::or_default")]
+    pub reader: Option<&'a str>,
+    /// The encoded [`crate::access::ReadRules`] of an absent client, or nothing. Used from state machine version 3 on.
+    #[serde(borrow, deserialize_with = "codec::or_default")]
+    pub read_rules: Raw<'a>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

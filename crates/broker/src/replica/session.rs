@@ -196,7 +196,8 @@ impl Session {
         let window = u16::try_from(sent).unwrap_or(u16::MAX);
         (1..window).contains(&facts.window).then(|| {
             let mut bytes = Vec::new();
-            codec::put(&mut bytes, &ConnectionFacts { window, qos0_max: 0, restriction: Default::default(), ..facts });
+            let (qos0_max, restriction, read_rules) = Default::default();
+            codec::put(&mut bytes, &ConnectionFacts { window, qos0_max, restriction, read_rules, ..facts });
             bytes.into()
         })
     }

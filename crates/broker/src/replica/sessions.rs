@@ -14,6 +14,7 @@ mod merge;
 mod messages;
 mod presence;
 mod queues;
+mod readers;
 mod relayed;
 mod relays;
 mod release;
@@ -47,6 +48,7 @@ use crate::clients::will::ConnectionEnd;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Target;
 use queues::{PinnedAddresses, QueueFill};
+use readers::AbsentReader;
 
 /// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
 const RULES_3: u8 = 3;
@@ -71,6 +73,9 @@ pub(super) struct Counters {
     pub rules: u8,
     /// Until this Raft log index, another node may have served the same sessions in a separate Raft history.
     pub forked_until: u64,
+    /// True while the read rules of absent sessions may be out of date, and so deny nothing. It has its own image record.
+    #[serde(skip)]
+    pub are_readers_suspended: bool,
 }
 
 /// The timer of a session, see [`Session::next_timer_at`]. Most offline sessions have a timer, so the struct is packed.
@@ -118,6 +123,10 @@ pub struct Sessions {
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
     /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
     pub(super) buffers: BTreeSet<u32>,
+    /// The absent sessions that may not read all messages of their subscriptions, by slot.
+    readers: BTreeMap<u32, AbsentReader>,
+    /// Messages that were not queued for these sessions while this node was the leader, until a shard has counted them.
+    pub(super) denied: u64,
     pub(super) work_queues: WorkQueues,
     pub(super) wills: wills::ReplicatedWills,
     pub(super) delayed: delayed::DelayedCopies,
@@ -143,8 +152,7 @@ pub struct Sessions {
     pub(super) notices: Vec<Vec<Notice>>,
     /// Sessions of the connections of this node and its guests whose backlog has changed.
     pub(super) backlogs: BTreeSet<u32>,
-    /// Slots of sessions whose connection to this node or a guest has ended. The node's zone settings may have changed while
-    /// they were connected.
+    /// Slots of absent sessions that may need new limits or read rules, as their connection has ended or their facts have changed.
     pub(super) parted: Vec<u32>,
     /// The flushes in progress, by the node and the shard that wait for each.
     pub(super) flushes: BTreeMap<(NodeKey, u16), FlushBarrier>,
@@ -192,6 +200,8 @@ impl Sessions {
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
             buffers: BTreeSet::new(),
+            readers: BTreeMap::new(),
+            denied: 0,
             work_queues: WorkQueues::new(),
             wills: wills::ReplicatedWills::new(seed),
             delayed: Default::default(),
@@ -394,6 +404,7 @@ impl Sessions {
             self.buffers.insert(slot);
             return;
         }
+        self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
@@ -409,6 +420,7 @@ impl Sessions {
         if self.buffers.remove(&slot) {
             return;
         }
+        self.readers.remove(&slot);
         if let Some(at) = session.next_timer_at() {
             self.timers.remove(&Timer { at, slot });
         }

@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
 pub(crate) use crate::collections::stable_hash::stable_hash;
+use crate::replica::SessionGroup;
 use crate::routing::routes::{Destination, GroupCount};
 use crate::routing::subscription::Target;
 use crate::settings::Settings;
@@ -146,6 +147,22 @@ impl PassStep {
     /// The token of the first step, and the number of steps.
     const FIRST_TOKEN: u32 = 0xFFFF_E000;
     const COUNT: u32 = 4096;
+    /// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
+    pub(crate) const TRIES_MAX: u32 = 32;
+    /// From this step on, each session group has [`PassStep::TRIES_MAX`] steps in which it chooses the members itself.
+    pub(crate) const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::PARTS as u32 + 1) * Self::TRIES_MAX;
+
+    /// The first step in which a session group chooses, if that is not before this step. Otherwise this step, if it is one of
+    /// that group.
+    pub(crate) fn next_by_log(self, group: SessionGroup) -> Option<PassStep> {
+        let first = Self::FIRST_BY_LOG + group.index() as u32 * Self::TRIES_MAX;
+        (self.0 < first + Self::TRIES_MAX).then_some(PassStep(self.0.max(first)))
+    }
+
+    /// The number of earlier attempts of the session group that chooses in this step; `None` if a shard has chosen.
+    pub(crate) fn attempt_of_log(self) -> Option<u32> {
+        Some(self.0.checked_sub(Self::FIRST_BY_LOG)? % Self::TRIES_MAX)
+    }
 
     /// `index` is the position of the member among those of a peer. Returns `None` after the last step.
     pub(crate) fn to_selector(self, index: u32) -> Option<MemberSelector> {
@@ -159,6 +176,11 @@ impl PassStep {
         let MemberSelector::Sticky(token) = pick else { return None };
         let (step, index) = ((token as u32).wrapping_sub(Self::FIRST_TOKEN), (token >> 32) as u32);
         (step < Self::COUNT && index < Self::COUNT).then_some((PassStep(step), index))
+    }
+
+    /// The inverse of [`PassStep::from_affinity`].
+    pub(crate) fn to_affinity(self) -> u32 {
+        Self::FIRST_TOKEN + self.0 + 1
     }
 
     /// Returns the step at which a queue item has entered the Raft log, if it has been passed on.

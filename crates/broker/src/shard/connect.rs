@@ -85,7 +85,7 @@ impl Shard {
         self.session_opened(slot, now, fx);
         self.count_accepted(pending);
         self.report_connected(slot, pending, is_present, fx);
-        denied.iter().for_each(|queued| self.drop_denied(slot, queued, PassStep::default(), fx));
+        denied.iter().for_each(|queued| self.pass_on_denied(Some(slot), queued, PassStep::default(), fx));
         self.send_queued(slot, fx);
         self.clients[slot].armed = timers::NEVER;
         self.clients.arm_timer(slot);

@@ -294,7 +294,7 @@ impl Shard {
         if client.zone.checks_deliveries()
             && self.permissions.denies_delivery(client, queued.message.view().topic, options.qos, fx.epoch())
         {
-            self.drop_denied(slot, queued, PassStep::default(), fx);
+            self.pass_on_denied(Some(slot), queued, PassStep::default(), fx);
             return self.sessions.dropped_from_mailbox(slot, queued);
         }
         let State::Connected { conn, session } = &mut client.state else { return };

@@ -132,6 +132,9 @@ impl Shard {
         if before.ip() != peer.ip() {
             // ACL rules may depend on the IP address, so the cached verdicts are discarded.
             (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
+            if client.zone.checks_deliveries() {
+                self.session_changed(slot, Changed::Subject);
+            }
             self.recheck_client(slot, now, fx);
         }
         self.session_changed(slot, Changed::Header);

@@ -8,14 +8,12 @@ use smallvec::SmallVec;
 use super::Shard;
 use super::deliver::delivery_qos;
 use super::send_frames::RemotePicks;
+use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routing::frame::{FrameHeader, FrameRecipients};
 use crate::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
 use crate::routing::subscription::Target;
 use crate::routing::targets::Targets;
-
-/// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
-const REPLICATED_TRIES_MAX: u64 = 32;
 
 impl Shard {
     /// True if a member of a shared group may not receive a message.
@@ -45,7 +43,7 @@ impl Shard {
         if reader.is_none() {
             let key = self.subscriptions.groups.group(number)?.key();
             let group = self.subscriptions.group_targets_by_key(&key, fx.interest())?;
-            self.pass_to_next_members(denied.session(), group, step, message, fx);
+            self.pass_to_next_members(Some(denied.session()), group, step, message, fx);
         }
         reader
     }
@@ -54,15 +52,16 @@ impl Shard {
     /// last. Each attempt has a higher step, so the search ends even if the nodes disagree about the members.
     pub(super) fn pass_to_next_members(
         &mut self,
-        slot: u32,
+        slot: Option<u32>,
         group: GroupTargets,
         first: PassStep,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) {
-        let next = self.next_destination(&group, first).filter(|_| !self.is_only_member(slot, &group));
+        let next =
+            self.next_destination(&group, first).filter(|_| !slot.is_some_and(|it| self.is_only_member(it, &group)));
         let Some((candidate, pick)) = next.and_then(|(it, step, index)| Some((it, step.to_selector(index)?))) else {
-            return self.record_denial(slot, message, fx);
+            return self.record_drop(slot, message, DropReason::DeliveryNotAuthorized, fx);
         };
         // The message counts as a new one, so the limits of the member's queue apply.
         let (publication, reach) = (self.publications.next_id(), FrameRecipients::Picks(0));
@@ -78,7 +77,8 @@ impl Shard {
     }
 
     /// Returns the destination that has the member `first`, the step of this attempt, and the index of that member on a peer.
-    /// All nodes count alike: the members in memory by node and shard, and then the replicated ones.
+    /// All nodes count alike: the members in memory by node and shard, and then the replicated ones. In the last steps
+    /// each session group tries the members that these counts lack.
     fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
         let can_try = |it: &CandidateDestination| {
             !it.is_absent && (!it.destination.is_log() || self.sessions.returns_selectors())
@@ -87,8 +87,8 @@ impl Shard {
         all.sort_by_key(|(it, _)| it.destination.is_log());
         let mut start = 0u32;
         for (candidate, count) in all {
-            let count = if candidate.destination.is_log() { count.min(REPLICATED_TRIES_MAX) } else { count };
-            let end = start.saturating_add(count as u32);
+            let count = if candidate.destination.is_log() { count.min(PassStep::TRIES_MAX.into()) } else { count };
+            let end = start.saturating_add(count as u32).min(PassStep::FIRST_BY_LOG);
             if first.0 < end {
                 // A shard tries all its members in one step.
                 let step = if candidate.own.is_some() { PassStep(end - 1) } else { first };
@@ -97,7 +97,9 @@ impl Shard {
             }
             start = end;
         }
-        None
+        let step_of =
+            |log: &CandidateDestination| Some((*log, first.next_by_log(log.destination.session_group()?)?, 0));
+        group.candidates.iter().filter(|it| can_try(it)).filter_map(step_of).min_by_key(|(_, step, _)| step.0)
     }
 
     /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.

@@ -22,14 +22,20 @@ impl Shard {
         })
     }
 
-    /// Drops a message that has left the queue of a client that may not receive it. A message of a shared group goes to the
-    /// members from `step` on.
+    /// Handles a message that has left the queue of a client that may not receive it. A message of a shared group goes to the
+    /// members from `step` on, and any other is dropped.
     #[inline(never)]
-    pub(crate) fn drop_denied(&mut self, slot: u32, queued: &QueuedMessage, step: PassStep, fx: &mut impl Effects) {
+    pub(crate) fn pass_on_denied(
+        &mut self,
+        slot: Option<u32>,
+        queued: &QueuedMessage,
+        step: PassStep,
+        fx: &mut impl Effects,
+    ) {
         let message = queued.message.view();
         match self.group_with_tag(queued.group, message.topic, fx) {
             Some(group) => self.pass_to_next_members(slot, group, step, &message, fx),
-            None => self.record_denial(slot, &message, fx),
+            None => self.record_drop(slot, &message, DropReason::DeliveryNotAuthorized, fx),
         }
     }
 
@@ -39,7 +45,7 @@ impl Shard {
     }
 
     /// Takes the messages that a client may no longer receive out of its inflight window, before they are sent again. The
-    /// caller gives them to [`Shard::drop_denied`].
+    /// caller gives them to [`Shard::pass_on_denied`].
     #[cold]
     pub(super) fn withdraw_denied_inflight(&mut self, slot: u32, fx: &impl Effects) -> Vec<QueuedMessage> {
         let State::Connected { session, .. } = &self.clients[slot].state else { return Vec::new() };
@@ -61,8 +67,7 @@ impl Shard {
         denied
     }
 
-    /// True if a client may receive no topic of a shared group. As a member it would take the messages that wait for absent
-    /// members, which are then lost.
+    /// True if a client may receive no topic of a shared group. As a member it would only pass messages on.
     pub(super) fn denies_membership(&self, slot: u32, filter: ParsedFilter<'_>, qos: QoS) -> bool {
         let client = &self.clients[slot];
         matches!(filter, ParsedFilter::Shared { .. })

@@ -42,7 +42,11 @@ impl Shard {
         if has_other_order {
             client.mailbox.freeze_order();
         }
-        if has_other_order || before.name != client.zone.name {
+        let has_other_name = before.name != client.zone.name;
+        if has_other_name && before.checks_deliveries() {
+            self.session_changed(slot, Changed::Subject);
+        }
+        if has_other_order || has_other_name {
             self.session_changed(slot, Changed::State);
         }
         self.clients.arm_timer(slot);

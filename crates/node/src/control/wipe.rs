@@ -85,6 +85,9 @@ impl Control {
             self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::DisconnectAll));
             self.discovery.start_round();
         }
+        if was_closed && !is_closed {
+            super::recheck_acl(&self.fx.shards);
+        }
         if was_closed && !is_closed && self.node.members().nth(1).is_none() {
             self.fx.data.registrations.restore_installation_marker();
             self.fx.watchers.notify(NodeEvent::LeftCluster);

@@ -138,6 +138,7 @@ pub struct Worker {
     login_checks: u64,
     /// The sources of authentication and authorization. A command replaces them here and in the state machine together.
     sources: Arc<auth::Sources>,
+    is_acl_new_for_replica: bool,
     stale_wills: acl::WillsToReauthorize,
     /// Profiles of the clients whose ACL is checked by back ends, and of clients with certificates.
     asked_clients: HashMap<u32, BackendAclClient>,
@@ -190,6 +191,7 @@ impl Worker {
             shard,
             effects,
             sources: shared.access_control.sources(),
+            is_acl_new_for_replica: true,
             stale_wills: acl::WillsToReauthorize::default(),
             shared,
             read_buffer: vec![0; PREFIX_BYTES_MAX + BULK_READ_BYTES],

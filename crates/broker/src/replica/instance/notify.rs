@@ -44,6 +44,9 @@ impl Replica {
                 self.group.machine_mut().notify_shard(shard, Notice::Fetched(number, contents));
             }
         }
+        if let denied @ 1.. = std::mem::take(&mut self.group.machine_mut().denied) {
+            self.group.machine_mut().notify_shard(0, Notice::Denied(denied));
+        }
         let own = self.remote.guest.is_none().then_some(self.node);
         self.group.machine_mut().notify_backlogs(own);
     }

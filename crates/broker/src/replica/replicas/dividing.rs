@@ -269,6 +269,7 @@ impl Replicas {
             input.is_due = true;
             seat.set_nodes(&self.nodes, now);
             self.zones.iter().for_each(|zones| seat.set_zones(zones));
+            self.read_rule_source.iter().for_each(|source| seat.set_read_rule_source(source));
             end.iter().for_each(|end| seat.group.learn_end(end, now));
             seat.set_may_found(self.may_found);
             seat.set_leaving(self.is_leaving);

@@ -18,7 +18,7 @@ use crate::replica::relay::{RelayLimit, RelayNotice, RelayRecipients};
 use crate::replica::session::Session;
 use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
-use crate::routing::groups::{MemberSelector, group_tag};
+use crate::routing::groups::{MemberSelector, PassStep, group_tag};
 use crate::routing::subscription::Target;
 
 /// Upper bound for the inflight limit from which a shared group member's capacity is computed. A member gets twice its
@@ -59,6 +59,11 @@ impl Sessions {
             }
             return;
         };
+        if let Some((step, _)) = PassStep::from_selector(pick)
+            && let Some(attempt) = step.attempt_of_log().filter(|_| self.has_rules_3())
+        {
+            return self.queue_for_untried_member(key, step, attempt, arrival);
+        }
         let (mut like, mut own) = (QueueItem { group: group_tag(key), ..QueueItem::default() }, None);
         let member = match pick {
             MemberSelector::Index(index) if !self.supports_extensions() => Some(members.nth(index.into())),
@@ -95,7 +100,7 @@ impl Sessions {
         }
     }
 
-    fn is_member_queue_full(&self, member: Target) -> bool {
+    pub(super) fn is_member_queue_full(&self, member: Target) -> bool {
         QueueFill::from_queue(&self.table[member.session()].queue()).is_full
     }
 

@@ -136,6 +136,7 @@ impl Sessions {
             session.queue_limits()
         });
         self.change_queue(slot, |editor| editor.queue.limits = limits);
+        self.parted.push(slot);
         self.force_reconnect(slot);
     }
 

@@ -350,7 +350,9 @@ impl Sessions {
                 was_offline || (is_logged && how != DetachReason::Prepared)
             }
         };
-        if is_wanted {
+        if is_wanted && self.denies_absent_reader(target.session(), view.topic, options.qos) {
+            self.denied += u64::from(self.at.is_author) * messages.len() as u64;
+        } else if is_wanted {
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
             // A part has only its share of the targets of a broadcast.
             let is_shared = targets * if self.group.is_part() { SessionGroup::PARTS } else { 1 } >= SHARING_TARGETS_MIN;

@@ -151,7 +151,7 @@ impl Sessions {
     /// Marks a session as offline. No message at or after position `sent` has been sent.
     pub(super) fn detach(&mut self, slot: u32, how: DetachReason, sent: u64, change: impl FnOnce(&mut Session)) {
         let presence = SessionPresence::detached(how, self.at);
-        self.parted.extend(self.hears(self.table[slot].node).then_some(slot));
+        self.parted.extend(self.has_rules_3().then_some(slot));
         self.update_session(slot, |session| {
             change(session);
             session.presence = presence;

@@ -1,8 +1,8 @@
 //! The versions of the replication rules. The rules of format 1 remain for stored entries of the releases 0.2 and 0.3, and apply until
 //! the leader has heard a later version from each member. The current rules add the [`Extension`]s, windows, byte limits
 //! and work queues. Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay
-//! in flight, gives offline sessions new limits, slices the fan-out of wills, releases sessions into memory, and queues
-//! ordered messages (ADR 0060 to 0062).
+//! in flight, gives offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory,
+//! and queues ordered messages (ADR 0060 to 0062, 0094).
 
 use consensus::NodeKey;
 
@@ -22,6 +22,7 @@ impl Sessions {
         self.counters.rules = rules;
         if !self.has_rules_3() {
             self.forget_fingerprints();
+            self.counters.are_readers_suspended = false;
         }
         let slots: Vec<u32> = self
             .table
@@ -130,6 +131,17 @@ impl Sessions {
             Extension::Limit { id, attached_in, queue, expiry } if self.has_rules_3() => {
                 self.set_limits(id, attached_in, queue, expiry)
             }
+            Extension::ReadRules { id, attached_in, rules } if self.has_rules_3() => {
+                self.set_read_rules(id, attached_in, rules)
+            }
+            Extension::SuspendReaders(is_suspended) if self.has_rules_3() => {
+                (self.counters.are_readers_suspended, self.work.has_new_rules) = (is_suspended, true)
+            }
+            Extension::ForgetReader(handle) => self
+                .attached_slot(from, handle)
+                .filter(|_| self.has_rules_3())
+                .into_iter()
+                .for_each(|it| self.forget_reader(it)),
             Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
             Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
             Extension::Release { id, attachment, received } if self.has_rules_3() => {
@@ -139,6 +151,8 @@ impl Sessions {
             Extension::Abandon(_)
             | Extension::Barrier
             | Extension::Limit { .. }
+            | Extension::ReadRules { .. }
+            | Extension::SuspendReaders(_)
             | Extension::Release { .. }
             | Extension::Expire(_)
             | Extension::Shorten(..)

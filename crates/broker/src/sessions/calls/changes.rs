@@ -24,6 +24,8 @@ pub(crate) enum Changed {
     Unsubscribing(u64),
     /// The ACL has ended a subscription.
     Permission,
+    /// The zone or the IP address, by which the ACL may decide.
+    Subject,
     /// The answer of back ends about its will.
     WillVerdict,
     /// Its expiry is about to become this many seconds, while its connection lasts.
@@ -60,6 +62,11 @@ impl Shard {
             Changed::Permission => {
                 outbox.attachment_mut(slot).into_iter().for_each(|own| own.has_lost_permission = true);
                 session_log.mark_changed(slot, client, false);
+            }
+            Changed::Subject => {
+                if let Some((group, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) {
+                    outbox.push_extension(group, &Extension::ForgetReader(handle));
+                }
             }
             Changed::WillVerdict => outbox.schedule_will_copy(slot, client),
             // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.

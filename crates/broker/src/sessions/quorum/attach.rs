@@ -48,12 +48,25 @@ impl Client {
                 Some(Transit::Attaching(attaching)) => attaching.restriction,
                 _ => Default::default(),
             },
+            reader: self.reader_facts(),
+            read_rules: Raw::default(),
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
         QueueRules::from_zone(zone).write_into(&mut rules, &mut facts);
         codec::put(buffer, &facts);
         SessionParameters { id: &self.id, rules, facts: Raw(buffer) }
+    }
+
+    /// See [`ConnectionFacts::reader`].
+    fn reader_facts(&self) -> Option<&str> {
+        let is_attaching = matches!(self.state.transit(), Some(Transit::Attaching(_)));
+        match self.grant() {
+            _ if !self.zone.checks_deliveries() => None,
+            Some(grant) => grant.has_only_names().then(|| grant.common_name().unwrap_or_default()),
+            // A restored session has lost the permissions of its login.
+            None => (is_attaching || self.serial != 0).then_some(""),
+        }
     }
 }
 

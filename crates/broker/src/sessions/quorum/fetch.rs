@@ -190,7 +190,7 @@ impl Shard {
         if let Some(denied) = message.take_if(|it| self.denies_delivery(slot, it.view().topic, options.qos, fx)) {
             if options.qos < 2 {
                 let step = PassStep::after(PassStep::from_affinity(item.affinity));
-                self.drop_denied(slot, &QueuedMessage::new(denied, options, item.group), step, fx);
+                self.pass_on_denied(Some(slot), &QueuedMessage::new(denied, options, item.group), step, fx);
                 return self.sessions.outbox.mark_item_skipped(slot, &item);
             }
             // The client may have got the message, so it gets the PUBREL that frees the packet identifier.
@@ -226,7 +226,7 @@ impl Shard {
         if self.clients[slot].zone.checks_deliveries()
             && self.denies_delivery(slot, queued.message.view().topic, queued.options().qos, fx)
         {
-            self.drop_denied(slot, &queued, PassStep::after(PassStep::from_affinity(affinity)), fx);
+            self.pass_on_denied(Some(slot), &queued, PassStep::after(PassStep::from_affinity(affinity)), fx);
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         self.stats.messages_delivered += 1;

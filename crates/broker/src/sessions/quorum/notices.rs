@@ -82,6 +82,7 @@ impl Shard {
             Notice::Moved(to, end) => self.record_inflight_moved(to.slot, to.serial, end),
             Notice::Fetched(number, contents) => self.handle_fetch_result(group, number, contents, fx),
             Notice::Expired(count) => self.record_drops(None, count as usize, DropReason::Expired, fx),
+            Notice::Denied(count) => self.record_drops(None, count as usize, DropReason::DeliveryNotAuthorized, fx),
             Notice::Count(CountedSessionEvent::TakenOver) => self.stats.session_takeovered += 1,
             Notice::Count(CountedSessionEvent::Discarded) => self.stats.session_discarded += 1,
             Notice::Count(CountedSessionEvent::Terminated) => self.stats.session_terminated += 1,

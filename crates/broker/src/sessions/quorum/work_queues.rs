@@ -119,7 +119,7 @@ impl Shard {
                 // A message that was passed to a replicated member has not been tried there, so it repeats that step.
                 Some((member, _)) if self.denies_member(member, &queued.message.view(), fx) => {
                     let step = PassStep::from_affinity(affinity).unwrap_or_default();
-                    self.drop_denied(member.session(), &queued, step, fx);
+                    self.pass_on_denied(Some(member.session()), &queued, step, fx);
                 }
                 Some((member, _)) => {
                     let (view, mut options) = (queued.message.view(), member.options());
@@ -137,6 +137,7 @@ impl Shard {
             FetchPurpose::Dropped(client, reason) => {
                 fx.report_event(Event::DroppedOnDisk { client: client.view(), message: &queued.message.view(), reason })
             }
+            FetchPurpose::Denied(step) => self.pass_on_denied(None, &queued, step, fx),
             FetchPurpose::Stray => _ = self.return_message_to_group(&queued, fx),
             FetchPurpose::Left(id) => {
                 if let Some(key) = self.group_key(&queued, fx) {

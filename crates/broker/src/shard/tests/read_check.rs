@@ -1,5 +1,6 @@
 //! Stories about the ACL at delivery: `acl_read_check`.
 
+use config::OverflowPolicy::{DropOldest, Refuse};
 use config::SessionDurability::{self, Local, Memory, Quorum};
 use config::{ReadCheck, SharedStrategy};
 use mqtt::packet::AckKind;
@@ -92,16 +93,80 @@ fn a_queue_is_checked_with_the_login_and_the_rules_of_the_next_connection_on_any
     }
 }
 
-#[test]
-fn denied_messages_do_not_displace_others_in_the_memory_of_an_absent_session() {
-    let nodes = cluster(1, (Memory, 1), |config| config.zone.max_mqueue_len = Some(2));
-    let mut reader = device(&nodes[0], "reader");
+/// Leaves an absent session on `#`, and waits until the Raft log has its rules.
+fn absent_reader(nodes: &Cluster, node: &Node) {
+    let mut reader = device(node, "reader");
     reader.subscribe("#", 1);
     reader.close();
+    nodes.wait(300);
+}
+
+#[test]
+fn denied_messages_neither_displace_others_in_the_queue_of_an_absent_session_nor_refuse_publishers() {
+    for (mode, overflow) in MODES.into_iter().flat_map(|mode| [DropOldest, Refuse].map(|overflow| (mode, overflow))) {
+        let nodes = cluster(4, mode, |config| {
+            (config.zone.max_mqueue_len, config.zone.mqueue_overflow) = (Some(3), overflow);
+            config.zone.mountpoint = Some("site/".into());
+        });
+        absent_reader(&nodes, &nodes[3]);
+        let mut publisher = nodes[0].client("publisher");
+        publisher.publish("open/a", "x", 1);
+        (1..=10).for_each(|_| publisher.publish("secret/a", "x", 1));
+        gets_only(&nodes[0], &mut device(&nodes[1], "reader"), &["open/a x"]);
+        assert_eq!(denials(&nodes[..]), 10, "{mode:?}");
+    }
+}
+
+#[test]
+fn an_absent_session_follows_new_rules_and_keeps_them_over_a_restart() {
+    for groups in [1, 12] {
+        let nodes = cluster(3, (Quorum, groups), |config| config.zone.max_mqueue_len = Some(2));
+        absent_reader(&nodes, &nodes[2]);
+        nodes[2].stop();
+        nodes[..2].iter().for_each(|node| node.set_rules(&reading(&["open/end", "secret/#"])));
+        nodes.wait(300);
+        nodes[0].client("publisher").publish("secret/a", "x", 1);
+        nodes[..2].iter().for_each(Node::kill);
+        nodes[..2].iter().for_each(|node| _ = node.start());
+        nodes[1].client("publisher").publish_burst("open/a", 1..=10);
+        gets_only(&nodes[0], &mut device(&nodes[1], "reader"), &["secret/a x"]);
+    }
+}
+
+#[test]
+fn a_new_right_counts_at_once_for_more_sessions_than_one_step_updates() {
+    let nodes = cluster(3, (Quorum, 1), |_| {});
+    for number in 0..600 {
+        let mut reader = device(&nodes[0], &format!("reader-{number}"));
+        reader.subscribe("#", 1);
+        reader.close();
+    }
+    nodes.wait(300);
     let mut publisher = nodes[0].client("publisher");
-    publisher.publish("open/a", "x", 1);
-    publisher.publish_burst("secret/a", 1..=10);
-    gets_only(&nodes[0], &mut device(&nodes[0], "reader"), &["open/a x"]);
+    nodes[..].iter().for_each(|node| node.set_rules(&reading(&["open/#", "new/#"])));
+    publisher.publish("new/a", "x", 1);
+    nodes.wait(1_000);
+    assert_eq!(denials(&nodes[..]), 0);
+    publisher.publish("secret/a", "x", 1);
+    nodes.until("the new rules deny", || denials(&nodes[..]) == 600);
+    gets_only(&nodes[0], &mut device(&nodes[1], "reader-599"), &["new/a x"]);
+}
+
+#[test]
+fn an_absent_session_queues_everything_if_its_login_or_its_zone_allows_that() {
+    for is_superuser in [false, true] {
+        let nodes = cluster(1, (Quorum, 1), |_| {});
+        let mut reader = nodes[0].connect("c").expiry(600).grant(Grant { is_superuser, ..Grant::default() }).open();
+        reader.subscribe("#", 1);
+        reader.close();
+        nodes.wait(300);
+        if !is_superuser {
+            nodes[0].set_zone(|zone| zone.acl_read_check = ReadCheck::Subscribe);
+            nodes.wait(300);
+        }
+        nodes[0].client("publisher").publish("secret/a", "x", 1);
+        gets_only(&nodes[0], &mut nodes[0].connect("c").user("boss").expiry(600).open(), &["secret/a x"]);
+    }
 }
 
 #[test]
@@ -249,10 +314,55 @@ fn a_client_that_may_read_no_topic_of_a_group_cannot_take_its_backlog() {
 }
 
 #[test]
+fn an_absent_member_gets_the_messages_that_no_connected_one_may_read() {
+    for (groups, expiry) in [1, 12].into_iter().flat_map(|groups| [0, 600].map(|expiry| (groups, expiry))) {
+        let nodes = cluster(4, (Quorum, groups), |_| {});
+        let worker = || nodes[3].connect("worker").user("boss").expiry(600).open();
+        for mut absent in members(&nodes[..], 1).into_iter().chain([worker()]) {
+            absent.subscribe("$share/g/#", 1);
+            absent.close();
+        }
+        nodes.wait(300);
+        let mut publisher = nodes[0].client("publisher");
+        publisher.publish_burst("secret/a", 10..=14);
+        let mut partial = nodes[1].connect("partial").expiry(expiry).open();
+        partial.subscribe("$share/g/#", 1);
+        publisher.publish_burst("secret/a", 15..=19);
+        nodes.wait(3_000);
+        assert_eq!((partial.message_within(1), denials(&nodes[..])), (None, 0), "{groups} {expiry}");
+        let mut got = worker().texts(10);
+        got.sort();
+        assert_eq!(got, (10..20).map(|number| number.to_string()).collect::<Vec<_>>(), "{groups} {expiry}");
+    }
+}
+
+#[test]
+fn a_member_that_connects_while_a_message_passes_the_others_still_gets_it() {
+    for (groups, delay) in [1, 12].into_iter().flat_map(|groups| (0..6).map(move |delay| (groups, delay))) {
+        let nodes = cluster(2, (Quorum, groups), |_| {});
+        let (partial, worker) =
+            (|| nodes[0].connect("a").expiry(600), || nodes[1].connect("z").user("boss").expiry(600));
+        for mut absent in [partial().open(), worker().open()] {
+            absent.subscribe("$share/g/#", 1);
+            absent.close();
+        }
+        let (mut publisher, _partial) = (nodes[0].client("publisher"), partial().open());
+        nodes.wait(300);
+        for number in 0..10 {
+            publisher.send_publish("secret/a", &number.to_string(), 1);
+        }
+        nodes.wait(delay);
+        assert_eq!((worker().open().texts(10).len(), denials(&nodes[..])), (10, 0), "{groups} {delay}");
+    }
+}
+
+#[test]
 fn a_message_that_no_member_may_read_is_dropped_once() {
     for mode in MODES {
         let nodes = cluster(4, mode, |_| {});
         let mut all = members(&nodes[..], 1);
+        all.drain(..3).for_each(Client::close);
+        nodes.wait(300);
         nodes[0].client("publisher").publish_burst("secret/a", 1..=50);
         nodes.until("all are dropped", || denials(&nodes[..]) == 50);
         nodes.wait(2_000);

@@ -2,12 +2,14 @@
 //! delayed.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use auth::{AclAnswer, AclRequest, Authorizer, ClientProfile};
 use broker::access::{Operation, Verdict};
 use mqtt::Frame;
 
 use super::*;
+use crate::availability::LifecyclePhase;
 use crate::shard::message::{AclAnswers, ShardCommand};
 
 /// Maximum concurrent ACL requests about wills after the ACL sources change. Asking about all at once would delay logins.
@@ -111,6 +113,7 @@ impl Worker {
     pub(super) fn reload_access_sources(&mut self) {
         self.sources = self.shared.access_control.sources();
         self.shard.set_access(Box::new(Authorizer::new(self.sources.clone())));
+        self.is_acl_new_for_replica = true;
         let open: Vec<u32> = self.conns.iter().filter(|(_, conn)| conn.is_open()).map(|(at, _)| at as u32).collect();
         for &at in &open {
             if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
@@ -128,9 +131,23 @@ impl Worker {
     /// Checks the subscriptions of some clients against the ACL, and schedules the remaining clients for the next loop
     /// iteration.
     pub(super) fn recheck_acl(&mut self, now: Now) {
+        self.is_acl_new_for_replica = true;
         if self.shard.recheck_subscriptions(now, &mut self.effects) {
             self.effects.siblings[self.number].tell(ShardCommand::RecheckAcl);
         }
+    }
+
+    /// Gives the replica the ACL for absent sessions. An incomplete ACL would keep readable messages out of their queues,
+    /// so that of a node that starts or joins is not used.
+    #[cold]
+    pub(super) fn give_acl_to_replica(&mut self) {
+        let has_started = self.shared.service.read().phase != LifecyclePhase::Starting;
+        let Some(host) = self.host.as_mut().filter(|_| has_started) else { return };
+        let (sources, is_joining) = (self.sources.clone(), self.shared.is_closed.clone());
+        host.set_read_rule_source(Arc::new(move |who| {
+            if is_joining.load(Ordering::Acquire) { None } else { sources.read_rules(who) }
+        }));
+        self.is_acl_new_for_replica = false;
     }
 
     fn request_next_will_acl(&mut self) {

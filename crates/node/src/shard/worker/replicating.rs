@@ -171,6 +171,9 @@ impl Worker {
         if self.lending.waiting.is_some() {
             return;
         }
+        if self.is_acl_new_for_replica && self.host.is_some() {
+            self.give_acl_to_replica();
+        }
         let (at, frames) = (self.consensus_now(now), self.effects.lanes.take_replica_frames());
         let Some(host) = &mut self.host else { return };
         let is_due = !frames.is_empty() || host.wake_at.is_some_and(|due| due <= now.0);

@@ -18,7 +18,7 @@ use crate::routing::subscription::Options;
 const ENTRY_BYTES: usize = 16 << 20;
 
 /// The persistent session of an absent client. Its topics and filters include the mountpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportedSession {
     pub client_id: String,
     pub username: Option<String>,
@@ -26,6 +26,8 @@ pub struct ImportedSession {
     pub listener: String,
     pub zone: String,
     pub mountpoint: String,
+    /// True if the user name and the zone are surely those of the client, so that their ACL may keep messages out of its queue.
+    pub has_known_login: bool,
     /// Seconds until the session ends. `None`: the zone decides, as for a client of MQTT 3.1.1.
     pub expiry_secs: Option<u32>,
     pub subscriptions: Vec<(String, Options)>,
@@ -88,6 +90,7 @@ impl ImportedSession {
             discards_older: false,
             is_bridge: false,
             clean_start: false,
+            has_known_login: self.has_known_login,
             version: if self.expiry_secs.is_some() { Version::V5 } else { Version::V311 },
             peer: ([0; 4], 0).into(),
             listener: self.listener.clone(),
@@ -125,6 +128,7 @@ mod tests {
         let options = Options { qos: 2, identifier: 7, ..Options::default() };
         let delivery = DeliveryOptions { qos: QoS::ExactlyOnce, retain: false, subscription_ids: &[7], tag: 0 };
         let session = ImportedSession {
+            has_known_login: true,
             client_id: "a".into(),
             username: Some("u".into()),
             listener: "mqtt:tcp:z".into(),
@@ -147,6 +151,7 @@ mod tests {
         assert_eq!((applied, entries), (Ok(()), 2));
         let (id, header, restored) = log.into_sessions().next().unwrap().into_parts().unwrap();
         assert_eq!((&*id, &*header.zone, &*header.mount, header.expiry_secs), ("a", "z", "m/", 60));
+        assert!(header.has_known_login);
         assert_eq!(restored.subscriptions, [("m/#".to_owned(), options.pack())]);
         assert!(restored.messages.iter().map(|it| (it.message.clone(), it.options())).eq(session.queued));
         assert_eq!(

@@ -10,6 +10,7 @@ use mqtt::session::{InflightEntry, InflightState};
 use mqtt::{Message, Version};
 
 use super::record::*;
+use crate::access::Grant;
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
 use crate::clients::endpoint::Endpoint;
@@ -23,6 +24,7 @@ const IS_BRIDGE: u8 = 2;
 const CLEAN_START: u8 = 4;
 const HAS_WILL: u8 = 8;
 const HAS_USERNAME: u8 = 16;
+const HAS_KNOWN_LOGIN: u8 = 32;
 
 /// All data of a session except its subscriptions and messages. Times are milliseconds since 1970. Sessions that are offered
 /// to other nodes use the same encoding.
@@ -37,6 +39,8 @@ pub(crate) struct SessionHeader {
     pub discards_older: bool,
     pub is_bridge: bool,
     pub clean_start: bool,
+    /// True if the user name and the zone decide about the client's rights. Only an import sets it.
+    pub has_known_login: bool,
     pub version: Version,
     pub peer: SocketAddr,
     pub listener: String,
@@ -52,8 +56,9 @@ impl Client {
     /// Creates the client of a stored session, without its subscriptions and messages.
     pub(in crate::sessions) fn from_stored_header(id: String, header: &SessionHeader, zone: Arc<Zone>) -> Client {
         let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
-        let names = (username.is_some() || mount.is_some()).then(|| {
-            Box::new(LoginAttributes { username: username.map(Into::into), mount: mount.map(Into::into), grant: None })
+        let grant = header.has_known_login.then(Arc::default);
+        let names = (username.is_some() || mount.is_some() || grant.is_some()).then(|| {
+            Box::new(LoginAttributes { username: username.map(Into::into), mount: mount.map(Into::into), grant })
         });
         let info = LatestConnection {
             version: header.version,
@@ -83,6 +88,7 @@ pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
         (info.clean_start, CLEAN_START),
         (client.will.is_some(), HAS_WILL),
         (username.is_some(), HAS_USERNAME),
+        (client.serial == 0 && client.grant().is_some_and(Grant::has_only_names), HAS_KNOWN_LOGIN),
     ];
     out.extend_from_slice(&client.stamp.encode());
     for time in [info.created_at, info.connected_at, info.disconnected_at] {
@@ -147,6 +153,7 @@ impl SessionHeader {
             discards_older: flags & DISCARDS_OLDER != 0,
             is_bridge: flags & IS_BRIDGE != 0,
             clean_start: flags & CLEAN_START != 0,
+            has_known_login: flags & HAS_KNOWN_LOGIN != 0,
             version,
             peer,
             listener,

@@ -1,5 +1,7 @@
 //! One node beside its shards: its replica, its disk and its clock. The turns are those of `node/shard/worker/replicating.rs`.
 
+use std::sync::Arc;
+
 use consensus::{Blob, Capacity, Effect, Event, JournalRead, NodeKey};
 use mqtt::{Now, Reason};
 
@@ -66,6 +68,13 @@ pub(super) struct Host {
 }
 
 impl Host {
+    pub fn give_acl_to_replica(&mut self) {
+        let Some(rules) = self.config.rules.clone().filter(|_| self.config.zone.checks_deliveries()) else { return };
+        let zones = [(self.config.zone.name.clone(), Arc::new(self.config.zone.clone()))].into();
+        self.replica_mut().set_zones(&zones);
+        self.replica_mut().set_read_rule_source(Arc::new(move |who| crate::access::Access::read_rules(&rules, who)));
+    }
+
     pub fn new(key: NodeKey, cluster: usize, config: &Config) -> Host {
         Host {
             key,

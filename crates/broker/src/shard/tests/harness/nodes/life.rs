@@ -85,6 +85,7 @@ impl World {
         let mut replicas = Replicas::new(setup, recovery, host.clock(self.harness.now));
         replicas.set_wants_division(host.config.is_divided());
         host.replica = Some(replicas);
+        host.give_acl_to_replica();
     }
 
     /// Ends the process at once.

@@ -111,6 +111,7 @@ impl Node {
         self.world.change(|world| {
             let (now, host) = (Now(world.now()), &mut world.hosts[self.number]);
             (host.config.rules, host.next_config.rules) = (Some(rules.clone()), Some(rules.clone()));
+            host.give_acl_to_replica();
             world.each_machine(self.number, |m| {
                 m.shard.set_access(Box::new(rules.clone()));
                 while m.shard.recheck_subscriptions(now, &mut m.driver) {}
