@@ -11,6 +11,7 @@
 mod election;
 mod forwarder;
 mod greeting;
+mod import;
 mod instance;
 mod link;
 pub(crate) mod receiver;
@@ -30,6 +31,7 @@ use tokio::sync::Mutex;
 
 use crate::delivery::{Delivery, Queue};
 pub use election::{BridgeRole, START_MARKER};
+pub use import::import_queue;
 use instance::{Bridge, SharedConnections};
 use link::BridgeServices;
 pub use relay::{RelayAnswer, RelayPart, RelayedOutcome};

@@ -39,6 +39,7 @@ use tokio::task::JoinHandle;
 
 pub use alarms::AlarmSubject;
 use alarms::{Alarms, SetAlarm};
+pub(crate) use disk::replace_disk_buffer;
 use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;
 use gate::Peers;

@@ -8,7 +8,10 @@ mod topics;
 
 use std::collections::BTreeSet;
 
+use broker::ImportedSession;
 use config::ServerAddress;
+use mqtt::Message;
+use mqtt::session::InflightEntry;
 
 use crate::conf::{Block, Conf, Line};
 use crate::conversion::Conversion;
@@ -59,9 +62,16 @@ pub(crate) fn convert(conf: &Conf, out: &mut Conversion) {
     }
 }
 
-/// Returns true if a stored session is the local end of a bridge, and reports its unsent messages. The id of such a session
+/// Returns true if a stored session is the local end of a bridge, and takes its unsent messages. The id of such a session
 /// shows the host name that Mosquitto had, so the bridge keeps its client id even if the import runs on another host.
-pub(crate) fn owns_session(conf: &Conf, client_id: &str, queued: usize, out: &mut Conversion) -> bool {
+/// `unsent` has the messages that come before those of the session.
+pub(crate) fn take_session(
+    conf: &Conf,
+    session: &ImportedSession,
+    mut unsent: Vec<Message>,
+    out: &mut Conversion,
+) -> bool {
+    let client_id = session.client_id.as_str();
     let remote_id = client_id.strip_prefix("local.");
     let is_owner = |block: &Block| match ["local_clientid", "remote_clientid"].map(|name| block.options.take(name)) {
         [Some(local), _] => local.value == client_id,
@@ -77,11 +87,16 @@ pub(crate) fn owns_session(conf: &Conf, client_id: &str, queued: usize, out: &mu
     {
         set_client_id(&mut BridgeBlock::new(block, &our_names(conf)[at], out), id, &block.head);
     }
-    if queued > 0 {
-        let text = format!(
-            "the bridge has {queued} unsent messages, which are not imported. To keep them, let Mosquitto send them before you stop it"
+    let inflight = session.inflight.iter().filter_map(InflightEntry::message);
+    unsent.extend(inflight.chain(session.queued.iter().map(|(message, _)| message)).cloned());
+    let name = our_names(conf).swap_remove(at);
+    if !unsent.is_empty() && BridgeBlock::new(block, &name, out).is_set("queue.replayq_dir") {
+        out.unsent.entry(name).or_default().extend(unsent);
+    } else if !unsent.is_empty() {
+        out.note(
+            &block.head.place,
+            format!("the bridge has a clean session, so it drops {} unsent messages", unsent.len()),
         );
-        out.note(&block.head.place, text);
     }
     true
 }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use broker::ImportedSession;
 use emqx4::ImportedData;
+use mqtt::Message;
 use serde::Serialize;
 
 /// All that an installation of Mosquitto becomes.
@@ -21,6 +22,8 @@ pub struct Conversion {
     pub data: ImportedData,
     /// The persistent sessions, with their subscriptions and messages.
     pub sessions: Vec<ImportedSession>,
+    /// The messages that bridges have yet to send, with their local topics, by the names of the bridges.
+    pub unsent: BTreeMap<String, Vec<Message>>,
     /// The database that was read.
     pub database: Option<PathBuf>,
     /// The lines that have no effect here.

@@ -116,3 +116,41 @@ class Bridges(Installation):
                 with Client(port) as monitor:
                     monitor.subscribe(topic, 0)
                     yield f"{topic} on {port}", lines([monitor.message()]), [f"{topic} 1 q0 retained"]
+
+
+class BridgeOutage(Installation):
+    """The other broker is away when Mosquitto stops, so the bridge has unsent messages."""
+
+    reported = ("unsent messages of bridges: 300",)
+
+    def build(self):
+        configure("listener 2883\nallow_anonymous true\npersistence true\npersistence_file $PWD/remote.db", "remote.conf")
+        configure("""
+            listener 1883
+            allow_anonymous true
+            max_queued_messages 1000
+            persistence true
+            persistence_location $PWD/
+
+            connection cloud
+            address 127.0.0.1:2883
+            remote_clientid site-1
+            restart_timeout 1
+            topic # out 1 up/ sites/1/
+        """)
+        with brokers.mosquitto("remote.conf"), self.archive() as archive:
+            archive.subscribe("sites/#")
+
+    @staticmethod
+    def archive():
+        return Client(THERE, id="archive", version=4, clean=False)
+
+    def use(self):
+        with Client(HERE, id="sensor") as sensor:
+            for number in range(300):
+                sensor.publish("up/a", str(number), 1 + number % 2)
+
+    def ask_unsent(self):
+        with brokers.mosquitto("remote.conf"), self.archive() as archive:
+            got = lines(archive.message() for _ in range(300))
+            yield "all, in order", got == [f"sites/1/a {number} q1" for number in range(300)], True

@@ -3,17 +3,17 @@
 import sys
 
 from access import AclFile, Passwords
-from bridges import Bridges
-from database import Database
+from bridges import BridgeOutage, Bridges
+from database import Database, FullDisk
 from dynamic_security import DynamicSecurity
-from limits import Defaults, Limits
+from limits import Defaults, Limits, OlderLimits
 from listeners import Certificates, PerListener
 from refusals import Refusals
 
 INSTALLATIONS = {
     "certificates": Certificates, "bridges": Bridges, "database": Database, "dynamic-security": DynamicSecurity,
     "passwords": Passwords, "acl-file": AclFile, "per-listener": PerListener, "defaults": Defaults, "limits": Limits,
-    "refusals": Refusals,
+    "bridge-outage": BridgeOutage, "full-disk": FullDisk, "older-limits": OlderLimits, "refusals": Refusals,
 }
 
 if len(sys.argv) == 1:

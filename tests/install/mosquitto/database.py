@@ -1,5 +1,9 @@
 """Retained messages and persistent sessions in mosquitto.db."""
 
+import shutil
+from pathlib import Path
+
+import brokers
 from client import Client, lines, received
 from installation import Installation, add_users, configure, write
 
@@ -39,8 +43,9 @@ class Database(Installation):
             old.unsubscribe("dropped/#")
             new.subscribe("details/#", 1 | NO_LOCAL | AS_PUBLISHED, subscription_id=7)
             ann.subscribe("#")
-        with self.old("backlog") as backlog:
+        with self.old("backlog") as backlog, self.old("denied", "ann") as denied:
             backlog.subscribe("backlog")
+            denied.subscribe("later/#")
         with self.client() as publisher, self.old("slow") as slow:
             slow.subscribe("slow")
             slow.acknowledges = False
@@ -91,6 +96,9 @@ class Database(Installation):
                 yield "unacknowledged", lines(slow.until_end()), ["slow in flight q1"]
             with self.old("ann", "ann") as ann:
                 yield "under an ACL", received(publisher, ann, ["secret", "acl/new"], "acl/end"), ["acl/open", "acl/new"]
+            publisher.publish("later/secret")
+            with self.old("denied") as promoted:
+                yield "a denied message is not queued", received(publisher, promoted, [], "later/end"), []
         with self.old("idle") as idle, self.old("unknown") as unknown:
             yield "without a subscription; unknown", [idle.has_session, unknown.has_session]
 
@@ -101,3 +109,33 @@ class Database(Installation):
             publisher.publish("details/b", retain=True)
             message = new.message()
             yield "options", (str(message), message.properties), ("details/b x q1 retained", {"subscription_id": 7})
+
+
+class FullDisk(Database):
+    """The disk is full at the first start, so the imported sessions cannot move into the Raft log. They must wait for the next one."""
+
+    def build(self):
+        super().build()
+        Path("node/data").mkdir(exist_ok=True)
+        brokers.run("mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", "node/data")
+
+    def use(self):
+        super().use()
+        with self.old("heavy") as heavy:
+            heavy.subscribe("heavy")
+        with self.client() as publisher:
+            for number in range(20):
+                publisher.publish("heavy", f"{number} " * 500_000)
+
+    def ask_heavy_queue(self):
+        with self.old("heavy") as heavy:
+            yield "whole", [heavy.message().payload == f"{number} " * 500_000 for number in range(20)], [True] * 20
+
+    def convert(self):
+        yield from super().convert()
+        ballast, log = Path("node/data/ballast"), Path("node.log")
+        brokers.run("fallocate", "-l", str(shutil.disk_usage("node/data").free - (1 << 20)), str(ballast))
+        with brokers.process(["node/bin/emqx", "foreground"], log, lambda: "the start waits until the imported" in log.read_text()):
+            if " is running now!" in log.read_text():
+                yield "the node takes clients before it has stored their sessions"
+        ballast.unlink()

@@ -1,6 +1,7 @@
 """Mosquitto's defaults, `$SYS/broker`, and its limits."""
 
 import re
+import time
 
 from brokers import until
 from client import CLOSED, Client, lines, login, received
@@ -153,3 +154,32 @@ class Limits(Installation):
             window = [slow.message() for _ in range(3)]
             slow.ping()
             yield "messages in flight", len(window + slow.inbox), 3
+
+
+class OlderLimits(Installation):
+    def build(self):
+        configure("listener 1883\nallow_anonymous true\nmessage_size_limit 100\nclientid_prefixes site-")
+
+    def ask_client_ids(self):
+        yield "admitted", [login(1883, id=id, version=4) == 0 for id in ("site-1", "site-", "other", "Site-1")], [True, True, False, False]
+
+    def ask_payloads(self):
+        with Client(1883, id="site-reader") as reader:
+            reader.subscribe("size")
+            for size in 100, 5000:
+                with Client(1883, id="site-writer", version=4) as writer:
+                    writer.publish("size", "x" * size)
+            reader.publish("size", "end")
+            yield "delivered", [len(message.payload) for message in reader.until_end()], [100]
+
+    def ask_expiry(self):
+        for id, seconds in ("site-short", 1), ("site-long", 3600):
+            Client(1883, id=id, session_expiry=seconds).close()
+
+        def has_session(id):
+            with Client(1883, id=id, clean=False, session_expiry=1) as client:
+                return client.has_session
+
+        # Each question begins the interval anew, so none can be asked in between.
+        until("the short session ends", lambda: time.sleep(3) or not has_session("site-short"))
+        yield "the long session", has_session("site-long"), True

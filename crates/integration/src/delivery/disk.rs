@@ -5,7 +5,7 @@
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use mqtt::Epoch;
@@ -74,6 +74,16 @@ impl DiskBuffer {
             tracing::warn!(directory = %directory.display(), %error, "The files of a buffer cannot be removed");
         }
     }
+}
+
+/// Replaces the contents of a buffer that no queue has open, and syncs them. Fails unless the buffer keeps all records.
+pub(crate) fn replace_disk_buffer(directory: &Path, bytes_max: u64, records: Vec<Record>) -> io::Result<()> {
+    let open = || Spool::open(directory, bytes_max, u64::from_ne_bytes(platform::random::bytes()));
+    open()?.remove()?;
+    let (mut spool, mut refusal) = (open()?, None);
+    append(&mut spool, records, |_, cause| refusal = Some(cause))?;
+    spool.evict(|_| refusal = Some(BUFFER_FULL))?;
+    refusal.map_or_else(|| spool.sync(), |cause| Err(io::Error::other(cause)))
 }
 
 pub(super) async fn await_job<T>(job: impl Future<Output = Result<T, tokio::task::JoinError>>) -> T {

@@ -59,6 +59,7 @@ fn encoded_password(client: &Client) -> Option<String> {
 
 fn read_acl(file: &File, place: &Place, out: &mut Conversion) -> Result<Acl, String> {
     let roles = Roles::new(file)?;
+    check_unsubscribing(file)?;
     let groups = by_name(&file.groups, "group", |group| &group.groupname)?;
     let memberships = memberships(&groups);
     let mut acl = Acl { checks_subscriptions: true, has_shared_subscriptions: roles.allows_sharing, ..Acl::default() };
@@ -108,17 +109,30 @@ fn by_name<'a, T>(items: &'a [T], kind: &str, name: fn(&T) -> &String) -> Result
     Ok(all)
 }
 
+/// Refuses a file that keeps a subscriber from unsubscribing, because our ACL has no such rule.
+fn check_unsubscribing(file: &File) -> Result<(), String> {
+    let has_entry = |role: &&Role, kind: &str, allow: bool| {
+        role.acls.iter().any(|entry| entry.allow == allow && entry.acltype.to_ascii_lowercase().starts_with(kind))
+    };
+    let has_subscribers = file.defaults.subscribe || file.roles.iter().any(|role| has_entry(&role, "subscribe", true));
+    let remedy = match file.roles.iter().find(|role| has_entry(role, "unsubscribe", false)) {
+        Some(role) => format!("remove that denial from the role {:?}", role.rolename),
+        None if has_subscribers && !file.defaults.unsubscribe => "set \"unsubscribe\": true in defaultACLAccess".into(),
+        None => return Ok(()),
+    };
+    Err(format!(
+        "the file denies UNSUBSCRIBE, but here a client may always end its subscriptions. To accept that, {remedy}"
+    ))
+}
+
 fn note_differences(file: &File, roles: &Roles<'_>, place: &Place, out: &mut Conversion) {
     let entries = || file.roles.iter().flat_map(|role| &role.acls);
-    let denies_unsubscribing = entries().any(|it| !it.allow && it.acltype.to_lowercase().starts_with("unsub"));
+    let has_shared_rights = entries().any(|it| is_shared(&it.topic) && it.acltype.to_lowercase().starts_with("sub"));
     let has_placeholders = entries().any(|it| Placeholders::WholeLevels.mark(&it.topic) != it.topic);
     let notes = [
         (true, "groups and roles become the rules of each user; `emqx_ctl users` and `acl` replace `mosquitto_ctrl`"),
-        (denies_unsubscribing || !file.defaults.unsubscribe, "a client may always end its own subscriptions here"),
-        (
-            roles.allows_sharing,
-            "a shared subscription is checked by its filter, without $share/GROUP: a right to one form is a right to both",
-        ),
+        (roles.allows_sharing, "a shared subscription needs the right to its filter, without $share/GROUP"),
+        (has_shared_rights, "the rights to $share/… are left out, as they would also allow the plain filters"),
         (
             !roles.allows_sharing,
             "shared subscriptions are off, as the right to them cannot be given to some clients only; with \
@@ -156,7 +170,7 @@ struct RoleRules {
 impl<'a> Roles<'a> {
     fn new(file: &'a File) -> Result<Roles<'a>, String> {
         let topics = file.roles.iter().flat_map(|role| &role.acls).map(|entry| entry.topic.as_str());
-        let first_levels = topics.filter_map(|topic| unshared(topic).unwrap_or(topic).split('/').next());
+        let first_levels = topics.filter(|topic| !is_shared(topic)).filter_map(|topic| topic.split('/').next());
         let roots = first_levels.filter(|level| level.starts_with('$')).chain(["$SYS"]).collect();
         let (defaults, is_of_2_1) = (&file.defaults, file.is_of_2_1());
         let mut roles =
@@ -192,12 +206,12 @@ impl<'a> Roles<'a> {
         // A literal subscription comes before all patterns of its role, whatever their priorities are.
         entries.sort_by_key(|(priority, rule)| (!rule.is_literal, Reverse(*priority)));
         let mut rules = Vec::new();
-        for (_, mut rule) in entries {
-            if let Some(filter) = unshared(&rule.filter).filter(|_| rule.action == Action::Sub) {
+        for (_, rule) in entries {
+            if rule.action == Action::Sub && is_shared(&rule.filter) {
                 if !rule.allow {
                     return Err(format!("{:?} cannot be denied here, as only its filter is checked", rule.filter));
                 }
-                rule.filter = filter.to_owned();
+                continue;
             }
             let marked = Rule { filter: Placeholders::WholeLevels.mark(&rule.filter), ..rule.clone() };
             match rule {
@@ -288,8 +302,6 @@ impl<'a> Roles<'a> {
     }
 }
 
-/// Returns the filter behind `$share/GROUP/`.
-fn unshared(filter: &str) -> Option<&str> {
-    let rest = filter.strip_prefix("$share/")?;
-    if rest == "#" { Some(rest) } else { Some(rest.split_once('/')?.1) }
+fn is_shared(filter: &str) -> bool {
+    filter.starts_with("$share/")
 }

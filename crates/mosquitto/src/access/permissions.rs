@@ -57,11 +57,6 @@ pub(super) fn convert(conf: &Conf, providers: &Providers, now: Epoch, out: &mut 
     }
     // A file that ends with `{allow, all}` would get a warning for a further rule.
     if policies.keys().any(|(acl, _)| acl.is_some()) {
-        if let Some(provider) = providers.all.iter().find(|provider| provider.acl.is_some()) {
-            let text = "the queue of an absent session also holds the messages that it may not read, until its client returns. They \
-                    count for its limit, so a device should not subscribe to much more than it may read";
-            out.note(&provider.file, text);
-        }
         text.push_str("\n{deny, all}.\n");
     }
     out.files.insert(FILE.to_owned(), NewFile { bytes: text.into_bytes(), is_secret: false });

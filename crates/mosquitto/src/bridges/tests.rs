@@ -1,4 +1,7 @@
-use super::owns_session;
+use broker::{ImportedSession, Options};
+use mqtt::{Epoch, MessageRef, Properties, QoS};
+
+use super::take_session;
 use crate::conf::Conf;
 use crate::conf::testing::{CERTIFICATE, convert, convert_conf, install, setting, texts};
 use crate::conversion::Conversion;
@@ -128,15 +131,33 @@ fn options_without_an_effect_are_reported() {
 }
 
 #[test]
-fn the_stored_session_of_a_bridge_gives_the_former_host_name() {
-    let text = "connection a.b\naddress h\ntopic t\nconnection a_b\naddress h\ntopic t\nlocal_clientid own\n";
+fn the_stored_session_of_a_bridge_gives_the_former_host_name_and_the_unsent_messages() {
+    let text = "persistence true\nconnection a.b\naddress h\ntopic t\n\
+                connection a_b\naddress h\ntopic t\nlocal_clientid own\ncleansession true\n";
+    let message = MessageRef {
+        topic: "t",
+        payload: b"x",
+        properties: Properties::NONE,
+        qos: QoS::AtLeastOnce,
+        retain: false,
+        created: Epoch(1),
+        expiry: None,
+        publisher: b"p",
+    };
+    let session = |id: &str| ImportedSession {
+        client_id: id.to_owned(),
+        queued: vec![(message.to_message(), Options::default()); 7],
+        ..ImportedSession::default()
+    };
     let (dir, mut out) = (install(&[("mosquitto.conf", text)]), Conversion::default());
     let conf = Conf::read(&dir.path().join("mosquitto.conf"), &mut out);
     super::convert(&conf, &mut out);
     assert!(setting(&out, "bridge.mqtt.a_b_2.clientid").unwrap().ends_with(".a_b"));
-    let owned = ["local.old.a.b", "own", "local.old.a_b", "old.a.b"].map(|id| owns_session(&conf, id, 7, &mut out));
+    let owned = ["local.old.a.b", "own", "local.old.a_b", "old.a.b"]
+        .map(|id| take_session(&conf, &session(id), Vec::new(), &mut out));
     assert_eq!(owned, [true, true, false, false]);
     assert_eq!(setting(&out, "bridge.mqtt.a_b.clientid"), Some("old.a.b"));
     assert_eq!(setting(&out, "bridge.mqtt.a_b.state_topic"), Some("$SYS/broker/connection/old.a.b/state"));
-    assert!(texts(&out.notes).contains("7 unsent messages"));
+    assert!(out.unsent.iter().map(|(name, all)| (name.as_str(), all.len())).eq([("a_b", 7)]));
+    assert!(texts(&out.notes).contains(":5: the bridge has a clean session, so it drops 7 unsent messages"));
 }

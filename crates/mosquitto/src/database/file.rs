@@ -28,6 +28,8 @@ pub(super) struct Contents<'a> {
     pub is_from_stop: bool,
     pub messages: Vec<StoredMessage<'a>>,
     pub clients: Vec<Client<'a>>,
+    /// The user name of the last client that has one.
+    last_name: Option<&'a str>,
     pub deliveries: Vec<Delivery<'a>>,
     pub subscriptions: Vec<Subscription<'a>>,
     pub retained: Vec<MessageKey<'a>>,
@@ -54,12 +56,22 @@ pub(super) struct StoredMessage<'a> {
 pub(super) struct Client<'a> {
     pub id: &'a str,
     pub username: Option<&'a str>,
+    pub name_state: NameState,
     /// The port of its listener; 0 if unknown.
     pub port: u16,
     /// `u32::MAX` stands for no expiry.
     pub expiry_secs: u32,
     /// Seconds since 1970.
     pub expires_at: Option<u64>,
+}
+
+/// How far the stored user name of a client, or its absence, can be trusted.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum NameState {
+    NotStored,
+    /// The client may also be an anonymous one.
+    Doubtful,
+    Certain,
 }
 
 /// A message that is on its way to a client, or from a client.
@@ -153,7 +165,11 @@ impl<'a> Contents<'a> {
                 let (client, filter) = (read_text(chunk, id_length)?, read_text(chunk, filter_length)?);
                 self.subscriptions.push(Subscription { client, filter, options });
             }
-            CLIENT => self.clients.push(read_client(version, chunk)?),
+            CLIENT => {
+                let client = read_client(version, self.last_name, chunk)?;
+                self.last_name = client.username.or(self.last_name);
+                self.clients.push(client);
+            }
             _ => return Err(Damaged),
         }
         if chunk.is_empty() { Ok(()) } else { Err(Damaged) }
@@ -233,7 +249,14 @@ impl<'a> Contents<'a> {
 
 impl<'a> Client<'a> {
     pub fn without_details(id: &'a str) -> Client<'a> {
-        Client { id, username: None, port: 0, expiry_secs: u32::MAX, expires_at: None }
+        Client {
+            id,
+            username: None,
+            name_state: NameState::NotStored,
+            port: 0,
+            expiry_secs: u32::MAX,
+            expires_at: None,
+        }
     }
 }
 
@@ -278,7 +301,7 @@ fn read_delivery<'a>(chunk: &mut Reader<'a>) -> Result<Delivery<'a>, Damaged> {
     Ok(Delivery { client, message, packet_id, qos, retain: flags & 0xF0 != 0, step, subscription_id })
 }
 
-fn read_client<'a>(version: u32, chunk: &mut Reader<'a>) -> Result<Client<'a>, Damaged> {
+fn read_client<'a>(version: u32, last_name: Option<&str>, chunk: &mut Reader<'a>) -> Result<Client<'a>, Damaged> {
     let (expires_at, expiry_secs, _last_packet_id) = (read_time(chunk)?, chunk.u32()?, chunk.u16()?);
     let id_length = chunk.u16()?;
     let (port, username_length) = if version > STRUCTS_SINCE { (chunk.u16()?, chunk.u16()?) } else { (0, 0) };
@@ -286,7 +309,13 @@ fn read_client<'a>(version: u32, chunk: &mut Reader<'a>) -> Result<Client<'a>, D
     let id = read_text(chunk, id_length)?;
     // Mosquitto 1.6 and 2.0.11 write a piece of their memory as the name of an anonymous client that follows a named one.
     let username = read_text(&mut Reader::new(chunk.take(username_length.into())?), username_length);
-    Ok(Client { id, username: username.ok().filter(|name| !name.is_empty()), port, expiry_secs, expires_at })
+    let username = username.ok().filter(|name| !name.is_empty());
+    let name_state = match username {
+        _ if version <= STRUCTS_SINCE => NameState::NotStored,
+        Some(name) if last_name.is_some_and(|last| last.len() == name.len()) => NameState::Doubtful,
+        _ => NameState::Certain,
+    };
+    Ok(Client { id, username, name_state, port, expiry_secs, expires_at })
 }
 
 /// Skips at most `most` bytes, so that `following` bytes remain.

@@ -5,8 +5,9 @@ use broker::ImportedSession;
 
 use crate::conf::{Conf, Listener};
 
-/// Sets the listener, the zone and the mountpoint. `port` is 0 if the database does not know it.
-pub(super) fn assign(conf: &Conf, port: u16, session: &mut ImportedSession) {
+/// Sets the listener, the zone and the mountpoint. `port` is 0 if the database does not know it. Returns false if a wrong
+/// guess could give the session other rights.
+pub(super) fn assign(conf: &Conf, port: u16, session: &mut ImportedSession) -> bool {
     let topics = || {
         let sent = session.inflight.iter().filter_map(|entry| entry.message());
         let messages = sent.chain(session.queued.iter().map(|(message, _)| message));
@@ -26,10 +27,12 @@ pub(super) fn assign(conf: &Conf, port: u16, session: &mut ImportedSession) {
             None => (unmounted.or_else(guessed).or(conf.listeners.first()), guessed()),
         };
     session.mountpoint = mounted.map_or("", mountpoint).to_owned();
+    let are_alike = !conf.has_per_listener_settings && conf.listeners.iter().all(|it| mountpoint(it).is_empty());
     if let Some(listener) = listener {
         session.listener = listener.id();
         session.zone.clone_from(&listener.zone);
     }
+    are_alike || known.count() == 1
 }
 
 pub(super) fn mountpoint(listener: &Listener) -> &str {

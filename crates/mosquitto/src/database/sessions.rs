@@ -7,7 +7,7 @@ use mqtt::session::{DeliveryOptions, InflightEntry};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Message, MessageRef, QoS};
 
-use super::file::{Client, Contents, Delivery, Step};
+use super::file::{Client, Contents, Delivery, NameState, Step};
 use super::filters::FilterTree;
 use super::listeners;
 use super::messages::{Messages, seconds_until};
@@ -35,7 +35,10 @@ pub(super) struct Sessions<'a> {
 
 struct Session {
     imported: ImportedSession,
+    name_state: NameState,
     port: u16,
+    /// The QoS 2 messages whose PUBREL may not have arrived. A bridge cannot repeat that packet, so it repeats these.
+    unreleased: Vec<Message>,
 }
 
 impl<'a> Sessions<'a> {
@@ -66,17 +69,11 @@ impl<'a> Sessions<'a> {
         let imported = ImportedSession {
             client_id: client.id.to_owned(),
             username: client.username.map(str::to_owned),
-            listener: String::new(),
-            zone: String::new(),
-            mountpoint: String::new(),
             expiry_secs: self.seconds_left(client),
-            subscriptions: Vec::new(),
-            inflight: Vec::new(),
-            queued: Vec::new(),
-            awaiting_rel: Vec::new(),
+            ..ImportedSession::default()
         };
         self.by_id.insert(client.id, self.all.len());
-        self.all.push(Session { imported, port: client.port });
+        self.all.push(Session { imported, name_state: client.name_state, port: client.port, unreleased: Vec::new() });
         self.all.len() - 1
     }
 
@@ -125,7 +122,8 @@ impl<'a> Sessions<'a> {
         let (mut incoming, mut used_ids) = (Vec::new(), HashSet::new());
         for &Delivery { client, message, packet_id, qos, retain, step, subscription_id } in deliveries {
             let index = self.find_or_add(&Client::without_details(client));
-            let (session, found) = (&mut self.all[index].imported, self.messages.get(message));
+            let Session { imported: session, unreleased, .. } = &mut self.all[index];
+            let found = self.messages.get(message);
             let has_id = step != Step::Queued
                 && qos != QoS::AtMostOnce
                 && packet_id != 0
@@ -139,6 +137,7 @@ impl<'a> Sessions<'a> {
                 continue;
             }
             let is_received = step == Step::Received && qos == QoS::ExactlyOnce;
+            unreleased.extend(found.filter(|_| is_received).map(|(_, message)| message.clone()));
             let message = found.filter(|_| !is_received).map(|(_, message)| message.clone());
             // An expired QoS 2 message leaves its PUBREL, or the client would take the next one with its identifier for a duplicate.
             if has_id && (message.is_some() || qos == QoS::ExactlyOnce) {
@@ -197,10 +196,8 @@ impl<'a> Sessions<'a> {
     /// Adds the sessions that go on, the retained messages and the notes to the conversion.
     pub fn finish(self, place: &Place, out: &mut Conversion) {
         let mut expired = 0;
-        for Session { mut imported, port } in self.all {
-            if imported.client_id.is_empty()
-                || bridges::owns_session(self.conf, &imported.client_id, imported.message_count(), out)
-            {
+        for Session { mut imported, name_state, port, unreleased } in self.all {
+            if imported.client_id.is_empty() || bridges::take_session(self.conf, &imported, unreleased, out) {
                 continue;
             }
             if imported.expiry_secs == Some(0) {
@@ -212,7 +209,13 @@ impl<'a> Sessions<'a> {
                             or end the session by a clean connection with its id";
                 out.refuse(place, format!("the session of {:?} {text}", imported.client_id));
             }
-            listeners::assign(self.conf, port, &mut imported);
+            let is_zone_certain = listeners::assign(self.conf, port, &mut imported);
+            let anonymous = out.settings.get(&format!("zone.{}.allow_anonymous", imported.zone));
+            let is_name_certain = match name_state {
+                NameState::Doubtful => anonymous.is_some_and(|setting| setting.value == "false"),
+                state => state == NameState::Certain,
+            };
+            imported.has_known_login = is_zone_certain && is_name_certain;
             out.sessions.push(imported);
         }
         out.data.retained = self.retained.into_values().collect();

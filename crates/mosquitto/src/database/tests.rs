@@ -96,6 +96,7 @@ fn each_version_gives_the_same_sessions() {
         let filters: Vec<_> = plain.subscriptions.iter().map(|(filter, options)| (&**filter, options.qos)).collect();
         assert_eq!(filters, [("a/#", 1), ("/x//+", 2), ("$SYS/none", 0)]);
         assert_eq!((plain.username.as_deref(), plain.expiry_secs), (Some("joe"), None));
+        assert!(plain.has_known_login);
         assert_eq!((&*plain.listener, &*plain.zone, &*plain.mountpoint), ("mqtt:tcp:port1883", "port1883", ""));
         assert_eq!(
             queue(&out, "plain"),
@@ -189,6 +190,7 @@ fn a_session_without_a_listener_gets_the_mountpoint_of_its_topics() {
     let out = converted(&bytes);
     let places = ["plain", "tenant", "sender"].map(|id| (&*session(&out, id).zone, &*session(&out, id).mountpoint));
     assert_eq!(places, [("port1883", ""), ("port1883", "site/"), ("port1883", "")]);
+    assert!(out.sessions.iter().all(|session| !session.has_known_login));
 }
 
 #[test]

@@ -16,6 +16,7 @@ fn with_role(entries: &[(&str, &str, bool)]) -> Value {
     json!({
         "clients": [{"username": "u", "roles": [{"rolename": "r"}]}],
         "roles": [{"rolename": "r", "acls": entries.iter().map(entry).collect::<Vec<_>>()}],
+        "defaultACLAccess": {"unsubscribe": true},
     })
 }
 
@@ -49,14 +50,15 @@ fn the_version_of_the_file_decides_about_placeholders_and_dollar_topics() {
 fn shared_subscriptions_are_on_only_if_every_client_had_the_right() {
     let with_default = |entries: &[(&str, &str, bool)]| {
         let mut file = with_role(entries);
-        file["defaultACLAccess"] = json!({"subscribe": true});
+        file["defaultACLAccess"]["subscribe"] = json!(true);
         with_json(&file.to_string())
     };
     assert_settings(&with_default(&[]), "zone.port1883.shared_subscription = -");
     assert_settings(&with_default(&[("subscribePattern", "#", false)]), "zone.port1883.shared_subscription = false");
     let out = with_json(&with_role(&[("subscribePattern", "$share/g/jobs/#", true)]).to_string());
     assert_settings(&out, "zone.port1883.shared_subscription = false");
-    assert_verdicts(&out, "1883 c u subscribe yes jobs/+\n1883 c u subscribe no #");
+    assert_verdicts(&out, "1883 c u subscribe no jobs/+\n1883 c u subscribe no #");
+    assert_finding(&out.notes, "the rights to $share/… are left out");
 }
 
 #[test]
@@ -64,11 +66,13 @@ fn a_restriction_that_cannot_be_kept_stops_the_import() {
     let mut strict = with_role(&[("subscribeLiteral", "a/#", true), ("subscribePattern", "b", true)]);
     strict["roles"][0]["allowwildcardsubs"] = json!(false);
     assert_verdicts(&with_json(&strict.to_string()), "1883 c u subscribe no a/#\n1883 c u subscribe yes b");
-    strict["defaultACLAccess"] = json!({"subscribe": true});
+    strict["defaultACLAccess"]["subscribe"] = json!(true);
     for (text, cause) in [
         (strict.to_string(), "has allowwildcardsubs = false"),
         (with_role(&[("subscribePattern", "$share/#", false)]).to_string(), "cannot be denied here"),
         (with_role(&[("publishClientSend", "a/#/b", false)]).to_string(), "is no valid filter"),
+        (with_role(&[("unsubscribeLiteral", "a", false)]).to_string(), "remove that denial from the role \"r\""),
+        (r#"{"defaultACLAccess": {"subscribe": true}}"#.into(), "set \"unsubscribe\": true"),
         (with_role(&[("other", "a", false)]).to_string(), "the acltype \"other\" is unknown"),
         (r#"{"clients": [{"username": "a"}, {"username": "a"}]}"#.into(), "is there twice"),
         (r#"{"clients": [{"username": "a", "Disabled": true}]}"#.into(), "unknown field `Disabled`"),

@@ -190,7 +190,7 @@ fn random_dynamic_file(random: &mut Random) -> Value {
                 entries.push(json!({"acltype": kind, "topic": topic, "allow": allow, "priority": random.below(2)}));
             }
         }
-        entries.push(json!({"acltype": "unsubscribePattern", "topic": "$x/#"}));
+        entries.push(json!({"acltype": "unsubscribePattern", "topic": "$x/#", "allow": true}));
         json!({"rolename": name, "acls": entries})
     });
     let clients = ["u", "v"].map(|name| json!({"username": name, "roles": random.references("rolename", &ROLES)}));
@@ -201,7 +201,7 @@ fn random_dynamic_file(random: &mut Random) -> Value {
     let [send, receive, subscribe] = [(); 3].map(|()| random.below(2) == 0);
     json!({
         "changeIndex": 1, "clients": clients, "groups": groups, "roles": roles, "anonymousGroup": random.pick(&["g1", "none"]),
-        "defaultACLAccess": {"publishClientSend": send, "publishClientReceive": receive, "subscribe": subscribe},
+        "defaultACLAccess": {"publishClientSend": send, "publishClientReceive": receive, "subscribe": subscribe, "unsubscribe": true},
     })
 }
 

@@ -53,11 +53,12 @@ struct Counts {
     sessions: usize,
     subscriptions: usize,
     queued_messages: usize,
+    bridge_messages: usize,
 }
 
 impl Counts {
     fn new(conversion: &Conversion) -> Counts {
-        let Conversion { settings, data, sessions, .. } = conversion;
+        let Conversion { settings, data, sessions, unsent, .. } = conversion;
         let records = |kind: &str| data.more_records.iter().filter(|record| record.kind == kind).count();
         let is_bridge = |key: &&String| key.starts_with("bridge.mqtt.") && key.ends_with(".address");
         Counts {
@@ -69,6 +70,7 @@ impl Counts {
             sessions: sessions.len(),
             subscriptions: sessions.iter().map(|session| session.subscriptions.len()).sum(),
             queued_messages: sessions.iter().map(broker::ImportedSession::message_count).sum(),
+            bridge_messages: unsent.values().map(Vec::len).sum(),
         }
     }
 
@@ -81,6 +83,7 @@ impl Counts {
             ("sessions", self.sessions),
             ("subscriptions", self.subscriptions),
             ("queued messages", self.queued_messages),
+            ("unsent messages of bridges", self.bridge_messages),
         ];
         rows.map(|(kind, count)| format!("{kind}: {count}")).into()
     }

@@ -18,7 +18,8 @@ use super::markers::{self, FINISHED, UNFINISHED};
 use crate::run;
 
 /// Entries of the data directory that a failed first start or an interrupted import leaves too.
-const PARTIAL_DATA: [&str; 5] = ["replica", "retained", "store", "store-unused", integration::bridge::START_MARKER];
+const PARTIAL_DATA: [&str; 6] =
+    ["replayq", "replica", "retained", "store", "store-unused", integration::bridge::START_MARKER];
 /// Entries that show that the directory has been in use.
 const USED_DATA: [&str; 3] = ["cluster.state", config::cluster_values::FILE, "mnesia"];
 
@@ -127,6 +128,9 @@ impl StagedImport {
             removed.map_err(write_error(path))?;
         }
         run::import_with_sessions(settings, &conversion.data, &conversion.sessions)?;
+        for (bridge, messages) in &conversion.unsent {
+            integration::bridge::import_queue(settings, bridge, messages, platform::Clock::epoch())?;
+        }
         if conversion.plugins.get("emqx_bridge_mqtt") == Some(&true) {
             // The bridges of a new node wait until it has joined a cluster. This node is the first of its cluster.
             let marker = self.data_dir.join(integration::bridge::START_MARKER);
