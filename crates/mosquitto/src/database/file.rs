@@ -65,7 +65,7 @@ pub(super) struct Client<'a> {
     pub expires_at: Option<u64>,
 }
 
-/// How far the stored user name of a client, or its absence, can be trusted.
+/// The reliability of the stored user name of a client, or of its absence.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum NameState {
     NotStored,

@@ -1,21 +1,23 @@
 //! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has capacity, and returns there when
 //! the connection ends. With the rules of format 1 each message goes to the member that its publisher has picked.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consensus::NodeKey;
+use mqtt::Message;
 
 use super::Sessions;
 use super::messages::delivery_options;
 use super::queues::{QueueEditor, QueueFill};
 use crate::DropReason;
 use crate::replica::backlog::Backlog;
-use crate::replica::item::{ArrivingMessage, Delivery, QueueItem};
+use crate::replica::item::{ArrivingMessage, Delivery, JournalMessage, QueueItem};
 use crate::replica::notice::{FetchPurpose, Notice};
 use crate::replica::queue::AHEAD;
 use crate::replica::relay::{RelayLimit, RelayNotice, RelayRecipients};
-use crate::replica::session::Session;
+use crate::replica::session::{Session, connected_at};
 use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{MemberSelector, PassStep, group_tag};
@@ -29,6 +31,8 @@ const SERVED_MAX: usize = 8_192;
 /// Maximum number of messages, and of bytes, that members without replicated sessions get in one step.
 const YIELD_MAX: usize = 1_000;
 const YIELD_BYTES: u64 = 4 << 20;
+/// Milliseconds after its CONNECT for which the shards may still count a member as absent.
+const NEW_MS: u64 = 10_000;
 
 impl Sessions {
     pub(super) fn queue_shared(
@@ -100,7 +104,52 @@ impl Sessions {
         }
     }
 
-    pub(super) fn is_member_queue_full(&self, member: Target) -> bool {
+    /// Takes a message of a shared group that the connected members may not read, as far as the shards know these. An absent
+    /// reader gets it, or else a member that has just connected. Without one a shard goes on with the next session group.
+    #[cold]
+    fn queue_for_untried_member(&mut self, key: &str, step: PassStep, attempt: u32, arrival: &ArrivingMessage<'_>) {
+        self.work.has_new_rules = true;
+        let (message, group) = (arrival.message(), group_tag(key));
+        let absent = self.absent_reader(key, &arrival.stored, message.as_ref()).map(|member| (member, 0));
+        let new = || Some((self.newly_connected_member(key, attempt)?, step.to_affinity()));
+        if let Some((member, affinity)) = absent.or_else(new) {
+            let options = delivery_options(member, &self.table[member.session()], &arrival.stored).pack();
+            let like = QueueItem { options, group, affinity, ..QueueItem::default() };
+            self.change_queue(member.session(), |editor| editor.publish(arrival, like));
+        } else if self.at.is_author {
+            let item = QueueItem { stored: Some(arrival.stored), group, ..QueueItem::default() };
+            let next = PassStep(step.0 - attempt + PassStep::TRIES_MAX);
+            self.give_errand(0, FetchPurpose::Denied(next), Delivery { item, message });
+        }
+    }
+
+    /// Returns an absent member that has space for a message, and whose stored rules do not deny it.
+    fn absent_reader(&mut self, key: &str, stored: &JournalMessage, message: Option<&Message>) -> Option<Target> {
+        let mut absent = self.filters.groups.get(key)?.detached.clone();
+        let first = self.at.index as usize % absent.len().max(1);
+        absent.rotate_left(first);
+        self.spend_budget(absent.len() as u64);
+        absent.into_iter().find(|member| {
+            let session = &self.table[member.session()];
+            let qos = delivery_options(*member, session, stored).qos;
+            (qos > 0 || session.rules.keeps_qos0)
+                && !self.is_member_queue_full(*member)
+                && !message.is_some_and(|it| self.denies_absent_reader(member.session(), it.view().topic, qos))
+        })
+    }
+
+    /// Returns one of the members that have just connected. The newest has the rank 0.
+    fn newly_connected_member(&self, key: &str, rank: u32) -> Option<Target> {
+        let is_new = |member: &Target| {
+            connected_at(&self.table[member.session()].facts)
+                .is_some_and(|at| at.0.saturating_add(NEW_MS) > self.at.unix)
+        };
+        let mut members: Vec<Target> = self.filters.groups.get(key)?.connected_from(0).filter(is_new).collect();
+        members.sort_by_key(|member| Reverse(self.table[member.session()].attached_in));
+        members.get(rank as usize).copied()
+    }
+
+    fn is_member_queue_full(&self, member: Target) -> bool {
         QueueFill::from_queue(&self.table[member.session()].queue()).is_full
     }
 

@@ -367,6 +367,22 @@ impl Sessions {
             }
         }
     }
+
+    /// True if the session is absent, and its stored rules deny a message.
+    #[inline]
+    pub(super) fn denies_absent_reader(&mut self, slot: u32, topic: &str, qos: u8) -> bool {
+        let is_checked = !self.readers.is_empty() && self.has_rules_3() && !self.counters.are_readers_suspended;
+        is_checked && self.check_reader(slot, topic, qos)
+    }
+
+    #[inline(never)]
+    fn check_reader(&mut self, slot: u32, topic: &str, qos: u8) -> bool {
+        let Some(reader) = self.readers.get(&slot) else { return false };
+        let (is_denied, steps) = (reader.denies(topic, qos), reader.cost());
+        self.work.has_new_rules |= is_denied;
+        self.spend_budget(steps);
+        is_denied
+    }
 }
 
 /// Computes the QoS, retain flag and other options with which a subscriber gets a message.
