@@ -360,7 +360,9 @@ impl Replica {
         self.group.turn(now);
         self.has_new_fetches = false;
         if !was_founding && self.group.is_bootstrapping() {
-            self.withheld = self.group.machine_mut().notices.iter_mut().map(std::mem::take).collect();
+            // A shard that has not heard the first mode would keep its sessions in memory.
+            let withhold = |all: &mut Vec<Notice>| all.extract_if(.., |it| !matches!(it, Notice::Mode(_))).collect();
+            self.withheld = self.group.machine_mut().notices.iter_mut().map(withhold).collect();
         }
     }
 

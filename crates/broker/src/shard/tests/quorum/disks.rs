@@ -127,6 +127,24 @@ fn a_damaged_connect_costs_no_other_client_anything() {
 }
 
 #[test]
+fn clients_wait_while_a_starting_node_writes_the_next_generation_of_its_log() {
+    let nodes = quorum(2);
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[0], 1..=3);
+    nodes[1].kill();
+    nodes[0].hold_syncs();
+    nodes[1].force_out();
+    nodes[0].kill();
+    nodes.start_together(&[0]);
+    nodes.wait(4_000);
+    let mut client = nodes[0].connect("device").expiry(600).send();
+    assert!(client.packet_within(300).is_none());
+    nodes[0].release_syncs();
+    assert!(matches!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success }));
+    gets(&nodes[0], &mut client, 1..=3);
+}
+
+#[test]
 fn a_node_that_has_seen_a_voter_further_than_its_volume_snapshot_takes_its_vote() {
     let nodes = quorum(3);
     absent(&nodes[0], "device", "t", 1);
