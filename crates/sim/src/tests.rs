@@ -150,7 +150,10 @@ fn acknowledged_messages_reach_the_sink_or_the_dead_letters() {
     let kinds = [QUORUM_BURSTS, QUORUM_STORIES, QUORUM_PAIRS];
     let all = kinds.map(|first| quorum_runs(first + WITH_SINK, 10, CHAOS)).concat();
     assert!(all.iter().any(|c| c.rows > 100 && c.repeated_rows > 0 && c.dead_letters > 0 && c.snapshots > 0));
-    assert_seen!(all, full_buffers, merges);
+    assert_seen!(all, full_buffers);
+    // About one run of two nodes in four has a merge.
+    let further = (10..100).map(|n| quorum_runs(QUORUM_PAIRS + WITH_SINK + n, 1, CHAOS)[0]);
+    assert!(all.iter().copied().chain(further).any(|counts| counts.merges > 0));
     assert_eq!(quorum_runs(QUORUM_BURSTS + WITH_SINK, 1, CHAOS), all[..1], "a seed repeats its run");
 }
 

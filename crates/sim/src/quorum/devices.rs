@@ -470,16 +470,20 @@ impl Run<'_> {
         }
     }
 
-    /// True if one of these messages is for the longest queue of the cluster, and that queue refuses instead of dropping.
-    fn is_for_longest_queue(&self, messages: &[u64]) -> bool {
+    /// True if one of these messages is for a queue that refuses instead of dropping, and has at least half the length of
+    /// the longest in the cluster.
+    fn is_for_large_queue(&self, messages: &[u64]) -> bool {
         let nodes = || self.world.hosts.iter().filter_map(|host| host.replicas());
         let queues = self.devices.iter().filter_map(|device| {
             let Role::Subscriber(audience) = device.role else { return None };
-            Some((nodes().filter_map(|node| Some(node.client(&device.client.id)?.mqueue_len)).max()?, audience))
+            // The replicas list only absent sessions.
+            let listed = nodes().filter_map(|node| Some(node.client(&device.client.id)?.mqueue_len)).max();
+            Some((listed.unwrap_or_else(|| self.history.undelivered_count(audience)), audience))
         });
-        let longest = queues.max().filter(|(len, audience)| *len > 0 && !self.plan.drops_in_shortage(*audience));
-        let mut topics = messages.iter().filter(|it| **it != ANNOUNCEMENT).map(|it| &self.history.message(*it).topic);
-        longest.is_some_and(|(_, audience)| topics.any(|topic| audience.wants(topic)))
+        let longest = queues.clone().map(|(len, _)| len).max().unwrap_or(0).max(1);
+        let topics = messages.iter().filter(|it| **it != ANNOUNCEMENT).map(|it| &self.history.message(*it).topic);
+        let mut large = queues.filter(|(len, audience)| 2 * len >= longest && !self.plan.drops_in_shortage(*audience));
+        large.any(|(_, audience)| topics.clone().any(|topic| audience.wants(topic)))
     }
 
     fn refused(&mut self, n: usize, messages: &[u64], what: String) {
@@ -490,8 +494,8 @@ impl Run<'_> {
         let is_own_fault = device.abandoned.is_recent(now)
             || (device.role == Role::Feeder && self.plan.queue_limit.overflow == OverflowPolicy::Refuse)
             || (device.role == Role::Broadcaster && self.plan.replication.memory_max.is_some());
-        let is_for_longest_queue = self.is_for_longest_queue(messages);
-        let refusal = Refusal { client: &device.client.id, host, is_own_fault, is_for_longest_queue, what };
+        let is_for_large_queue = self.is_for_large_queue(messages);
+        let refusal = Refusal { client: &device.client.id, host, is_own_fault, is_for_large_queue, what };
         self.troubles.update(self.world, false);
         self.judge(refusals::has_cause(&refusal, &self.plan, &self.troubles, now));
     }

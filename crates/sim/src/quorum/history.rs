@@ -182,6 +182,12 @@ impl History {
         self.messages.len() as u64 - 1
     }
 
+    /// The number of acknowledged messages that an audience still has to get, apart from delayed ones.
+    pub fn undelivered_count(&self, audience: Audience) -> usize {
+        let due = self.acknowledged().map(|(_, it)| it).filter(|it| it.delay.is_none() && !it.is_waived);
+        due.filter(|it| audience.wants(&it.topic) && !it.receivers.contains(&audience)).count()
+    }
+
     pub fn message(&self, number: u64) -> &Published {
         &self.messages[number as usize]
     }

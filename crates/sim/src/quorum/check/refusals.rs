@@ -1,6 +1,6 @@
 //! No client is disconnected or refused without a cause that the manual names: its node stops or lacks a quorum, another connection has
 //! its client id, other programs fill a disk or a memory, or its own message is for a full queue or buffer. While
-//! queues fill a memory, the longest one counts as full if it has `refuse`: a shortage falls on the largest queues.
+//! queues fill a memory, a large one counts as full if it has `refuse`: a shortage falls on the largest queues.
 //!
 //! A node lacks a quorum only if the network, the node itself or two nodes are in trouble. One of two nodes is a quorum if it may go on
 //! alone, which ends with the division. Slow disks, broadcasts and the backlogs of others are no cause.
@@ -25,8 +25,8 @@ pub struct Refusal<'a> {
     pub host: usize,
     /// The client is the cause: it publishes to a queue that refuses or to a crowd, or an earlier CONNECT of it may still arrive.
     pub is_own_fault: bool,
-    /// The refused message is for the longest queue of the cluster, which has `refuse`.
-    pub is_for_longest_queue: bool,
+    /// The refused message is for one of the largest queues of the cluster, which has `refuse`.
+    pub is_for_large_queue: bool,
     pub what: String,
 }
 
@@ -43,7 +43,7 @@ pub fn has_cause(refusal: &Refusal<'_>, plan: &Plan, troubles: &Troubles, now: u
         || is_impatient;
     let is_full = troubles.shortage.is_recent(now)
         || troubles.full_buffer.is_recent(now)
-        || (refusal.is_for_longest_queue && troubles.backlog.is_recent(now));
+        || (refusal.is_for_large_queue && troubles.backlog.is_recent(now));
     let circumstances = [
         (impaired == 1 && plan.is_pair, BY_SURVIVOR),
         (troubles.backlog.is_recent(now), FOR_BACKLOG),
