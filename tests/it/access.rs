@@ -383,10 +383,10 @@ fn the_queue_of_an_absent_session_takes_only_what_the_acl_of_the_moment_allows()
     let mut reader = nodes[1].connect("reader").expiry(600).open();
     reader.subscribe("#", 1);
     reader.close();
-    let mut publisher = nodes[0].client("publisher");
+    let mut publisher = nodes[1].client("publisher");
     // A client is not listed while its connection ends.
     let field = |name: &str| {
-        let shown = nodes[0].ctl(&["clients", "show", "reader", "--json"]);
+        let shown = nodes[1].ctl(&["clients", "show", "reader", "--json"]);
         serde_json::from_str::<serde_json::Value>(&shown.out).expect("JSON")[name].take()
     };
     let queue = || field("mqueue_len").as_u64();
