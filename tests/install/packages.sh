@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: the Debian and Red Hat packages on hosts with and without systemd: install, upgrade, remove, and replace EMQ X 4.4.
+# Test: the Debian and Red Hat packages on hosts with and without systemd: install, upgrade, remove, and replace EMQ X 4.4 or Mosquitto.
 # Takes: 245 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
@@ -187,6 +187,32 @@ apt remove emqx
 apt install /packages/new.deb
 serves edited
 until_ok 10 has_retained s1 kept "from the first version" || fail "removing the package deletes the data"
+apt purge emqx
+is_gone
+
+echo "-- after Mosquitto, whose files only root can read"
+old=$DIR/packages/mosquitto login=(-u joe -P secret -q 1)
+# mosquitto_conf DIR : writes the settings for a host that has the files in this directory.
+mosquitto_conf() {
+	printf '%s\n' 'user root' 'listener 1883' "password_file $1/passwd" 'persistence true' "persistence_location $1/" "pid_file $1/pid" \
+		>"$old/mosquitto.conf"
+}
+mkdir -m 700 "$old"
+mosquitto_passwd -c -b "$old/passwd" joe secret
+mosquitto_conf "$old"
+on s1 /usr/sbin/mosquitto -d -c "$old/mosquitto.conf"
+until_ok 10 on s1 mosquitto_sub "${login[@]}" -i archive -c -t alarm -E
+on s1 mosquitto_pub "${login[@]}" -t alarm -m 'too hot'
+apt install /packages/new.deb
+kill "$(cat "$old/pid")"
+until_ok 30 test ! -e "$old/pid" -a -s "$old/mosquitto.db"
+mosquitto_conf /packages/mosquitto
+inside systemctl stop emqx
+inside find /var/lib/emqx -mindepth 1 -maxdepth 1 ! -name lock -exec rm -r {} +
+inside emqx import-mosquitto --yes /packages/mosquitto/mosquitto.conf
+inside systemctl start emqx
+! anonymous || fail "the import admits anonymous clients"
+prints "too hot" on s1 mosquitto_sub "${login[@]}" -i archive -c -t alarm -C 1
 apt purge emqx
 is_gone
 
