@@ -138,6 +138,7 @@ pub struct Worker {
     login_checks: u64,
     /// The sources of authentication and authorization. A command replaces them here and in the state machine together.
     sources: Arc<auth::Sources>,
+    /// True until [`Worker::give_acl_to_replica`] has passed on the last change of the ACL.
     is_acl_new_for_replica: bool,
     stale_wills: acl::WillsToReauthorize,
     /// Profiles of the clients whose ACL is checked by back ends, and of clients with certificates.
