@@ -122,6 +122,12 @@ impl<M: Machine, T> Group<M, T> {
         let ahead = leadership.ahead.get_or_insert_with(|| self.ledger.clone());
         let time = LogTime { time: self.clock.read(now), unix: now.unix };
         let mut head = EntryHead { time, lost: Vec::new(), forgotten: Vec::new() };
+        // A leader that is cut off hears nobody. If it led again later, its entry would end the connections of all other nodes.
+        let hears_quorum = || {
+            let voters = &engine.log().replicas.voters;
+            let is_heard = |id: &&ReplicaId| **id == self.replica || self.peers.status(id.node(), now.at).is_some();
+            2 * voters.iter().filter(is_heard).count() > voters.len()
+        };
         for (node, origin) in ahead.origins.iter_mut().filter(|(node, _)| **node != self.setup.node) {
             let standing = self.peers.member_state(*node);
             let limit = if standing == MemberState::Running { SILENT_MS } else { DOWN_MS };
@@ -132,8 +138,10 @@ impl<M: Machine, T> Group<M, T> {
             if standing == MemberState::Gone {
                 head.forgotten.push(*node);
             } else if (has_own_history || self.peers.silence_ms(*node, now.at) >= limit)
-                && !std::mem::replace(&mut origin.is_lost, true)
+                && !origin.is_lost
+                && hears_quorum()
             {
+                origin.is_lost = true;
                 head.lost.push(*node);
             }
         }

@@ -69,6 +69,13 @@ impl<M: Machine, T> Group<M, T> {
                 engine.set_patience(0);
             }
         }
+        // A busy node has few ticks, and would take long to notice that its leader has stepped down.
+        if let Some(engine) = &mut self.engine
+            && engine.leader() == Some(status.replica)
+            && status.seat.leads == 0
+        {
+            engine.forget_leader();
+        }
         if let Some(group) =
             status.group.filter(|_| !status.seat.is_tentative && replicas.all().count() <= REPLICAS_MAX)
         {

@@ -46,3 +46,36 @@ fn a_client_that_has_moved_to_the_majority_keeps_its_session_when_the_cut_heals(
     assert_eq!(old.packet(), Packet::Closed);
     gets(&nodes[2], &mut new, 1..=3);
 }
+
+#[test]
+fn a_leader_that_was_cut_off_and_leads_again_ends_no_connection_on_other_nodes() {
+    // The leader steps down at a tick that checks its quorum, so the moment of the cut matters.
+    for delay in (0..1_000).step_by(250) {
+        let nodes = quorum(3);
+        let mut client = device(&nodes[1], "device");
+        client.subscribe("t", 1);
+        nodes.wait(delay);
+        // The leader has lost its quorum, but may still lead, when it counts the client's node as down.
+        nodes.cut(&[1]);
+        nodes.wait(SILENT_MS - 1_100);
+        nodes.cut(&[0]);
+        nodes.wait(2 * SILENT_MS);
+        nodes.cut(&[0, 1]);
+        publish(&nodes[0], 1..=1);
+        nodes.heal();
+        nodes.is_healthy();
+        gets(&nodes[2], &mut client, 1..=1);
+    }
+}
+
+#[test]
+fn the_voters_of_a_part_do_not_wait_for_a_leader_that_has_stepped_down() {
+    let (nodes, group) = (quorum_with(3, Config::divided), main_group());
+    let old = nodes.leader_of(group);
+    let leads = |node: usize| nodes[node].seat(group).group.role == consensus::Role::Leader;
+    (0..3).filter(|node| *node != old).for_each(|node| nodes.delay_frames(node, old));
+    nodes.until("the leader misses its quorum", || !leads(old));
+    let began = nodes.now();
+    nodes.until("another node leads", || (0..3).any(leads));
+    assert!(nodes.now() - began < 700, "{} ms", nodes.now() - began);
+}
