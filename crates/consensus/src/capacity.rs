@@ -22,6 +22,9 @@ pub struct Capacity {
     pub memory_free: u64,
     /// The part of `memory_free` that proposals with a large fan-out must leave to other proposals.
     pub memory_reserve: u64,
+    /// True if the backlogs of all placed groups together have used up the memory. This group must not grow then, even if it
+    /// is too small to have a `backlog_max`.
+    pub is_crowded_out: bool,
     /// True while the state of a replaced Raft history is in memory for import. A new snapshot waits until it is freed.
     pub holds_old_state: bool,
 }
@@ -43,6 +46,7 @@ impl Default for Capacity {
             backlog_max: None,
             memory_free: u64::MAX,
             memory_reserve: 0,
+            is_crowded_out: false,
             holds_old_state: false,
         }
     }

@@ -90,12 +90,12 @@ impl Default for WeightLimits {
 impl WeightLimits {
     /// Computes the limits. `items` is the number of queue items that fit into each node's memory, and `shards` the number
     /// of shards in the cluster. `slice` insertions are always allowed: they need little memory, and a memory shortage on
-    /// one node must not block messages that have few subscribers. The `replicas` of a node take turns, so they share the
-    /// work that may wait.
+    /// one node must not block messages that have few subscribers. The `replicas` of a node share that allowance. They take
+    /// turns, so they also share the work that may wait.
     pub(super) fn new(items: u64, shards: u64, slice: u64, replicas: u64) -> WeightLimits {
         // Round down to three significant bits, so that the shards seldom need new limits.
         let shift = (items | 7).ilog2() - 2;
-        let alone = (items >> shift << shift).max(slice);
+        let alone = (items >> shift << shift).max(slice / replicas);
         let together = (alone / shards).clamp(slice, SLICES_MAX * slice);
         WeightLimits { alone, together, many: together.min(SLICES_MANY * slice / replicas) }
     }
@@ -146,6 +146,19 @@ impl ShortageRefusal {
             ShortageRefusal::None => false,
             ShortageRefusal::Backlogs(backlogs) => is_listed(backlogs),
             ShortageRefusal::All => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_free_memory_a_broadcast_may_have_one_slice_in_all_replicas_of_a_node_together() {
+        for (replicas, weight) in [(1, 96), (12, 8)] {
+            let limits = WeightLimits::new(0, 2, 96, replicas);
+            assert_eq!([weight, weight + 1].map(|weight| limits.admits(weight, 0)), [true, false]);
         }
     }
 }

@@ -99,10 +99,12 @@ impl Replica {
     }
 
     /// Sets the capacity of a node that has several seats with the load `all`. The limits for queued messages apply to their
-    /// sum, and only the groups with a large part of it have to shrink.
+    /// sum, and only the groups with a large part of it have to shrink. The others stop growing when the memory is used up.
     pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: SeatLoad) {
         let size = self.sessions().size();
         let others = all.memory.sum.saturating_sub(size.backlog);
+        capacity.is_crowded_out =
+            capacity.memory_free == 0 && capacity.backlog_max.is_some_and(|max| all.memory.sum > max);
         // A guest needs the limit to decide whether a replica fits.
         let is_limited = all.memory.is_large(size.backlog) || self.group.is_guest();
         capacity.backlog_max = capacity.backlog_max.filter(|_| is_limited).map(|max| max.saturating_sub(others));
@@ -147,6 +149,7 @@ impl Replica {
             return;
         }
         let scarcity = match &self.shortages.backlogs {
+            _ if self.group.is_crowded_out(now) => ShortageRefusal::All,
             _ if self.group.shortage(now).is_none() => ShortageRefusal::None,
             _ if self.group.is_capacity_exhausted(now) => ShortageRefusal::All,
             backlogs => backlogs.clone().map_or(ShortageRefusal::None, ShortageRefusal::Backlogs),

@@ -42,6 +42,12 @@ impl<M: Machine, T> Group<M, T> {
         self.lacks_disk().then_some(self.setup.node).or(other.map(|status| status.replica.node()))
     }
 
+    /// True if a replica is [crowded out](Capacity::is_crowded_out). Its status then has neither a reserve nor a shortage.
+    pub fn is_crowded_out(&self, now: Now) -> bool {
+        let is_it = |status: &Status| !(status.has_reserve || status.lacks_disk || status.lacks_memory);
+        self.setup.is_placed && (self.capacity.is_crowded_out || self.peers.recent_statuses(now.at).any(is_it))
+    }
+
     /// True during a shortage in which the state must not grow at all.
     pub fn is_capacity_exhausted(&self, now: Now) -> bool {
         let is_exhausted = |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
@@ -74,9 +80,10 @@ impl<M: Machine, T> Group<M, T> {
         if self.is_guest() {
             return true;
         }
-        let Capacity { disk_free, disk_reserve, memory_free, .. } = self.capacity;
+        let Capacity { disk_free, disk_reserve, memory_free, is_crowded_out, .. } = self.capacity;
         disk_free >= disk_reserve - disk_reserve / 4 + self.checkpoint_bytes()
             && (memory_free > 0 || !self.lacks_memory())
+            && !is_crowded_out
     }
 
     /// True if blobs take too much of the disk. Only a checkpoint can measure that, as many queues may share a blob.

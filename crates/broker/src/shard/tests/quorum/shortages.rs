@@ -171,3 +171,28 @@ fn a_large_group_is_shortened_again_when_small_groups_take_the_memory_that_it_ha
     }
     assert_eq!(shortened(&nodes), 700 - 394);
 }
+
+#[test]
+fn small_groups_stop_growing_and_lose_nothing_when_the_memory_of_one_node_is_used_up() {
+    let nodes = quorum_with(3, Config::divided);
+    let large = nodes[0].connect(&id_in(SessionGroup::FIRST, "large")).expiry(600);
+    large.zone(|zone| zone.mqueue_overflow = OverflowPolicy::Refuse).open().subscribe("t", 1).acknowledge_by_hand();
+    let small = SessionGroups::PARTS.without(SessionGroup::FIRST.into());
+    small.iter().for_each(|part| absent(&nodes[0], &id_in(part, "small"), "all", 1));
+    publish(&nodes[0], 1..=700);
+    // The memory of this node is used up at twice the limit.
+    nodes[2].limit_memory(20_000);
+    let mut publisher = nodes[0].client("broadcaster");
+    let is_taken = |_: &u64| {
+        nodes.wait(100);
+        publisher.try_publish("all", "news", 1) == Reason::Success
+    };
+    let taken = (0..300).take_while(is_taken).count() as u64;
+    let backlog = nodes[2].inspect(|replicas| replicas.size().backlog);
+    assert!((40_000..42_000).contains(&backlog), "{taken} messages have made {backlog} bytes");
+    nodes.wait(10_000);
+    assert_eq!(shortened(&nodes), 0);
+    nodes[2].limit_memory(40_000);
+    nodes.wait(500);
+    publisher.publish("all", "again", 1);
+}
