@@ -104,9 +104,11 @@ impl Shard {
             let outbox = &mut self.sessions.outbox;
             // Ignore an observer's refusal if the dead letters are below their limit again: observers learn that late.
             let is_refused = is_refused && outbox.full_buffers.contains(&buffer.dead_id);
+            // Back-pressure has let the message wait for the group of its key. For that of its publisher it waits from now on.
+            let has_waited = is_refusable && relayed.is_none();
             let failure = match message {
                 _ if outbox[group].mode == ReplicaMode::Off
-                    || (is_refusable && outbox[group].mode != ReplicaMode::Ready) =>
+                    || (has_waited && outbox[group].mode != ReplicaMode::Ready) =>
                 {
                     DropReason::NoQuorum
                 }

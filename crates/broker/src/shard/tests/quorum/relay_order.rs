@@ -208,3 +208,15 @@ fn the_last_member_keeps_the_waiting_work_after_a_power_cut_at_its_unsuback() {
     nodes.wait(2_000);
     gets_each_once(&mut resumed(node, "last"), 1..=20);
 }
+
+#[test]
+fn a_qos_2_message_with_a_record_waits_for_an_election_in_the_group_of_its_publisher() {
+    let (nodes, source, target) = apart();
+    let node = &nodes[nodes.leader_of(target)];
+    record_into(&nodes, target);
+    let mut publisher = device(node, &id_in(source, "from"));
+    nodes[nodes.leader_of(source)].kill();
+    node.until("the group has no leader", || node.seat(source).is_waiting);
+    assert_eq!(publisher.try_publish("t", "1", 2), Reason::Success);
+    assert_eq!(node.seat(target).queued, 1);
+}
