@@ -29,6 +29,9 @@ use crate::routing::routes::{Change, Destination};
 /// Milliseconds for which the leader waits for the `Closed` of a running node. The clients of that node have to reconnect
 /// afterwards.
 const CLOSE_MS: u64 = 3_000;
+/// Milliseconds for which an only voter waits for a second one. A node that misses `End` drops its copy of the messages, and
+/// only a snapshot repairs those that are damaged on the leader.
+const SECOND_VOTER_MS: u64 = 30_000;
 /// Milliseconds after which the routes of the whole are removed although a part has not got its own. That part then gets all
 /// QoS 1 and 2 messages.
 const OLD_ROUTES_MS: u64 = 10_000;
@@ -207,7 +210,12 @@ impl Replicas {
             DivisionProgress::Undivided => DivideStep::Begin,
             DivisionProgress::Closing(closed) if !closed.contains(&node) && has_closed => DivideStep::Closed,
             DivisionProgress::Closing(closed) if closed.contains(&node) && whole.is_leader(now) == Some(true) => {
-                if now.at < self.division.since + CLOSE_MS && !whole.running.iter().all(|node| closed.contains(node)) {
+                let awaits_closed = !whole.running.iter().all(|node| closed.contains(node));
+                let awaits_voter = whole.group.voter_nodes().count() < self.setup.voters.min(2)
+                    && !whole.running.is_empty()
+                    && !whole.sessions().is_unused();
+                let waited = now.at.saturating_sub(self.division.since);
+                if (awaits_closed && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
                     return;
                 }
                 DivideStep::End

@@ -1,6 +1,7 @@
 //! A shard changes from the whole to the twelve session groups, and back after a wipe (ADR 0087).
 //!
 //! 1. The shard closes its last batch for the whole. New requests go to the parts, where they wait for the division.
+//!    A publisher is not read while the whole has to confirm its messages.
 //! 2. The whole ends. Connections keep their sessions. Batches that the whole has not confirmed are void, and their waits
 //!    are refused.
 
@@ -15,7 +16,7 @@ use crate::effects::Effects;
 use crate::replica::division::DivisionAck;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::request::Extension;
-use crate::replica::{SessionGroup, SessionGroups};
+use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
 
@@ -23,9 +24,35 @@ use crate::shard::Shard;
 const VOID_MAX: usize = 4;
 
 impl Shard {
-    pub(super) fn on_dividing(&mut self, now: Now) {
+    pub(super) fn on_dividing(&mut self, now: Now, fx: &mut impl Effects) {
+        if !self.sessions.outbox.is_divided() {
+            self.pause_unconfirmed_publishers(now, fx);
+        }
         self.open_parts(now);
         self.sessions.outbox.whole.acknowledge(DivisionAck::Dividing);
+    }
+
+    /// The whole may end without these messages. Their clients then repeat them, and no later message or record must be ahead.
+    fn pause_unconfirmed_publishers(&mut self, now: Now, fx: &mut impl Effects) {
+        let waits = self.sessions.outbox.whole.waits.iter();
+        let publishes = waits.filter(|wait| matches!(wait.then, AfterCommit::Publish { .. }));
+        let publishers: BTreeSet<(u32, u64)> = publishes.map(|wait| (wait.slot, wait.serial)).collect();
+        if !publishers.is_empty() {
+            self.sessions.outbox.push_extension(SessionGroup::WHOLE, &Extension::Barrier);
+        }
+        for (slot, of_client) in publishers {
+            let Some(conn) = self.clients.conn_with_serial(slot, of_client) else { continue };
+            fx.pause(conn);
+            // The pause lasts as long as a message may wait. It has a serial number of its own, so that its end refuses nothing.
+            let (setting, serial) = (self.clients[slot].zone.session_quorum_wait, self.clients.next_serial());
+            let (outbox, then) = (&mut self.sessions.outbox, AfterCommit::Read(of_client));
+            let (batch, until, is_patient) = (outbox.next_batch(), now.plus(short_wait_ms(setting)), setting.is_none());
+            outbox.pause(of_client, SessionGroup::WHOLE);
+            outbox.push_wait(
+                SessionGroup::WHOLE,
+                CommitWait { batch, slot, serial, since: now, until, is_patient, then },
+            );
+        }
     }
 
     pub(super) fn on_divided(&mut self, now: Now, fx: &mut impl Effects) {

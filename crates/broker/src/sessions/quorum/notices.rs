@@ -26,7 +26,7 @@ impl Shard {
         }
         for notice in notices.list {
             match notice {
-                Notice::Dividing => self.on_dividing(now),
+                Notice::Dividing => self.on_dividing(now, fx),
                 Notice::Divided => self.on_divided(now, fx),
                 Notice::Undivided => self.on_undivided(now, fx),
                 _ if self.sessions.outbox.has_whole_ended && !group.is_part() => {}

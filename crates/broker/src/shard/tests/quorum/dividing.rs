@@ -198,6 +198,25 @@ fn a_node_that_misses_the_end_refuses_its_void_requests_and_gets_its_replicas_ba
 }
 
 #[test]
+fn a_later_message_does_not_overtake_one_that_the_end_makes_void() {
+    let nodes = undivided(3);
+    absent(&nodes[0], "device", "t", 1);
+    let mut publisher = device(&nodes[2], "source");
+    nodes.delay_frames(2, 0);
+    publisher.send_publish("t", "1", 1);
+    nodes[0].divide().unwrap();
+    nodes.until("the node knows of the division", || nodes[2].division_stage() == DivisionStage::Closing);
+    publisher.send_publish("t", "2", 1);
+    nodes.until("the whole has ended", || nodes[0].is_divided());
+    nodes.release_frames();
+    assert_eq!(publisher.ended(), Some(Reason::ServerBusy));
+    nodes.is_divided();
+    let mut publisher = resumed(&nodes[2], "source");
+    ["1", "2"].into_iter().for_each(|text| publisher.publish("t", text, 1));
+    gets(&nodes[1], &mut resumed(&nodes[0], "device"), 1..=2);
+}
+
+#[test]
 fn a_session_that_moves_into_the_log_on_a_node_that_misses_the_end_keeps_its_messages() {
     // The node is cut off before, during and after the commit of the session's messages.
     for wait_ms in 0..6 {
@@ -421,4 +440,23 @@ fn a_divided_cluster_of_two_never_goes_on_alone() {
     nodes[1].start();
     publish(&nodes[0], 1..=1);
     gets(&nodes[0], &mut resumed(&nodes[1], "device"), 1..=1);
+}
+
+#[test]
+fn an_only_voter_does_not_end_the_whole_while_another_node_may_get_a_copy() {
+    let nodes = undivided(2);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[0].client("publisher").publish("t", "intact elsewhere", 1);
+    nodes[1].stop();
+    publish(&nodes[0], 1..=30);
+    nodes[0].damage("intact elsewhere");
+    nodes.delay_frames(0, 1);
+    nodes[1].start();
+    nodes[0].divide().unwrap();
+    nodes.wait(5_000);
+    assert_eq!(nodes[0].division_stage(), DivisionStage::Closing);
+    nodes.release_frames();
+    nodes.is_divided();
+    nodes.is_healthy();
+    assert_eq!(resumed(&nodes[0], "device").message().text, "intact elsewhere");
 }
