@@ -221,11 +221,12 @@ impl Process {
     }
 
     /// Answers the sync requests of peers for which all earlier frames have arrived: the changes of their routes are in force,
-    /// and messages that were forwarded by the old routes are delivered. Lanes without a connection are not waited for.
+    /// and messages that were forwarded by the old routes are delivered. Lanes without a connection are not waited for,
+    /// and a node closes those to a peer that is down.
     pub fn answer_syncs(&mut self) {
-        let workers = &self.workers;
+        let (workers, serving) = (&self.workers, &self.control.serving);
         let is_done = |(shard, slot, frames): &LanePosition| {
-            let lane = workers[*shard].io.lanes_out.get(slot);
+            let lane = workers[*shard].io.lanes_out.get(slot).filter(|lane| serving.contains_key(&lane.peer));
             lane.is_none_or(|lane| lane.stream.is_none() || lane.lane.acked_or_dropped_frames() >= *frames)
         };
         let syncs = &mut self.control.sync_requests;

@@ -207,6 +207,7 @@ impl Run<'_> {
             Report::Arrived { attempt, bytes, is_end } => self.device_receives(attempt, &bytes, is_end),
             Report::Served { host } => self.note_client(host),
             Report::Closed { attempt, cause } => self.connection_closed(attempt, cause),
+            Report::EndSeen { attempt } => self.end_is_seen(attempt),
             Report::Refused(payload) if payload == check::presence::ONLINE => {}
             Report::Refused(payload) => self.history.message_mut(&payload).was_refused = true,
             Report::Unrecorded(payload) => self.history.message_mut(&payload).awaits_row = false,

@@ -16,6 +16,7 @@ use super::plan::Layout;
 use super::troubles::Seen;
 use super::{Phase, Run, Timer};
 use crate::client::{Client, ClientEvent, LastWill};
+use crate::rule::Rule;
 use crate::world::World;
 
 /// The first subscribers also publish.
@@ -419,12 +420,17 @@ impl Run<'_> {
     }
 
     fn acknowledged(&mut self, n: usize, number: u64) {
-        let device = &mut self.devices[n];
+        let (is_divided, device) = (self.is_divided(), &mut self.devices[n]);
         if number == ANNOUNCEMENT {
             return device.is_announced = true;
         }
         let message = &mut self.history.messages[number as usize];
-        (message.acknowledged_at, device.alive_at) = (Some(self.world.now), device.alive_at.max(Some(message.sent_at)));
+        message.acknowledged_at = Some(self.world.now);
+        // Other groups confirm the messages of a client even if its own group has counted its node as lost.
+        let host = device.client.conn.iter().map(|conn| self.troubles.hosts[conn.host]);
+        if !is_divided || !host.chain([self.troubles.network]).any(|seen| seen.since(device.connected_at)) {
+            device.alive_at = device.alive_at.max(Some(message.sent_at));
+        }
         self.history.counts.acknowledged += 1;
         self.judge(self.checks.order.holds_for(&self.history, number));
     }
@@ -455,12 +461,16 @@ impl Run<'_> {
         }
     }
 
-    /// Only a connection that its client still uses counts.
-    pub(super) fn connection_closed(&mut self, attempt: u64, cause: ConnectionEndCause) {
+    pub(super) fn end_is_seen(&mut self, attempt: u64) {
         for device in self.devices.iter_mut().filter(|device| device.unnoticed.contains(&attempt)) {
             device.unnoticed.retain(|other| *other != attempt);
             device.is_will_late |= device.client.is_connected();
         }
+    }
+
+    /// Only a connection that its client still uses counts.
+    pub(super) fn connection_closed(&mut self, attempt: u64, cause: ConnectionEndCause) {
+        self.end_is_seen(attempt);
         if let Some(n) = self.devices.iter().position(|device| device.has_connection(attempt)) {
             self.history.counts.dismissed += u64::from(cause == ConnectionEndCause::NoQuorum);
             // Before MQTT 5.0 the refusal of a message ends the connection.
@@ -471,7 +481,7 @@ impl Run<'_> {
     }
 
     /// True if one of these messages is for a queue that refuses instead of dropping, and has at least half the length of
-    /// the longest in the cluster.
+    /// the longest in the cluster. The buffer of the sink is such a queue.
     fn is_for_large_queue(&self, messages: &[u64]) -> bool {
         let nodes = || self.world.hosts.iter().filter_map(|host| host.replicas());
         let queues = self.devices.iter().filter_map(|device| {
@@ -480,10 +490,12 @@ impl Run<'_> {
             let listed = nodes().filter_map(|node| Some(node.client(&device.client.id)?.mqueue_len)).max();
             Some((listed.unwrap_or_else(|| self.history.undelivered_count(audience)), audience))
         });
-        let longest = queues.clone().map(|(len, _)| len).max().unwrap_or(0).max(1);
+        let buffered = if self.sink.is_some() { self.history.missing_rows().count() } else { 0 };
+        let longest = queues.clone().map(|(len, _)| len).fold(buffered.max(1), usize::max);
         let topics = messages.iter().filter(|it| **it != ANNOUNCEMENT).map(|it| &self.history.message(*it).topic);
         let mut large = queues.filter(|(len, audience)| 2 * len >= longest && !self.plan.drops_in_shortage(*audience));
         large.any(|(_, audience)| topics.clone().any(|topic| audience.wants(topic)))
+            || (2 * buffered >= longest && topics.clone().any(|topic| Rule::selects(topic)))
     }
 
     fn refused(&mut self, n: usize, messages: &[u64], what: String) {

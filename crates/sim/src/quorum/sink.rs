@@ -7,7 +7,7 @@ use pipeline::Outcome;
 use rand::RngExt;
 
 use super::check::replicas;
-use super::{Phase, Run, Timer};
+use super::{Counts, Phase, Run, Timer};
 use crate::rule::Row;
 use crate::sink_task::{LIMITS, SinkInput, SinkTask};
 
@@ -17,6 +17,8 @@ const UNCONFIRMED_MAX: usize = LIMITS.lanes * LIMITS.batch_max;
 const TIMEOUT_MS: u64 = 2_000;
 /// Milliseconds in which another node has to go on.
 const FAIL_OVER_MS: u64 = 5_000;
+/// Milliseconds in which another node takes the lease of a replica that has moved.
+const MOVED_MS: u64 = 2_000;
 
 #[derive(Default)]
 pub(super) struct Sink {
@@ -100,8 +102,14 @@ impl Run<'_> {
 
     /// Kills the sending node of a whole group.
     pub(super) fn check_fail_over(&mut self) {
-        self.run_until("rows arrive", |run| run.is_whole() && run.history.counts.rows > 10 && run.owner().is_some());
-        assert_eq!(self.history.counts.repeated_rows, 0, "no record comes twice without a fault");
+        // A replica that moves takes the lease along, and its node repeats the records that were in flight.
+        let placed = self.await_placement().map_or_else(Counts::default, |_| {
+            self.run_for(MOVED_MS);
+            self.history.counts
+        });
+        let has_rows = |run: &Self| run.history.counts.rows > placed.rows + 10;
+        self.run_until("rows arrive", |run| run.is_whole() && has_rows(run) && run.owner().is_some());
+        assert_eq!(self.history.counts.repeated_rows, placed.repeated_rows, "no record comes twice without a fault");
         let Some(victim) = self.owner().filter(|_| self.plan.hosts >= 3) else { return };
         self.is_retired[victim] = true;
         self.kill(victim);
@@ -111,7 +119,8 @@ impl Run<'_> {
         let late = self.history.missing_rows().find(is_late).filter(|_| self.is_divided());
         assert_eq!(late, None, "each group goes on in time");
         assert!(self.owner().is_some(), "another node goes on in time");
-        assert!(self.history.counts.repeated_rows <= 2 * UNCONFIRMED_MAX as u64, "only unconfirmed batches come twice");
+        let repeated = self.history.counts.repeated_rows - placed.repeated_rows;
+        assert!(repeated <= 2 * UNCONFIRMED_MAX as u64, "only unconfirmed batches come twice");
         self.is_retired[victim] = false;
         self.start(victim);
     }

@@ -13,10 +13,13 @@ use rand::seq::SliceRandom;
 use super::{Phase, Run};
 use crate::process::Disk;
 use crate::replicated::Replication;
+use crate::violation::require;
 use crate::world::AfterStop;
 
 /// Milliseconds after which the nodes that run have noticed a change.
 const NOTICE_MS: u64 = 3_000;
+/// Milliseconds within which the hand-overs of leaders end.
+const HAND_OVER_MS: u64 = 1_000;
 
 impl Run<'_> {
     pub(super) fn story(&mut self) {
@@ -196,7 +199,11 @@ impl Run<'_> {
         for capacity in [short[self.world.rng.random_range(0..2)], Capacity::default()] {
             self.set_capacity(n..n + 1, capacity);
             self.run_for(NOTICE_MS);
-            assert!(self.is_whole(), "a shortage does not cost the quorum");
+            // A replica may be on its way to another node, or hand over its leadership, at any moment.
+            self.run_within(if self.is_divided() { HAND_OVER_MS } else { 0 }, |run| {
+                let has_leaders = || run.is_divided() && (0..run.plan.hosts).all(|n| run.has_leaders(n));
+                require(run.is_whole() || has_leaders(), "shortage", || "a shortage has cost the quorum".into())
+            });
         }
     }
 

@@ -1,5 +1,7 @@
 //! The troubles of a run and their times. They are the possible causes of a refusal, and the limits of some promises.
 
+use broker::replica::DivisionStage;
+
 use crate::network::Conditions;
 use crate::world::World;
 
@@ -8,6 +10,8 @@ const AFTERMATH_MS: u64 = 10_000;
 /// A sync of this time or more makes a disk slow. The manual allows up to 2 s.
 pub(super) const SLOW_SYNC_MS: u64 = 100;
 const STUCK_MS: u64 = 2_000;
+/// The manual allows refusals on a node whose division takes seconds.
+const LONG_DIVISION_MS: u64 = 3_000;
 /// Only the queues of a crowd keep a replica busy for this time.
 const STALL_MS: u64 = 100;
 
@@ -31,10 +35,11 @@ impl Seen {
 
 #[derive(Default)]
 pub(super) struct Troubles {
-    /// A host is down, paused, stopping or changing its cluster, or its disk hangs.
+    /// A host is down, paused, stopping or changing its cluster, or its disk hangs or holds up its division.
     /// That lasts until the group is whole again.
     pub hosts: Vec<Seen>,
     is_impaired: Vec<bool>,
+    dividing_since: Vec<Option<u64>>,
     /// The network is cut, slow or lossy. That too lasts until the group is whole again.
     pub network: Seen,
     is_network_impaired: bool,
@@ -56,7 +61,8 @@ pub(super) struct Troubles {
 
 impl Troubles {
     pub fn new(hosts: usize) -> Troubles {
-        Troubles { hosts: vec![Seen::default(); hosts], is_impaired: vec![false; hosts], ..Troubles::default() }
+        let (is_impaired, dividing_since) = (vec![false; hosts], vec![None; hosts]);
+        Troubles { hosts: vec![Seen::default(); hosts], is_impaired, dividing_since, ..Troubles::default() }
     }
 
     pub fn impair(&mut self, host: usize, now: u64) {
@@ -79,10 +85,17 @@ impl Troubles {
             self.network.note(now);
         }
         for (n, host) in world.hosts.iter().enumerate() {
-            let is_bad =
-                !world.admits_clients(n) || host.paused_until > now || host.disk.journals.busy_until > now + STUCK_MS;
-            self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
             let own = host.replicated();
+            let is_dividing =
+                own.is_some_and(|own| matches!(own.stage, DivisionStage::Closing | DivisionStage::Writing));
+            self.dividing_since[n] = is_dividing.then(|| self.dividing_since[n].unwrap_or(now));
+            let is_held_up = host.sync_ms.1 >= SLOW_SYNC_MS
+                && self.dividing_since[n].is_some_and(|since| now >= since + LONG_DIVISION_MS);
+            let is_bad = !world.admits_clients(n)
+                || host.paused_until > now
+                || host.disk.journals.busy_until > now + STUCK_MS
+                || is_held_up;
+            self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
             let is_short = own.is_some_and(|own| own.is_memory_short());
             self.had_backlog |= own.is_some_and(|own| own.was_memory_short());
             let is_in_memory =

@@ -109,6 +109,7 @@ impl World {
                 if end {
                     process.shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
                     process.workers[shard].io.sockets[conn.0 as usize] = None;
+                    self.reports.push_back(Report::EndSeen { attempt });
                 } else if let Some(socket) = &mut io.sockets[conn.0 as usize] {
                     socket.input.extend_from_slice(bytes);
                 }

@@ -23,6 +23,10 @@ pub enum Report {
     },
     /// A node has refused the message with this payload, and has kept the connection. The client may never hear of it.
     Refused(Vec<u8>),
+    /// A node has seen that a client has ended this connection.
+    EndSeen {
+        attempt: u64,
+    },
     /// A node without the rule has published the message with this payload.
     Unrecorded(Vec<u8>),
     /// A message has met a full buffer.
