@@ -79,3 +79,16 @@ fn the_voters_of_a_part_do_not_wait_for_a_leader_that_has_stepped_down() {
     nodes.until("another node leads", || (0..3).any(leads));
     assert!(nodes.now() - began < 700, "{} ms", nodes.now() - began);
 }
+
+#[test]
+fn a_starting_node_that_has_heard_of_a_later_subscription_still_refuses_messages_when_it_is_cut_off() {
+    let nodes = quorum(3);
+    nodes[2].kill();
+    absent(&nodes[0], "device", "t", 1);
+    nodes[0].kill();
+    nodes[2].hold_syncs();
+    nodes[2].start();
+    nodes.cut(&[2]);
+    nodes.wait(2 * SILENT_MS);
+    assert_eq!(nodes[2].client("publisher").try_publish("t", "missed", 1), Reason::QuotaExceeded);
+}
