@@ -25,6 +25,8 @@ pub(crate) const PLACED_HEARTBEAT_TICKS: usize = 4;
 /// The election timeouts of the chosen successor and of the other voters during a hand-over. The new term doubles them.
 const SUCCESSOR_MS: u64 = 1_000;
 const ELECTOR_MS: Range<u64> = 1_200..1_500;
+/// The syncs of one election: the running sync and that of the vote, on the candidate and then on the voters.
+const ELECTION_SYNCS: u64 = 4;
 const COMMITTED_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct RaftEngine {
@@ -43,6 +45,8 @@ pub(crate) struct RaftEngine {
     led_term: u64,
     /// Election timeout in milliseconds. It is chosen here, because the random numbers of `raft` are not reproducible.
     patience: u64,
+    /// The successor of this leader, and the ticks for which the hand-over is renewed when Raft gives it up.
+    hand_over: Option<(ReplicaId, u64)>,
 }
 
 impl RaftEngine {
@@ -76,6 +80,7 @@ impl RaftEngine {
             vote_sync: 0,
             led_term,
             patience: 0,
+            hand_over: None,
         }
     }
 
@@ -161,9 +166,11 @@ impl RaftEngine {
         raft.prs().get(replica.0).is_some_and(|progress| progress.next_idx < raft.raft_log.first_index())
     }
 
-    /// Advances the Raft timers by [`TICK_MS`], and starts an election if one is due.
-    pub fn tick(&mut self, dice: &mut SeededRng) {
+    /// Advances the Raft timers by [`TICK_MS`], and starts an election if one is due. `sync_ms` is the time of a sync.
+    pub fn tick(&mut self, sync_ms: u64, dice: &mut SeededRng) {
         self.raw.tick();
+        self.hand_over = self.hand_over.and_then(|(to, ticks)| Some((to, ticks.checked_sub(1)?)));
+        self.renew_hand_over();
         if self.leader().is_some() {
             (self.led_term, self.patience) = (self.term(), dice.next_in_range(TICK_MS..6 * TICK_MS));
             if self.raw.raft.election_elapsed as u64 > SILENT_TICKS {
@@ -171,9 +178,11 @@ impl RaftEngine {
             }
             return;
         }
-        // Pre-votes disturb no other replica, so they repeat quickly. Each term without a leader doubles the timeout, for
-        // slow disks.
-        let ticks = (self.patience << self.term().saturating_sub(self.led_term).min(5)) / TICK_MS;
+        // Pre-votes disturb no other replica, so they repeat quickly. An election that has begun gets the time for its syncs,
+        // and a random part of that again. Each term without a leader also doubles the timeout, for disks that have just slowed.
+        let terms = self.term().saturating_sub(self.led_term).min(5);
+        let syncs = if terms > 0 { ELECTION_SYNCS + self.patience % ELECTION_SYNCS } else { 0 };
+        let ticks = ((self.patience << terms) + syncs * sync_ms) / TICK_MS;
         if self.raw.raft.election_elapsed as u64 >= ticks && self.raw.raft.promotable() && self.is_idle() {
             (self.raw.raft.election_elapsed, self.patience) = (0, dice.next_in_range(2 * TICK_MS..6 * TICK_MS));
             let _ = self.raw.campaign();
@@ -185,6 +194,7 @@ impl RaftEngine {
         while self.is_leader() && self.raw.raft.heartbeat_elapsed() > 0 {
             self.raw.tick();
         }
+        self.renew_hand_over();
     }
 
     /// Sets the milliseconds before the next election.
@@ -294,8 +304,19 @@ impl RaftEngine {
         }
     }
 
-    pub fn transfer_leadership(&mut self, to: ReplicaId) {
+    /// Hands the leadership to a replica, while syncs take this time. Raft gives up after a second, and appends entries again.
+    /// A successor whose request for votes still waits for its disk would then lose the election.
+    pub fn transfer_leadership(&mut self, to: ReplicaId, sync_ms: u64) {
+        self.hand_over = Some((to, ELECTION_SYNCS * sync_ms / TICK_MS));
         self.raw.transfer_leader(to.0);
+    }
+
+    fn renew_hand_over(&mut self) {
+        match self.hand_over {
+            Some(_) if !self.is_leader() => self.hand_over = None,
+            Some((to, _)) if self.raw.raft.lead_transferee.is_none() => self.raw.transfer_leader(to.0),
+            _ => {}
+        }
     }
 
     /// Passes a leader's snapshot to Raft. Returns true if it replaces the log: a checkpoint must then be written before the

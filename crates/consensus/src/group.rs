@@ -425,9 +425,10 @@ impl<M: Machine, T> Group<M, T> {
             return;
         }
         let (is_superseded, notes) = (self.is_superseded(now), self.journal_notes(now));
+        let sync_ms = self.usual_sync_ms(now);
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };
         if !is_superseded {
-            engine.tick(&mut self.dice);
+            engine.tick(sync_ms, &mut self.dice);
             let interval = now.at / STATUS_MS;
             if self.setup.is_placed && std::mem::replace(&mut self.seat.heartbeat_interval, interval) != interval {
                 engine.align_heartbeat();

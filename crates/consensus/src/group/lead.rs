@@ -189,6 +189,7 @@ impl<M: Machine, T> Group<M, T> {
         let survey = self.survey_replicas(engine, now);
         let step =
             if self.setup.is_placed { self.plan_move(&survey, now) } else { survey.next_step(self.setup.voters) };
+        let sync_ms = self.usual_sync_ms(now);
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         // In a placed group, a learner may wait long for its snapshot.
         let is_near = |(health, id): &(Health, ReplicaId)| {
@@ -198,7 +199,7 @@ impl<M: Machine, T> Group<M, T> {
         leadership.stops_since = leadership.stops_since.or(Some(now.at)).filter(|_| survey.would_stop_break_quorum());
         match step {
             Some(PlanStep::Change(change)) => engine.propose_change(change),
-            Some(PlanStep::HandOver(to)) => engine.transfer_leadership(to),
+            Some(PlanStep::HandOver(to)) => engine.transfer_leadership(to, sync_ms),
             None => {}
         }
     }

@@ -3,12 +3,15 @@
 
 use super::Group;
 use crate::id::ReplicaId;
+use crate::journal::STUCK_MS;
 use crate::{Machine, Now};
 
 /// A disk is slow if each recent sync took at least `SLOW_MS`, and `SLOW_FACTOR` times as long as those of a quorum of other
 /// nodes.
 pub(super) const SLOW_MS: u64 = 250;
 const SLOW_FACTOR: u64 = 4;
+/// Shorter syncs fit into the usual timeouts of an election.
+const NOTABLE_MS: u64 = 100;
 
 /// The duration of a disk sync in milliseconds on this node, and on a quorum of the other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,14 @@ pub struct SlowDiskSyncTimes {
 }
 
 impl<M: Machine, T> Group<M, T> {
+    /// The time of a sync that an election has to allow for; 0 while the disk is fast. A single stall does not count, and a
+    /// new replica goes by the fastest of the others.
+    pub(super) fn usual_sync_ms(&self, now: Now) -> u64 {
+        let of_others = || self.peers.recent_statuses(now.at).filter_map(|status| status.sync_ms).min();
+        let own = self.journal.sync_times(now.at).map(|(shortest, _)| shortest);
+        own.or_else(of_others).filter(|ms| *ms >= NOTABLE_MS).map_or(0, |ms| ms.min(STUCK_MS))
+    }
+
     pub(super) fn detect_slow_disk(&self, now: Now) -> Option<SlowDiskSyncTimes> {
         let (own_ms, _) = self.journal.sync_times(now.at).filter(|(shortest, _)| *shortest >= SLOW_MS)?;
         let voters = &self.engine.as_ref()?.log().replicas.voters;

@@ -255,3 +255,27 @@ fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
     resumed_in_all_parts(&nodes[5]).iter_mut().for_each(|client| gets_large(client, 1..=3));
     no_history_was_replaced(&nodes);
 }
+
+#[test]
+fn a_hand_over_on_slow_disks_takes_one_election() {
+    for sync_ms in [300, 600] {
+        let nodes = cluster_of(3, 6, |_| {});
+        absent_in_all_parts(&nodes[0]);
+        nodes.iter().for_each(|node| node.slow_syncs(sync_ms));
+        publish(&nodes[0], 1..=8);
+        let mut publisher = nodes[0].client("publisher");
+        nodes[3..].iter().for_each(|node| node.join(&nodes[0]));
+        let mut led_at = [nodes.now(); SessionGroup::PARTS];
+        while nodes.iter().any(|node| replica_count(node) != 6) {
+            publisher.send_publish("t", "load", 1);
+            nodes.wait(300);
+            for (part, led_at) in SessionGroups::PARTS.iter().zip(&mut led_at) {
+                if nodes.iter().any(|node| node.seat(part).group.role == Role::Leader) {
+                    *led_at = nodes.now();
+                }
+                assert!(nodes.now() - *led_at <= 3 * sync_ms, "group {part} has no leader with syncs of {sync_ms} ms");
+            }
+            assert!(nodes.now() < 200 * sync_ms, "the moves end");
+        }
+    }
+}
