@@ -227,16 +227,16 @@ impl ClaimRegistry {
         while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
     }
 
-    /// True if a client id claim is older than the end of the last network split. A much later claim shows that all claims
-    /// from the split have arrived, and clears the records of published wills.
+    /// True if a client id claim is older than the end of the last network split. A later claim makes the record of its
+    /// client's will obsolete. A much later one shows that all claims from the split have arrived, and clears all records.
     #[inline]
-    pub(crate) fn is_from_split(&mut self, claim: Stamp) -> bool {
-        if !self.wills.is_empty()
-            && !self.has_unreachable_peer()
-            && claim.unix_millis() > self.reunited.unix_millis() + SKEW_MAX
-        {
-            self.wills.clear();
-            self.wills.shrink_to_fit();
+    pub(crate) fn is_from_split(&mut self, client: &str, claim: Stamp) -> bool {
+        if !self.wills.is_empty() && !self.has_unreachable_peer() && claim >= self.reunited {
+            self.take_published_will(client);
+            if claim.unix_millis() > self.reunited.unix_millis() + SKEW_MAX {
+                self.wills.clear();
+                self.wills.shrink_to_fit();
+            }
         }
         claim < self.reunited
     }

@@ -334,3 +334,21 @@ fn a_stop_without_a_will_delay_publishes_the_wills_at_once() {
     assert!([(); 2].map(|()| wills.message_within(100)).iter().all(Option::is_some));
     assert_eq!(wills.message_within(SETTLE_MS), None);
 }
+
+#[test]
+fn a_will_from_an_earlier_split_ends_no_later_connection_when_a_node_returns() {
+    let nodes = quorum(3);
+    let connect = |node: usize| nodes[node].connect("device").will("state", "offline").open();
+    let old = connect(0);
+    nodes.cut(&[2]);
+    nodes.wait(2 * SILENT_MS);
+    drop(old);
+    nodes.wait(500);
+    nodes.heal();
+    nodes.is_healthy();
+    let mut new = connect(1);
+    nodes[1].freeze();
+    nodes.wait(SILENT_MS + 100);
+    nodes[1].thaw();
+    assert_eq!(new.packet_within(1_000), None);
+}
