@@ -138,11 +138,9 @@ impl ShortageRelief {
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
                 let is_memory = matches!(round.need.shortage, Shortage::Memory(_));
-                let has_delayed = if is_memory && need.node_items > 0 {
-                    delayed > 0 && need.node_delayed_items > need.node_items / FREED_SHARE
-                } else {
-                    delayed > all / FREED_SHARE
-                };
+                // The shortage may be on another node, of which only this group's part is known here.
+                let is_small_on_node = is_memory && need.node_delayed_items < need.node_items / FREED_SHARE;
+                let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
                 self.kept_items = if is_memory { kept } else { 0 };
                 if need.can_spare(self.kept_items) {
                     (filters, buffers) = Default::default();
