@@ -151,17 +151,19 @@ fn postponed_requests_share_one_batch_that_leaves_at_the_first_time_or_with_a_qu
 
 #[test]
 fn the_whole_confirms_its_last_batch_while_later_messages_wait_for_the_parts() {
-    let (mut harness, p, _) = shard(V5);
+    let (mut harness, p, q) = shard(V5);
     harness.publish_only(p, "whole", "1", 1, false);
     notify(&mut harness, WHOLE, [Notice::Dividing]);
-    harness.publish_only(p, "whole", "2", 1, false);
+    assert_eq!([p, q].map(|conn| is_paused(&harness, conn)), [true, false]);
+    harness.publish_only(q, "whole", "2", 1, false);
     let (of_whole, of_parts): (Vec<_>, Vec<_>) = batches(&mut harness).into_iter().partition(|it| it.group == WHOLE);
     assert!(matches!(&of_whole[..], [last, ack] if last.number > 0 && ack.division == DivisionAck::Dividing));
     assert_eq!(of_parts.iter().map(|batch| batch.group).collect::<SessionGroups>(), SessionGroups::PARTS);
     notify(&mut harness, WHOLE, [Notice::Confirmed(of_whole[0].number), Notice::Divided]);
     assert_eq!(harness.got(p), [ACCEPTED]);
+    assert!(!is_paused(&harness, p) && harness.got(q).is_empty());
     SessionGroups::PARTS.iter().for_each(|part| confirm(&mut harness, part));
-    assert_eq!(harness.got(p), [ACCEPTED]);
+    assert_eq!(harness.got(q), [ACCEPTED]);
 }
 
 #[test]
@@ -171,6 +173,8 @@ fn no_message_passes_one_that_the_end_of_the_whole_has_made_void() {
         harness.publish_only(p, "whole", "1", 1, false);
         let void = harness.machines[0].shard.latest_record_batch(SessionGroups::PARTS);
         notify(&mut harness, WHOLE, [Notice::Dividing]);
+        // A packet that has waited for a back end arrives in spite of the pause.
+        harness.machines[0].driver.paused.retain(|conn| *conn != p.conn);
         [p, q].iter().for_each(|conn| harness.publish_only(*conn, "a", "2", 1, false));
         batches(&mut harness);
         notify(&mut harness, WHOLE, [Notice::Divided]);
