@@ -311,6 +311,11 @@ impl RaftEngine {
         self.raw.transfer_leader(to.0);
     }
 
+    /// Lets Raft give up the hand-over to a successor that no longer answers.
+    pub fn end_hand_over_if(&mut self, is_silent: impl FnOnce(NodeKey) -> bool) {
+        self.hand_over.take_if(|(to, _)| is_silent(to.node()));
+    }
+
     fn renew_hand_over(&mut self) {
         match self.hand_over {
             Some(_) if !self.is_leader() => self.hand_over = None,

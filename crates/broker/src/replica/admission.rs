@@ -95,8 +95,9 @@ impl WeightLimits {
     pub(super) fn new(items: u64, shards: u64, slice: u64, replicas: u64) -> WeightLimits {
         // Round down to three significant bits, so that the shards seldom need new limits.
         let shift = (items | 7).ilog2() - 2;
-        let alone = (items >> shift << shift).max(slice / replicas);
-        let together = (alone / shards).clamp(slice, SLICES_MAX * slice);
+        let few = slice.div_ceil(replicas);
+        let alone = (items >> shift << shift).max(few);
+        let together = (alone / shards).clamp(few, SLICES_MAX * slice);
         WeightLimits { alone, together, many: together.min(SLICES_MANY * slice / replicas) }
     }
 
@@ -112,6 +113,8 @@ pub(crate) enum ShortageRefusal {
     None,
     /// Only messages that would add to a large backlog that is not being consumed.
     Backlogs(Arc<StalledBacklogs>),
+    /// All new messages, as other session groups have used up a node's memory. Relayed ones pass: that frees their queues.
+    AllNew,
     All,
 }
 
@@ -145,7 +148,7 @@ impl ShortageRefusal {
         match self {
             ShortageRefusal::None => false,
             ShortageRefusal::Backlogs(backlogs) => is_listed(backlogs),
-            ShortageRefusal::All => true,
+            ShortageRefusal::AllNew | ShortageRefusal::All => true,
         }
     }
 }
@@ -159,6 +162,7 @@ mod tests {
         for (replicas, weight) in [(1, 96), (12, 8)] {
             let limits = WeightLimits::new(0, 2, 96, replicas);
             assert_eq!([weight, weight + 1].map(|weight| limits.admits(weight, 0)), [true, false]);
+            assert!(!limits.admits(weight, 1));
         }
     }
 }

@@ -149,13 +149,14 @@ impl Replica {
             return;
         }
         let scarcity = match &self.shortages.backlogs {
-            _ if self.group.is_crowded_out(now) => ShortageRefusal::All,
-            _ if self.group.shortage(now).is_none() => ShortageRefusal::None,
             _ if self.group.is_capacity_exhausted(now) => ShortageRefusal::All,
+            _ if self.group.is_crowded_out(now) => ShortageRefusal::AllNew,
+            _ if self.group.shortage(now).is_none() => ShortageRefusal::None,
             backlogs => backlogs.clone().map_or(ShortageRefusal::None, ShortageRefusal::Backlogs),
         };
         let is_known = match (&self.shortages.scarcity, &scarcity) {
             (Some(ShortageRefusal::None), ShortageRefusal::None)
+            | (Some(ShortageRefusal::AllNew), ShortageRefusal::AllNew)
             | (Some(ShortageRefusal::All), ShortageRefusal::All) => true,
             (Some(ShortageRefusal::Backlogs(told)), ShortageRefusal::Backlogs(new)) => Arc::ptr_eq(told, new),
             _ => false,

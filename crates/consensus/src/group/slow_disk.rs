@@ -22,10 +22,11 @@ pub struct SlowDiskSyncTimes {
 }
 
 impl<M: Machine, T> Group<M, T> {
-    /// The time of a sync that an election has to allow for; 0 while the disk is fast. A single stall does not count, and a
-    /// new replica goes by the fastest of the others.
+    /// The time of a sync that an election has to allow for; 0 while the disk is fast. A single stall does not count. A new
+    /// replica goes by the others, but only up to [`SLOW_MS`], as they tell their longest syncs.
     pub(super) fn usual_sync_ms(&self, now: Now) -> u64 {
-        let of_others = || self.peers.recent_statuses(now.at).filter_map(|status| status.sync_ms).min();
+        let of_others =
+            || self.peers.recent_statuses(now.at).filter_map(|status| status.sync_ms).min().map(|ms| ms.min(SLOW_MS));
         let own = self.journal.sync_times(now.at).map(|(shortest, _)| shortest);
         own.or_else(of_others).filter(|ms| *ms >= NOTABLE_MS).map_or(0, |ms| ms.min(STUCK_MS))
     }

@@ -495,7 +495,9 @@ impl Run<'_> {
         let topics = messages.iter().filter(|it| **it != ANNOUNCEMENT).map(|it| &self.history.message(*it).topic);
         let mut large = queues.filter(|(len, audience)| 2 * len >= longest && !self.plan.drops_in_shortage(*audience));
         large.any(|(_, audience)| topics.clone().any(|topic| audience.wants(topic)))
-            || (2 * buffered >= longest && topics.clone().any(|topic| Rule::selects(topic)))
+            || (2 * buffered >= longest
+                && buffered > PUBLISHERS * PENDING_MAX
+                && topics.clone().any(|topic| Rule::selects(topic)))
     }
 
     fn refused(&mut self, n: usize, messages: &[u64], what: String) {

@@ -201,7 +201,8 @@ impl Run<'_> {
             self.run_for(NOTICE_MS);
             // A replica may be on its way to another node, or hand over its leadership, at any moment.
             self.run_within(if self.is_divided() { HAND_OVER_MS } else { 0 }, |run| {
-                let has_leaders = || run.is_divided() && (0..run.plan.hosts).all(|n| run.has_leaders(n));
+                let has_leaders =
+                    || run.is_divided() && (0..run.plan.hosts).all(|n| run.is_ready(n) && run.has_leaders(n));
                 require(run.is_whole() || has_leaders(), "shortage", || "a shortage has cost the quorum".into())
             });
         }

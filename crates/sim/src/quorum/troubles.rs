@@ -84,12 +84,16 @@ impl Troubles {
         if self.is_network_impaired {
             self.network.note(now);
         }
+        // Once the whole has ended on some node, the others wait only for their own disks.
+        let has_ended =
+            world.hosts.iter().filter_map(|host| host.replicated()).any(|own| own.stage >= DivisionStage::Writing);
         for (n, host) in world.hosts.iter().enumerate() {
             let own = host.replicated();
             let is_dividing =
                 own.is_some_and(|own| matches!(own.stage, DivisionStage::Closing | DivisionStage::Writing));
             self.dividing_since[n] = is_dividing.then(|| self.dividing_since[n].unwrap_or(now));
             let is_held_up = host.sync_ms.1 >= SLOW_SYNC_MS
+                && has_ended
                 && self.dividing_since[n].is_some_and(|since| now >= since + LONG_DIVISION_MS);
             let is_bad = !world.admits_clients(n)
                 || host.paused_until > now

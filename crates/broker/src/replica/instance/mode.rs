@@ -123,7 +123,10 @@ impl Replica {
         let has_caught_up = self.group.has_caught_up_since_start() || self.mode == ReplicaMode::Off;
         self.behind.take_if(|(entry, _)| *entry <= own || (latest <= own && has_caught_up));
         if latest > own {
-            self.behind.get_or_insert((latest, now.at));
+            let (entry, _) = self.behind.get_or_insert((latest, now.at));
+            if !has_caught_up {
+                *entry = latest.max(*entry);
+            }
         }
         let is_behind =
             self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);

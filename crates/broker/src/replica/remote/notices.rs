@@ -216,6 +216,7 @@ pub(super) enum WireScarcity {
     None,
     Backlogs { filters: WireSums, buffers: Vec<String>, has_delayed: bool },
     All,
+    AllNew,
 }
 
 impl From<&ShortageRefusal> for WireScarcity {
@@ -227,6 +228,7 @@ impl From<&ShortageRefusal> for WireScarcity {
                 buffers: to_strings(&backlogs.buffers),
                 has_delayed: backlogs.has_delayed,
             },
+            ShortageRefusal::AllNew => WireScarcity::AllNew,
             ShortageRefusal::All => WireScarcity::All,
         }
     }
@@ -240,6 +242,7 @@ impl WireScarcity {
                 let (filters, buffers) = (filters.into_sums(seed), buffers.into_iter().map(Arc::from).collect());
                 ShortageRefusal::Backlogs(Arc::new(StalledBacklogs { filters, buffers, has_delayed }))
             }
+            WireScarcity::AllNew => ShortageRefusal::AllNew,
             WireScarcity::All => ShortageRefusal::All,
         }
     }

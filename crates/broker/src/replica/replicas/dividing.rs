@@ -29,8 +29,8 @@ use crate::routing::routes::{Change, Destination};
 /// Milliseconds for which the leader waits for the `Closed` of a running node. The clients of that node have to reconnect
 /// afterwards.
 const CLOSE_MS: u64 = 3_000;
-/// Milliseconds for which an only voter waits for a second one. A node that misses `End` drops its copy of the messages, and
-/// only a snapshot repairs those that are damaged on the leader.
+/// A node that misses `End` drops its copy of the messages, which may be the only intact one. So an only voter waits for a second
+/// one: before `Begin` without a limit, and afterwards for so many milliseconds, as clients wait too.
 const SECOND_VOTER_MS: u64 = 30_000;
 /// Milliseconds after which the routes of the whole are removed although a part has not got its own. That part then gets all
 /// QoS 1 and 2 messages.
@@ -199,6 +199,9 @@ impl Replicas {
     fn propose_next_step(&mut self, now: Now) {
         let (whole, node) = (&mut self.seats[0], self.setup.node);
         let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
+        let awaits_voter = whole.group.voter_nodes().count() < self.setup.voters.min(2)
+            && !whole.running.is_empty()
+            && !whole.sessions().is_unused();
         let step = match &whole.sessions().division.progress {
             // A node of an earlier release has joined before the division could begin.
             DivisionProgress::Undivided if !whole.sessions().has_rules_3() => {
@@ -207,13 +210,10 @@ impl Replicas {
                 }
                 return;
             }
-            DivisionProgress::Undivided => DivideStep::Begin,
+            DivisionProgress::Undivided if !awaits_voter => DivideStep::Begin,
             DivisionProgress::Closing(closed) if !closed.contains(&node) && has_closed => DivideStep::Closed,
             DivisionProgress::Closing(closed) if closed.contains(&node) && whole.is_leader(now) == Some(true) => {
                 let awaits_closed = !whole.running.iter().all(|node| closed.contains(node));
-                let awaits_voter = whole.group.voter_nodes().count() < self.setup.voters.min(2)
-                    && !whole.running.is_empty()
-                    && !whole.sessions().is_unused();
                 let waited = now.at.saturating_sub(self.division.since);
                 if (awaits_closed && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
                     return;

@@ -220,7 +220,13 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        self.sessions.outbox.resume(serial, group);
+        // The pause of a division may have begun during this one, and lasts longer.
+        let outbox = &mut self.sessions.outbox;
+        let is_own = |wait: &CommitWait| matches!(wait.then, AfterCommit::Read(of) if of == serial);
+        if !group.is_part() && outbox.is_divided() && outbox.whole.waits.iter().any(is_own) {
+            return;
+        }
+        outbox.resume(serial, group);
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
             self.resume_after_ack(slot, conn, now, fx);
         }

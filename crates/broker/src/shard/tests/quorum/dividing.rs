@@ -443,7 +443,7 @@ fn a_divided_cluster_of_two_never_goes_on_alone() {
 }
 
 #[test]
-fn an_only_voter_does_not_end_the_whole_while_another_node_may_get_a_copy() {
+fn an_only_voter_serves_its_clients_and_begins_the_division_when_another_node_has_a_copy() {
     let nodes = undivided(2);
     absent(&nodes[0], "device", "t", 1);
     nodes[0].client("publisher").publish("t", "intact elsewhere", 1);
@@ -454,9 +454,32 @@ fn an_only_voter_does_not_end_the_whole_while_another_node_may_get_a_copy() {
     nodes[1].start();
     nodes[0].divide().unwrap();
     nodes.wait(5_000);
-    assert_eq!(nodes[0].division_stage(), DivisionStage::Closing);
+    publish(&nodes[0], 31..=31);
+    assert_eq!(nodes[0].division_stage(), DivisionStage::Requested);
     nodes.release_frames();
     nodes.is_divided();
     nodes.is_healthy();
     assert_eq!(resumed(&nodes[0], "device").message().text, "intact elsewhere");
+}
+
+#[test]
+fn a_node_that_becomes_the_only_voter_during_a_division_waits_for_a_second_one() {
+    let nodes = undivided(3);
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[0], 1..=3);
+    nodes.delay_frames(2, 0);
+    nodes[0].divide().unwrap();
+    nodes.until("the division has begun", || nodes[0].division_stage() == DivisionStage::Closing);
+    nodes[1..].iter().for_each(Node::kill);
+    nodes[1..].iter().for_each(Node::remove_journal);
+    nodes.release_frames();
+    (1..3).for_each(|node| nodes.delay_frames(0, node));
+    nodes.start_together(&[1, 2]);
+    nodes.until("the node leads alone", || nodes[0].replica().group.voters.len() == 1);
+    nodes.wait(5_000);
+    assert_eq!(nodes[0].division_stage(), DivisionStage::Closing);
+    nodes.release_frames();
+    nodes.is_divided();
+    nodes.is_healthy();
+    gets(&nodes[1], &mut resumed(&nodes[2], "device"), 1..=3);
 }

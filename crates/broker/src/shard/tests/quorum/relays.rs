@@ -401,3 +401,22 @@ fn a_source_that_is_restored_from_an_older_copy_than_its_target_relays_new_messa
     publish_once(&mut device(&nodes[far[0]], &from), 4..=8);
     assert_eq!(drain(&mut [resumed(&nodes[far[1]], &to)]), numbers(1..=8));
 }
+
+#[test]
+fn acknowledged_messages_reach_a_small_group_while_another_one_has_used_up_the_memory() {
+    let (nodes, source, target) = apart_with(|config| config.zone.mqueue_overflow = config::OverflowPolicy::Refuse);
+    let (near, far) = (&nodes[nodes.leader_of(source)], nodes.voters_of(target));
+    let is_neighbour = |other: &SessionGroup| *other != target && nodes.voters_of(*other) == far;
+    absent(near, &id_in(SessionGroups::PARTS.iter().find(is_neighbour).unwrap(), "large"), "t", 1);
+    publish(near, 1..=100);
+    let mut consumer = device(near, &id_in(target, "consumer"));
+    consumer.subscribe("small", 2);
+    let mut publisher = device(near, &id_in(source, "from"));
+    far.iter().for_each(|node| nodes[*node].hold_syncs());
+    ["1", "2"].into_iter().for_each(|text| publisher.publish("small", text, 2));
+    nodes[far[0]].limit_memory(1_000);
+    nodes.wait(500);
+    far.iter().for_each(|node| nodes[*node].release_syncs());
+    assert_eq!(consumer.texts(2), ["1", "2"]);
+    assert_eq!(near.client("late").try_publish("small", "new", 1), Reason::QuotaExceeded);
+}
