@@ -27,6 +27,9 @@ use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, will_stamp};
 
+/// Milliseconds after its publication from which a will of the Raft log counts as late.
+const LATE_MS: u64 = 1_000;
+
 /// Wills of clients that are still connected.
 impl Shard {
     /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
@@ -208,6 +211,9 @@ impl Shard {
         // In a two-node cluster, the other node may be back with newer retained messages before the Raft histories have
         // merged.
         let is_gone = will.is_presumed && !(self.sessions.outbox.is_alone && fx.interest().reaches_any_peer());
+        // A guest may get the will seconds after the other nodes, when its client is back on the same node.
+        let is_late = fx.epoch().0 > message.created.0 + LATE_MS;
+        let is_gone = is_gone && !(is_late && known.is_some_and(|known| known.unix_millis() > message.created.0));
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);

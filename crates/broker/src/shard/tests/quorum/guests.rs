@@ -338,3 +338,26 @@ fn a_starting_guest_admits_clients_only_when_its_shards_know_the_shared_groups()
     nodes[3].client(&own_id("publisher")).publish("t", "1", 1);
     assert_eq!(resumed(&nodes[0], "device").message_within(5_000).map(|message| message.text), Some("1".into()));
 }
+
+#[test]
+fn a_will_that_reaches_a_guest_late_does_not_replace_the_next_announcement() {
+    let nodes = quorum_with(5, Config::divided);
+    let voters = nodes.voters_of(main_group());
+    let guests = Vec::from_iter((0..nodes.len()).filter(|node| !voters.contains(node)));
+    let (home, late) = (guests[0], guests[1]);
+    let announce = || {
+        let mut client = nodes[home].connect("device").expiry(600).retained_will("state", "offline").open();
+        client.retain("state", "online");
+        client
+    };
+    let _old = announce();
+    voters.iter().for_each(|voter| nodes.delay_frames(*voter, late));
+    nodes.cut(&[home]);
+    nodes.wait(SILENT_MS + 2_500);
+    nodes.heal();
+    nodes.wait(1_500);
+    let _new = announce();
+    nodes.release_frames();
+    nodes.wait(3_000);
+    assert_eq!(nodes[late].client("watcher").subscribe("state", 1).message().text, "online");
+}
