@@ -64,7 +64,12 @@ impl Run<'_> {
         self.run_until_it_holds(|run| check::replicas::relays_are_empty(run.world));
         self.run_until("all replicas have no message left", |run| check::replicas::is_at_rest(run.world));
         self.judge(check::replicas::are_equal(self.world));
-        self.judge(self.checks.queue_limit.holds(&self.history, self.plan.queue_limit, &self.troubles));
+        self.judge(self.checks.queue_limit.holds(
+            &self.history,
+            self.plan.queue_limit,
+            self.is_divided(),
+            &self.troubles,
+        ));
         let limited = self.history.acknowledged().filter(|(_, message)| Audience::Limited.wants(&message.topic));
         self.history.counts.overflows = limited.filter(|(_, message)| message.receivers.is_empty()).count() as u64;
         self.run_until_it_holds(|run| check::replicas::nodes_agree(run.world));

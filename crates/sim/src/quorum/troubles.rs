@@ -119,6 +119,11 @@ impl Troubles {
         self.is_network_impaired || self.is_impaired.contains(&true)
     }
 
+    /// The number of hosts that have been impaired since that time.
+    pub fn hosts_since(&self, time: u64) -> usize {
+        self.hosts.iter().filter(|seen| seen.since(time)).count()
+    }
+
     pub fn was_short(&self) -> bool {
         self.shortage.since(0) || self.had_backlog
     }
