@@ -134,6 +134,11 @@ pub(crate) fn skip_proposal_gaps(entry: &Entry, ledger: &mut ProposalLedger) {
     proposals.iter().rev().for_each(|proposal| ledger.expect_next(proposal));
 }
 
+pub(crate) fn has_proposal(entry: &Entry, matches: impl Fn(&[u8]) -> bool) -> bool {
+    let mut proposals = parse(entry).into_iter().flat_map(|(_, proposals)| proposals);
+    proposals.any(|proposal| proposal.number > 0 && matches(proposal.bytes.0))
+}
+
 fn parse(entry: &Entry) -> Option<(EntryHead, impl Iterator<Item = Proposal<Raw<'_>>>)> {
     let mut bytes = &entry.data[..];
     Some((codec::take(&mut bytes)?, from_fn(move || codec::take(&mut bytes))))

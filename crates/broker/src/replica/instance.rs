@@ -24,6 +24,7 @@ use super::remote::wire::{self, Call};
 use super::request::{Extension, RequestBatch, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
+use super::run::has_subscription;
 use super::session_group::SessionGroup;
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
@@ -139,6 +140,9 @@ pub struct Replica {
     /// The index of a Raft log entry with a subscription that another node has applied and this node has not, and the time
     /// since when.
     behind: Option<(u64, u64)>,
+    /// The index of the last entry with a subscription that the start has found in the log and could not apply. It may have
+    /// its SUBACK: a power cut loses the commit index.
+    doubtful_subscription: u64,
     /// The time since which this node cannot follow the leader, and the time at which it must disconnect its clients.
     left_out: Option<(u64, u64)>,
     voter_lag: lag::VoterLag,
@@ -162,8 +166,10 @@ impl Replica {
     /// [`Replica::set_nodes`] has to be called before the first turn.
     pub fn new(session_group: SessionGroup, setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
         let mode = if setup.is_wanted || session_group.is_part() { ReplicaMode::Waiting } else { ReplicaMode::Off };
+        let group = Group::new(setup, recovery, now);
         let mut replica = Replica {
-            group: Group::new(setup, recovery, now),
+            doubtful_subscription: group.last_unapplied_with(has_subscription).unwrap_or(0),
+            group,
             session_group,
             remote: Remote::new(setup.run, setup.seed),
             node: setup.node,

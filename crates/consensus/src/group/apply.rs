@@ -5,13 +5,20 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::Group;
 use crate::clock::LogClock;
-use crate::entry::{EntryApplier, LocalProcess};
+use crate::entry::{EntryApplier, LocalProcess, has_proposal};
 use crate::{Machine, Now, Setup, codec};
 
 /// Each range of archived entries that is read from disk at once has [`Setup::log_bytes`] divided by this number of bytes.
 const SPANS: u64 = 32;
 
 impl<M: Machine, T> Group<M, T> {
+    /// The index of the last entry that is not applied yet and has such a proposal.
+    pub fn last_unapplied_with(&self, matches: impl Fn(&[u8]) -> bool) -> Option<u64> {
+        let engine = self.engine.as_ref()?;
+        let is_it = |entry: &&Entry| entry.entry_type == EntryType::EntryNormal && has_proposal(entry, &matches);
+        engine.log().entries_after(engine.applied).rfind(is_it).map(|entry| entry.index)
+    }
+
     /// Processes one Raft `Ready`, and applies committed entries. Returns false if Raft had nothing to do.
     pub(super) fn run_raft_round(&mut self, now: Now) -> bool {
         let may_run = !self.checkpoints.is_required() && !self.has_ended();

@@ -118,9 +118,13 @@ impl Replica {
 
     pub(super) fn route_source_state(&mut self, now: Now) -> RouteSourceState {
         let own = self.last_subscription_index();
-        let latest = self.group.marked_progress_of_peers().map(|marks| marks.applied).max().unwrap_or(0);
         // A SUBACK has waited for this node only if it was running. So after a start it stays behind when its peer goes silent.
         let has_caught_up = self.group.has_caught_up_since_start() || self.mode == ReplicaMode::Off;
+        if has_caught_up {
+            self.doubtful_subscription = 0;
+        }
+        let of_peers = self.group.marked_progress_of_peers().map(|marks| marks.applied);
+        let latest = of_peers.fold(self.doubtful_subscription, u64::max);
         self.behind.take_if(|(entry, _)| *entry <= own || (latest <= own && has_caught_up));
         if latest > own {
             let (entry, _) = self.behind.get_or_insert((latest, now.at));

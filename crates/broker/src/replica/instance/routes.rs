@@ -61,7 +61,8 @@ impl Replica {
             };
             changes = self.feed.next_changes(routes, is_anew, subscribed_in, source);
         }
-        let progress = MarkedEntryProgress { applied: self.subscribed_in(), in_force: self.feed.in_force };
+        let applied = self.subscribed_in().max(self.doubtful_subscription);
+        let progress = MarkedEntryProgress { applied, in_force: self.feed.in_force };
         self.group.set_marked_entry_progress(progress, now);
         changes
     }

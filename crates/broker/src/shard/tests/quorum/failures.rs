@@ -103,3 +103,21 @@ fn a_power_cut_of_all_nodes_loses_no_acknowledged_message() {
         gets(&nodes[0], &mut resumed(&nodes[count - 1], "device"), 1..=20);
     }
 }
+
+#[test]
+fn after_a_power_cut_no_node_without_a_quorum_acknowledges_a_message_that_misses_the_last_subscription() {
+    let nodes = quorum_with(4, Config::undivided);
+    let voters = nodes.voters_of(SessionGroup::WHOLE);
+    let other = (0..nodes.len()).find(|node| !voters.contains(node)).unwrap();
+    let mut consumer = device(&nodes[0], "device");
+    consumer.subscribe("t", 1);
+    nodes.iter().for_each(Node::cut_power);
+    [voters[0], other].into_iter().for_each(|node| _ = nodes[node].start());
+    for node in [voters[0], other] {
+        assert_eq!(nodes[node].client("publisher").try_publish("t", "refused", 1), Reason::QuotaExceeded);
+    }
+    nodes.start_together(&voters[1..]);
+    nodes.is_healthy();
+    publish(&nodes[other], 1..=1);
+    gets(&nodes[other], &mut resumed(&nodes[0], "device"), 1..=1);
+}
