@@ -1,0 +1,101 @@
+//! Removes connections that are lost, have ended, or have exceeded a time limit.
+
+use super::*;
+
+impl Worker {
+    /// Drops a connection whose client has closed it, or that is broken.
+    pub(super) fn handle_connection_lost(&mut self, at: u32, now: Now) {
+        if !self.defer_connection_loss(at) {
+            self.drop_connection(at, "tcp_closed", now);
+        }
+    }
+
+    /// Drops a connection without further output.
+    pub(super) fn drop_connection(&mut self, at: u32, cause: &'static str, now: Now) {
+        let Some(conn) = self.conns.get(at as usize) else { return };
+        if conn.is_open() {
+            self.shard.on_connection_closed(ConnId(at), now, &mut self.effects);
+        }
+        self.remove_connection(at, cause);
+    }
+
+    /// Removes a connection that the state machine does not know, or no longer knows.
+    pub(super) fn remove_connection(&mut self, at: u32, cause: &'static str) {
+        if let Some(mut conn) = self.conns.try_remove(at as usize) {
+            self.write_blocked.remove(&at);
+            self.asked_clients.remove(&at);
+            self.authenticated.remove(&at);
+            self.blocked.remove(&at);
+            self.end_review_wait(at);
+            let output = self.effects.output(ConnId(at));
+            if let (Some(pending), None) = (conn.pending(), output.ended) {
+                disconnects::log_closed_before_login(pending.peer, &conn.listener.id, cause);
+            }
+            let cause = output.ended.map_or(cause, |ended| ended.name());
+            output.out = OutputBuffer::default();
+            if self.effects.observers.watch_output {
+                self.report_closed(at, conn.pending().map(|pending| pending.peer), cause);
+            }
+            conn.listener.release_connection(cause);
+        }
+    }
+
+    /// Ends connections that have exceeded a time limit, and accepts from paused listeners again.
+    pub(super) fn run_periodic_checks(&mut self, now: Now) {
+        self.last_sweep = now;
+        if std::mem::take(&mut self.has_deadlines) {
+            self.end_overdue_connections(now);
+        }
+        self.close_overdue_disk_waits(now);
+        let conns = &self.conns;
+        let overdue = self.write_blocked.iter().filter(|(at, since)| {
+            let limit = conns.get(**at as usize).and_then(|conn| conn.listener.send_timeout);
+            limit.is_some_and(|limit| u128::from(now.since(**since)) >= limit.as_millis())
+        });
+        let overdue: Vec<u32> = overdue.map(|(at, _)| *at).collect();
+        for at in overdue {
+            self.drop_connection(at, "send_timeout", now);
+        }
+        for (at, _) in self.listeners.iter().filter(|(_, listener)| listener.paused) {
+            self.pending_conns.add_listener(at);
+        }
+    }
+
+    /// Ends connections that have not logged in, or not closed, before their deadline.
+    fn end_overdue_connections(&mut self, now: Now) {
+        let overdue: Vec<(u32, &'static str)> = self
+            .conns
+            .iter()
+            .filter_map(|(at, conn)| match &conn.phase {
+                ConnectionPhase::Pending(pending) if now >= pending.deadline => {
+                    Some((at as u32, pending.step.timeout_cause()))
+                }
+                ConnectionPhase::Closing { deadline, .. } if now >= *deadline => Some((at as u32, "closed")),
+                _ => None,
+            })
+            .collect();
+        for (at, cause) in overdue {
+            self.remove_timed_out(at, cause);
+        }
+        self.has_deadlines = self.conns.iter().any(|(_, conn)| !conn.is_open());
+    }
+
+    pub(super) fn remove_timed_out(&mut self, at: u32, cause: &'static str) {
+        self.effects.traffic.tls_failures += u64::from(cause == PendingStep::Tls.timeout_cause());
+        self.remove_connection(at, cause);
+    }
+
+    /// Returns the number of closing client connections and peer lanes whose output is not flushed yet.
+    pub(super) fn unflushed_count(&self) -> usize {
+        let ending = self.conns.iter().filter(|(at, conn)| {
+            let output = &self.effects.outs[*at];
+            (conn.is_closing() || output.ended.is_some()) && !output.out.is_empty()
+        });
+        let is_regrouping =
+            self.effects.lanes.has_group_frames_to_redirect() || self.shard.has_pending_redispatch(&self.effects);
+        ending.count()
+            + self.effects.reviews.client_count()
+            + self.effects.lanes.unacknowledged_lane_count()
+            + usize::from(is_regrouping)
+    }
+}

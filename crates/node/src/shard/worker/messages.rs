@@ -1,0 +1,96 @@
+//! Handles the messages that other threads put into the inbox of a shard.
+
+use super::*;
+
+impl Worker {
+    pub(super) fn drain_inbox(&mut self, now: Now) {
+        let mut messages = std::mem::take(&mut self.messages);
+        self.inbox.take(&mut messages);
+        self.inbox.suppress_wakes();
+        let earlier = self.effects.dirty.len();
+        for message in messages.drain(..) {
+            self.handle_shard_message(message, now);
+        }
+        self.defer_connacks(earlier, now);
+        self.messages = messages;
+    }
+
+    pub(super) fn handle_shard_message(&mut self, message: ShardMessage, now: Now) {
+        if let Some(waiting) = self.lending.waiting.as_mut().filter(|_| needs_replica(&message)) {
+            return waiting.push(message);
+        }
+        match message {
+            ShardMessage::Adopt(adopted) => self.adopt_connection(*adopted, now),
+            ShardMessage::Move(conn, login) => {
+                let at = self.insert_connection(*conn, now);
+                self.queue_login(at, login);
+            }
+            ShardMessage::PipeReady(at) => self.handle_pipe_ready(at),
+            ShardMessage::HandshakeEnded(conn, outcome) => self.handle_handshake_result(*conn, outcome, now),
+            ShardMessage::Forwards { from, mut frames, read_at } => {
+                let before = self.shard.stats().messages_sent;
+                self.handle_frames(from, &mut frames);
+                self.effects.latency.record_sibling_batch(read_at, self.shard.stats().messages_sent - before);
+                self.effects.recycle_batch(frames);
+            }
+            ShardMessage::LaneOut { peer, made } => {
+                let now = self.cluster_now(now);
+                if !self.effects.lanes.attach_outgoing(peer, *made, self.poll.registry(), now) {
+                    self.report_lost_lanes(vec![peer]);
+                }
+            }
+            ShardMessage::LaneIn(lane) => {
+                let (peer, mut frames) = (lane.peer, FrameBatch::default());
+                let at = self.cluster_now(now);
+                self.effects.lanes.attach_incoming(*lane, self.poll.registry(), at, &mut frames);
+                self.handle_frames(peer, &mut frames);
+            }
+            ShardMessage::AskAlive { peer } => self.effects.lanes.probe_liveness(peer),
+            ShardMessage::AwaitFlush(query) => self.effects.lanes.await_flush(query),
+            ShardMessage::Peer(change) => self.apply_peer_change(change, now),
+            ShardMessage::Handoff { from, bytes } => {
+                self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
+            }
+            ShardMessage::Replica(message) => self.send_to_replica(message, now),
+            ShardMessage::ReplicaTurnEnded => self.collect_replica_thread_result(now),
+            ShardMessage::Notices(notices) => self.handle_replica_notifications(notices, now),
+            ShardMessage::RoutesIn(REPLICA_ROUTES) => {
+                self.replicas_mut().map_or((), |replica| replica.on_routes_visible())
+            }
+            ShardMessage::RoutesIn(ticket) => {
+                self.effects.observers.unrouted.retain(|(other, _)| *other != ticket);
+                if !self.effects.release_output(ticket) {
+                    self.shard.on_routes_synced(ticket, now, &mut self.effects);
+                }
+            }
+            ShardMessage::Exclusive { ticket, granted } => {
+                self.shard.exclusive_answered(ticket, &granted, now, &mut self.effects);
+            }
+            ShardMessage::ExclusiveEnded { ticket, filter } => {
+                self.shard.end_exclusive_subscription(ticket, &filter, &mut self.effects);
+            }
+            ShardMessage::Release(ticket, reason) => {
+                self.shard.release_hold(ticket, reason, now, &mut self.effects);
+                self.release_outputs_after_write();
+                self.release_receipts(ticket, reason);
+            }
+            ShardMessage::Retained(tickets) => {
+                for ticket in tickets {
+                    self.shard.release_hold(ticket, Reason::Success, now, &mut self.effects);
+                }
+                self.confirm_receipts();
+            }
+            ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
+            ShardMessage::ChangesStored(changes) => self.record_changes_stored(changes),
+            ShardMessage::LoginChecked { connection, check, answer } => {
+                self.resume_checked_login(connection, check, Some(answer))
+            }
+            ShardMessage::AclAnswered(answered) => self.handle_acl_answers(*answered, now),
+            ShardMessage::Command(command) => self.execute_command(command, now),
+            ShardMessage::Observers(task) => self.run_observer_task(task),
+            ShardMessage::Client(command) => self.execute_client_command(command, now),
+            ShardMessage::Query(query) => query(self.view(now)),
+            ShardMessage::Stop => self.stopping = true,
+        }
+    }
+}
