@@ -539,3 +539,12 @@ pub(crate) fn withdraw_refused(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
     }
     kept
 }
+
+/// True if a proposal adds a subscription.
+pub(super) fn has_subscription(mut proposal: &[u8]) -> bool {
+    std::iter::from_fn(|| codec::take::<Request<'_>>(&mut proposal)).any(|request| match request {
+        Request::Session(_, update) | Request::Absent(_, update) => matches!(update, SessionUpdate::Subscribe(_)),
+        Request::Prepare(_, subscriptions) => !subscriptions.is_empty(),
+        _ => false,
+    })
+}

@@ -5,7 +5,7 @@ use consensus::JournaledBytes;
 use consensus::codec::{self, Raw};
 use serde::Deserialize;
 
-use super::request::{Publisher, Request, SessionUpdate};
+use super::request::{Publisher, Request};
 
 /// Appends one [`Request::Publish`] for each element of `ends`. Each message frame is `head` followed by that element.
 pub(crate) fn encode_publish_series<'a>(
@@ -27,15 +27,6 @@ pub(crate) fn encode_publish_series<'a>(
         out.extend_from_slice(&start);
         out.extend_from_slice(end);
     }
-}
-
-/// True if a proposal adds a subscription.
-pub(super) fn has_subscription(mut proposal: &[u8]) -> bool {
-    std::iter::from_fn(|| codec::take::<Request<'_>>(&mut proposal)).any(|request| match request {
-        Request::Session(_, update) | Request::Absent(_, update) => matches!(update, SessionUpdate::Subscribe(_)),
-        Request::Prepare(_, subscriptions) => !subscriptions.is_empty(),
-        _ => false,
-    })
 }
 
 /// Reads the requests of a proposal.

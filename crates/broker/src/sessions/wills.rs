@@ -42,8 +42,8 @@ impl Shard {
     /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        if !self.sessions.registry.is_from_split(client, claim) {
-            return;
+        if !self.sessions.registry.is_from_split(claim) {
+            return self.sessions.registry.forget_wills_before(client, claim);
         }
         if let Some(is_presumed) = self.sessions.registry.take_published_will(client) {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
@@ -208,12 +208,7 @@ impl Shard {
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
         let (message, started) = (will.message.view(), self.sessions.outbox.wills.started);
         let known = fx.retained_stamp(message.topic);
-        // In a two-node cluster, the other node may be back with newer retained messages before the Raft histories have
-        // merged.
-        let is_gone = will.is_presumed && !(self.sessions.outbox.is_alone && fx.interest().reaches_any_peer());
-        // A guest may get the will seconds after the other nodes, when its client is back on the same node.
-        let is_late = fx.epoch().0 > message.created.0 + LATE_MS;
-        let is_gone = is_gone && !(is_late && known.is_some_and(|known| known.unix_millis() > message.created.0));
+        let is_gone = will.is_presumed && !self.may_be_back(&message, known, fx);
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);
@@ -222,6 +217,15 @@ impl Shard {
         });
         let stamp = will.end.retained_will_stamp(&message, known, is_last);
         known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
+    }
+
+    /// True if the retained message with the timestamp `known` may be from after the return of a lost node.
+    fn may_be_back(&self, will: &MessageRef<'_>, known: Option<Stamp>, fx: &impl Effects) -> bool {
+        // In a two-node cluster, the other node may be back before the Raft histories have merged.
+        let awaits_merge = self.sessions.outbox.is_alone && fx.interest().reaches_any_peer();
+        // A guest may get the will seconds after the other nodes.
+        let is_late = fx.epoch().0 > will.created.0 + LATE_MS;
+        awaits_merge || (is_late && known.is_some_and(|known| known.unix_millis() > will.created.0))
     }
 
     /// Delivers a will from the Raft log to sessions in memory. The log has queued it for replicated sessions and their

@@ -227,18 +227,23 @@ impl ClaimRegistry {
         while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
     }
 
-    /// True if a client id claim is older than the end of the last network split. A later claim makes the record of its
-    /// client's will obsolete. A much later one shows that all claims from the split have arrived, and clears all records.
+    /// True if a client id claim is older than the end of the last network split.
     #[inline]
-    pub(crate) fn is_from_split(&mut self, client: &str, claim: Stamp) -> bool {
-        if !self.wills.is_empty() && !self.has_unreachable_peer() && claim >= self.reunited {
+    pub(crate) fn is_from_split(&self, claim: Stamp) -> bool {
+        claim < self.reunited
+    }
+
+    /// Takes a claim from after the last split, which makes the record of its client's will obsolete. A much later one shows
+    /// that all claims from the split have arrived, and clears all records.
+    #[inline]
+    pub(crate) fn forget_wills_before(&mut self, client: &str, claim: Stamp) {
+        if !self.wills.is_empty() && !self.has_unreachable_peer() {
             self.take_published_will(client);
             if claim.unix_millis() > self.reunited.unix_millis() + SKEW_MAX {
                 self.wills.clear();
                 self.wills.shrink_to_fit();
             }
         }
-        claim < self.reunited
     }
 
     /// Takes the record that a client's will was published during a network split. The value is true if the only cause was

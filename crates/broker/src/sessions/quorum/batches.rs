@@ -9,7 +9,7 @@ use mqtt::{Message, MessageRef, Now};
 use super::attachment::Attachment;
 use super::feed::FetchRequester;
 use super::group_outbox::GroupOutbox;
-use super::outbox::RaftOutbox;
+use super::outbox::{RaftOutbox, SlowedUntil};
 use super::wait::{AfterCommit, CommitWait};
 use crate::replica::log_position::LogPosition;
 use crate::replica::records::{self, Buffer};
@@ -213,7 +213,7 @@ impl RaftOutbox {
 
     pub(super) fn mark_confirmed(&mut self, group: SessionGroup, batch: u64) {
         self[group].mark_confirmed(batch);
-        self.slowed.retain(|(_, of), awaited| *of != group || *awaited > batch);
+        self.slowed.retain(|(_, of), awaited| *of != group || *awaited > SlowedUntil::Commit(batch));
     }
 
     /// Closes the current batch of a group, so that later requests go into a new batch.

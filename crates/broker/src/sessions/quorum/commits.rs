@@ -92,7 +92,10 @@ impl Shard {
             AfterCommit::Suback { id, codes } => self.suback_when_routes_known(slot, serial, id, codes, now, fx),
             AfterCommit::Unsuback { id, codes } => self.send_held_unsuback(slot, serial, id, &codes, now, fx),
             AfterCommit::ReleaseApplied(id) => self.release_claim(group, &id, serial, fx),
-            AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, group, now, fx),
+            AfterCommit::Read(of_client) => {
+                self.sessions.outbox.resume(of_client, group, serial);
+                self.resume_if_connected(slot, of_client, now, fx);
+            }
             AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, now, fx),
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
         }
@@ -179,9 +182,12 @@ impl Shard {
             AfterCommit::Release(id) | AfterCommit::ReleaseApplied(id) => {
                 return self.release_claim(group, id, serial, fx);
             }
-            AfterCommit::Read(serial) => return self.resume_after_applied(slot, *serial, group, now, fx),
+            &AfterCommit::Read(of_client) => {
+                self.sessions.outbox.resume(of_client, group, serial);
+                return self.resume_if_connected(slot, of_client, now, fx);
+            }
             AfterCommit::MissedGroups(key) => return drop(self.sessions.outbox.missed.end_wait(*key, group.into())),
-            AfterCommit::Refused => return self.resume_after_applied(slot, serial, group, now, fx),
+            AfterCommit::Refused => return self.resume_if_connected(slot, serial, now, fx),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
@@ -212,21 +218,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn resume_after_applied(
-        &mut self,
-        slot: u32,
-        serial: u64,
-        group: SessionGroup,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        // The pause of a division may have begun during this one, and lasts longer.
-        let outbox = &mut self.sessions.outbox;
-        let is_own = |wait: &CommitWait| matches!(wait.then, AfterCommit::Read(of) if of == serial);
-        if !group.is_part() && outbox.is_divided() && outbox.whole.waits.iter().any(is_own) {
-            return;
-        }
-        outbox.resume(serial, group);
+    fn resume_if_connected(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
             self.resume_after_ack(slot, conn, now, fx);
         }

@@ -10,6 +10,7 @@ use std::collections::{BTreeSet, VecDeque};
 use mqtt::Now;
 
 use super::feed::{FetchRequester, GroupReads};
+use super::order::WaitLimit;
 use super::outbox::RaftOutbox;
 use super::wait::{AfterCommit, CommitWait};
 use crate::effects::Effects;
@@ -37,21 +38,13 @@ impl Shard {
         let waits = self.sessions.outbox.whole.waits.iter();
         let publishes = waits.filter(|wait| matches!(wait.then, AfterCommit::Publish { .. }));
         let publishers: BTreeSet<(u32, u64)> = publishes.map(|wait| (wait.slot, wait.serial)).collect();
-        if !publishers.is_empty() {
-            self.sessions.outbox.push_extension(SessionGroup::WHOLE, &Extension::Barrier);
-        }
-        for (slot, of_client) in publishers {
-            let Some(conn) = self.clients.conn_with_serial(slot, of_client) else { continue };
-            fx.pause(conn);
-            // The pause lasts as long as a message may wait. It has a serial number of its own, so that its end refuses nothing.
-            let (setting, serial) = (self.clients[slot].zone.session_quorum_wait, self.clients.next_serial());
-            let (outbox, then) = (&mut self.sessions.outbox, AfterCommit::Read(of_client));
-            let (batch, until, is_patient) = (outbox.next_batch(), now.plus(short_wait_ms(setting)), setting.is_none());
-            outbox.pause(of_client, SessionGroup::WHOLE);
-            outbox.push_wait(
-                SessionGroup::WHOLE,
-                CommitWait { batch, slot, serial, since: now, until, is_patient, then },
-            );
+        for (slot, serial) in publishers {
+            if self.clients.conn_with_serial(slot, serial).is_some() {
+                // The pause lasts as long as a message may wait.
+                let setting = self.clients[slot].zone.session_quorum_wait;
+                let limit = WaitLimit { ms: short_wait_ms(setting), is_patient: setting.is_none() };
+                self.pause_reading(slot, SessionGroup::WHOLE, limit, now, fx);
+            }
         }
     }
 
@@ -97,8 +90,7 @@ impl Shard {
         outbox.full_buffers.clear();
         outbox.repeat_reads(reads);
         // A later message of a connection must not reach a session that a void one has missed.
-        let of_requests = void.iter().filter(|(_, wait)| !matches!(wait.then, AfterCommit::Read(_)));
-        let serials = Vec::from_iter(of_requests.map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
+        let serials = Vec::from_iter(void.iter().map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
         for part in SessionGroups::PARTS.iter().filter(|_| !serials.is_empty()) {
             void.extend(outbox.withdraw(part, &serials).into_iter().map(|wait| (part, wait)));
         }

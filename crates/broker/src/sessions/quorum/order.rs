@@ -14,6 +14,18 @@ use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
 use crate::shard::Shard;
 
+/// The time after which a wait for all nodes ends anyway.
+#[derive(Clone, Copy)]
+pub(super) struct WaitLimit {
+    pub ms: u64,
+    /// See [`CommitWait::is_patient`].
+    pub is_patient: bool,
+}
+
+impl WaitLimit {
+    const LAG: WaitLimit = WaitLimit { ms: LAG_MS, is_patient: false };
+}
+
 impl Shard {
     /// Stops reading from a new connection until all nodes have applied the will of the previous one, in each group that wants
     /// it.
@@ -47,15 +59,27 @@ impl Shard {
 
     /// Stops reading from a client until all nodes have applied the requests to these groups that were made so far.
     pub(super) fn pause_until_applied_in(&mut self, slot: u32, groups: SessionGroups, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let (&State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
         for group in self.sessions.outbox.resolve(groups).iter() {
             if self.sessions.outbox[group].is_ready() {
-                fx.pause(conn);
-                self.sessions.outbox.pause(serial, group);
-                self.run_when_applied_by_all(group, slot, AfterCommit::Read(serial), now);
+                self.pause_reading(slot, group, WaitLimit::LAG, now, fx);
             }
         }
+    }
+
+    /// The same for one group, which need not have a leader.
+    pub(super) fn pause_reading(
+        &mut self,
+        slot: u32,
+        group: SessionGroup,
+        limit: WaitLimit,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        let (&State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
+        fx.pause(conn);
+        let wait = self.run_when_applied_by_all(group, slot, AfterCommit::Read(serial), limit, now);
+        self.sessions.outbox.pause(serial, group, wait);
     }
 
     /// Keeps a client id claimed until all nodes have applied its will from the Raft logs of these groups. A CONNECT on another
@@ -67,7 +91,8 @@ impl Shard {
         now: Now,
     ) -> &mut PendingClaimRelease {
         for group in groups.iter() {
-            let serial = self.run_when_applied_by_all(group, 0, AfterCommit::ReleaseApplied(Arc::clone(&id)), now);
+            let then = AfterCommit::ReleaseApplied(Arc::clone(&id));
+            let serial = self.run_when_applied_by_all(group, 0, then, WaitLimit::LAG, now);
             self.sessions.outbox.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
         }
         self.sessions.outbox.releasing.entry(id).or_default()
@@ -75,11 +100,18 @@ impl Shard {
 
     /// Runs `then` when all nodes have applied this shard's requests to a group so far. The wait gets its own serial number,
     /// which is returned, so that its timeout refuses no connection.
-    fn run_when_applied_by_all(&mut self, group: SessionGroup, slot: u32, then: AfterCommit, now: Now) -> u64 {
-        let (serial, until, outbox) = (self.clients.next_serial(), now.plus(LAG_MS), &mut self.sessions.outbox);
+    fn run_when_applied_by_all(
+        &mut self,
+        group: SessionGroup,
+        slot: u32,
+        then: AfterCommit,
+        WaitLimit { ms, is_patient }: WaitLimit,
+        now: Now,
+    ) -> u64 {
+        let (serial, until, outbox) = (self.clients.next_serial(), now.plus(ms), &mut self.sessions.outbox);
         outbox.push_extension(group, &Extension::Barrier);
         let batch = outbox.next_batch();
-        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
+        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
         serial
     }
 

@@ -49,6 +49,15 @@ pub(crate) struct WillCopies {
     pub started: Stamp,
 }
 
+/// The end of a connection's back-pressure. A greater value outlasts a smaller one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SlowedUntil {
+    /// The batch with this number is committed.
+    Commit(u64),
+    /// The wait with this serial number has ended.
+    EndOfWait(u64),
+}
+
 /// Indexing by a [`SessionGroup`] gives the outbox of that group. An undivided shard has only that of the whole.
 #[derive(Default)]
 pub(crate) struct RaftOutbox {
@@ -70,8 +79,8 @@ pub(crate) struct RaftOutbox {
     pub(super) dropped_at: u64,
     /// The groups in which no further message like the last published one fits.
     pub(super) saturated: SessionGroups,
-    /// Connections under back-pressure, by serial number and group, each with the batch that it waits for.
-    pub(super) slowed: BTreeMap<(u64, SessionGroup), u64>,
+    /// Connections under back-pressure, by serial number and group.
+    pub(super) slowed: BTreeMap<(u64, SessionGroup), SlowedUntil>,
     pub(in crate::sessions) missed: MissedGroups,
     pub full_buffers: BTreeSet<Arc<str>>,
     pub fetches: MessageFetches,

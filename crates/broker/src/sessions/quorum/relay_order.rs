@@ -197,15 +197,18 @@ impl Shard {
         if let State::Connected { conn, .. } = client.state {
             fx.pause(conn);
         }
-        self.sessions.outbox.pause(serial, source);
         let until = now.plus(LAG_MS);
-        self.await_relays(targets, RelayWait { slot, serial, source, until, held, barriers, ticket: None });
+        let number =
+            self.await_relays(targets, RelayWait { slot, serial, source, until, held, barriers, ticket: None });
+        self.sessions.outbox.pause(serial, source, number);
     }
 
-    fn await_relays(&mut self, targets: SessionGroups, wait: RelayWait) {
+    /// Returns the number of the wait.
+    fn await_relays(&mut self, targets: SessionGroups, wait: RelayWait) -> u64 {
         let (shard, number) = (self.subscriptions.destination.number(), self.clients.next_serial());
         self.push_relay_request(wait.source, RelayRequest::Await { targets, shard, number });
         self.sessions.relays.waits.insert(number, wait);
+        number
     }
 
     pub(super) fn push_relay_request(&mut self, group: SessionGroup, request: RelayRequest<'_>) {

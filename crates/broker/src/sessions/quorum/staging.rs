@@ -5,7 +5,7 @@
 
 use mqtt::{Message, QoS};
 
-use super::outbox::RaftOutbox;
+use super::outbox::{RaftOutbox, SlowedUntil};
 use super::staged::StagedMessage;
 use crate::drops::DropReason;
 use crate::replica::log_position::LogPosition;
@@ -305,8 +305,8 @@ impl RaftOutbox {
 
     /// Keeps a connection under back-pressure until the group has committed the current batch.
     pub(super) fn slow_down_in(&mut self, serial: u64, group: SessionGroup) {
-        let next = self.next_batch();
-        let awaited = self.slowed.entry((serial, group)).or_default();
+        let next = SlowedUntil::Commit(self.next_batch());
+        let awaited = self.slowed.entry((serial, group)).or_insert(next);
         *awaited = next.max(*awaited);
     }
 
@@ -316,12 +316,32 @@ impl RaftOutbox {
         !self.slowed.is_empty() && first().is_some_and(|((of, _), _)| *of == serial)
     }
 
-    /// Keeps a connection under back-pressure until [`RaftOutbox::resume`] for the same group.
-    pub fn pause(&mut self, serial: u64, group: SessionGroup) {
-        self.slowed.insert((serial, group), u64::MAX);
+    /// Keeps a connection under back-pressure until the wait with this number ends. It replaces an earlier wait in the group.
+    pub fn pause(&mut self, serial: u64, group: SessionGroup, wait: u64) {
+        self.slowed.insert((serial, group), SlowedUntil::EndOfWait(wait));
     }
 
-    pub fn resume(&mut self, serial: u64, group: SessionGroup) {
-        self.slowed.remove(&(serial, group));
+    pub fn resume(&mut self, serial: u64, group: SessionGroup, wait: u64) {
+        if self.slowed.get(&(serial, group)) == Some(&SlowedUntil::EndOfWait(wait)) {
+            self.slowed.remove(&(serial, group));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_pauses_that_overlap_only_the_later_one_lets_the_client_read() {
+        let (mut outbox, client, group) = (RaftOutbox::default(), 7, SessionGroup::WHOLE);
+        outbox.pause(client, group, 8);
+        outbox.pause(client, group, 9);
+        outbox.slow_down_in(client, group);
+        outbox.mark_confirmed(group, outbox.next_batch());
+        outbox.resume(client, group, 8);
+        assert!(outbox.is_slowed(client));
+        outbox.resume(client, group, 9);
+        assert!(!outbox.is_slowed(client));
     }
 }

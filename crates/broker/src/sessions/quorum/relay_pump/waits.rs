@@ -12,15 +12,15 @@ use crate::shard::Shard;
 impl Shard {
     pub(in crate::sessions::quorum) fn on_relays_drained(&mut self, number: u64, now: Now, fx: &mut impl Effects) {
         if let Some(wait) = self.sessions.relays.waits.remove(&number) {
-            self.end_relay_wait(wait, now, fx);
+            self.end_relay_wait(number, wait, now, fx);
         }
     }
 
     /// Ends the waits whose deadline is at or before `until`. Their messages may then arrive out of order.
     pub(super) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
-            let wait = first.remove();
-            self.end_relay_wait(wait, now, fx);
+            let (number, wait) = first.remove_entry();
+            self.end_relay_wait(number, wait, now, fx);
         }
     }
 
@@ -32,19 +32,19 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let is_over = |_: &u64, wait: &mut RelayWait| wait.held.is_some() && serials.contains(&wait.serial);
-        for (_, wait) in self.sessions.relays.waits.extract_if(.., is_over).collect::<Vec<_>>() {
-            self.end_relay_wait(wait, now, fx);
+        for (number, wait) in self.sessions.relays.waits.extract_if(.., is_over).collect::<Vec<_>>() {
+            self.end_relay_wait(number, wait, now, fx);
         }
     }
 
-    fn end_relay_wait(&mut self, wait: RelayWait, now: Now, fx: &mut impl Effects) {
+    fn end_relay_wait(&mut self, number: u64, wait: RelayWait, now: Now, fx: &mut impl Effects) {
         let RelayWait { slot, serial, source, held, barriers, ticket, .. } = wait;
         if let Some(held) = held {
             self.release_held_message(slot, serial, *held, now, fx);
         }
         match ticket {
             Some(ticket) => _ = self.end_ack_wait(ticket, Reason::Success, fx),
-            None => self.sessions.outbox.resume(serial, source),
+            None => self.sessions.outbox.resume(serial, source, number),
         }
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
             self.pause_until_applied_in(slot, barriers, now, fx);
