@@ -127,13 +127,14 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     fs::write(&switch, "").unwrap();
     let lost = unique(2, 20_000);
     node.client("p").retain("lost", &lost);
-    until("the alarm is raised", || alarms(&node) == ["disk_sync_failed"]);
+    // Any later write fails too, and raises `disk_write_failed` until the disk works again.
+    until("the alarm is raised", || alarms(&node).contains(&"disk_sync_failed".to_owned()));
     fs::remove_file(&switch).unwrap();
     let part = &lost.as_bytes()[10_000..10_064];
     until("it is written again", || offsets(&retained_log(&node), part).len() > 1);
     node.client("p").retain("after", "here");
     // A sync that succeeds does not prove that the disk is intact.
-    assert_eq!(alarms(&node), ["disk_sync_failed"]);
+    until("only the alarm of the sync is left", || alarms(&node) == ["disk_sync_failed"]);
     node.ctl(&["alarms", "deactivate", "disk_sync_failed"]).ok();
     assert!(alarms(&node).is_empty());
     // The pages of the first attempt are not on the disk.
