@@ -5,7 +5,7 @@ use super::Group;
 use crate::frame::Frame;
 use crate::lineage::{ANCESTORS_MAX, LogPrefix};
 use crate::notes::JournalNotes;
-use crate::{Division, Ending, Event, Fork, LogEnd, Machine, Now, codec};
+use crate::{Division, Ending, Event, Fork, LogEnd, Machine, NodeKey, Now, codec};
 
 /// Milliseconds for which a replica waits for the last entry, which may be in flight.
 const LAST_ENTRY_MS: u64 = 1_000;
@@ -61,6 +61,15 @@ impl<M: Machine, T> Group<M, T> {
         if self.log_end.is_none() && end.ancestors.len() <= ANCESTORS_MAX {
             (self.log_end, self.awaits_end_until) = (Some(end.clone()), now.at + LAST_ENTRY_MS);
         }
+    }
+
+    /// True if this leader knows that a node has all applied entries, or no replica. A node that lacks some may never get the
+    /// last entry, as the leader sends nothing after the end.
+    pub fn is_replicated_to(&self, node: NodeKey) -> bool {
+        self.engine.as_ref().filter(|engine| engine.is_leader()).is_some_and(|engine| {
+            let mut replicas = engine.log().replicas.all().filter(|id| id.node() == node);
+            replicas.all(|id| engine.match_index(id) >= engine.applied)
+        })
     }
 
     /// Takes the proposals that [`Machine::salvage`] has saved, for the groups that continue this one.

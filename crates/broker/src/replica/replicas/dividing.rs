@@ -26,8 +26,8 @@ use crate::replica::session_group::{SessionGroup, SessionGroups};
 use crate::replica::sessions::Sessions;
 use crate::routing::routes::{Change, Destination};
 
-/// Milliseconds for which the leader waits for the `Closed` of a running node. The clients of that node have to reconnect
-/// afterwards.
+/// Milliseconds for which the leader waits until a running node has sent `Closed` and has all entries. The clients of that
+/// node have to reconnect afterwards.
 const CLOSE_MS: u64 = 3_000;
 /// A node that misses `End` drops its copy of the messages, which may be the only intact one. So an only voter waits for a second
 /// one: before `Begin` without a limit, and afterwards for so many milliseconds, as clients wait too.
@@ -213,9 +213,10 @@ impl Replicas {
             DivisionProgress::Undivided if !awaits_voter => DivideStep::Begin,
             DivisionProgress::Closing(closed) if !closed.contains(&node) && has_closed => DivideStep::Closed,
             DivisionProgress::Closing(closed) if closed.contains(&node) && whole.is_leader(now) == Some(true) => {
-                let awaits_closed = !whole.running.iter().all(|node| closed.contains(node));
+                let is_ready = |node: &NodeKey| closed.contains(node) && whole.group.is_replicated_to(*node);
+                let awaits_node = !whole.running.iter().all(is_ready);
                 let waited = now.at.saturating_sub(self.division.since);
-                if (awaits_closed && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
+                if (awaits_node && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
                     return;
                 }
                 DivideStep::End

@@ -198,6 +198,25 @@ fn a_node_that_misses_the_end_refuses_its_void_requests_and_gets_its_replicas_ba
 }
 
 #[test]
+fn the_end_waits_for_a_node_that_lacks_the_last_entries() {
+    let nodes = undivided(3);
+    let mut consumer = device(&nodes[2], "device");
+    consumer.subscribe("t", 1);
+    // The second node closes last, and the third one does not get that entry.
+    nodes[1].hold_syncs();
+    nodes[0].divide().unwrap();
+    nodes.until("the node knows of the division", || nodes[2].division_stage() == DivisionStage::Closing);
+    nodes.wait(20);
+    nodes.delay_frames(0, 2);
+    nodes[1].release_syncs();
+    nodes.wait(2_000);
+    nodes.release_frames();
+    nodes.is_divided();
+    publish(&nodes[0], 1..=3);
+    gets(&nodes[1], &mut consumer, 1..=3);
+}
+
+#[test]
 fn a_later_message_does_not_overtake_one_that_the_end_makes_void() {
     let nodes = undivided(3);
     absent(&nodes[0], "device", "t", 1);
