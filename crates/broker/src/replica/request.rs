@@ -276,6 +276,9 @@ pub(crate) enum WillRequest<'a> {
     /// Another Raft history has treated `node` as lost for `for_ms` milliseconds. That history knew the sessions that were
     /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
+    /// The connection has ended at this [`crate::clients::will::ConnectionEnd::Seen`] time, but its copy has to stay until other
+    /// groups have the will. Only parts get this request.
+    Ended { id: &'a str, stamp: u64, time: u64 },
 }
 
 /// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].

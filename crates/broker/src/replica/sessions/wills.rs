@@ -162,6 +162,12 @@ impl Sessions {
                     wills.remove(id);
                 }
             }
+            WillRequest::Ended { id, stamp, time } => {
+                if let Some(mut copy) = wills.copies.get(id).filter(|copy| copy.stamp == stamp).cloned() {
+                    ConnectionEnd::Seen(time).store_in_will(&mut copy.message.0);
+                    wills.insert(id.into(), copy);
+                }
+            }
             WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
                 wills.published.insert(node, stamp);
                 // Keep two kinds of wills. A will with timestamp 0 belongs to no connection, so the other Raft history did

@@ -6,7 +6,7 @@ use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, ConnId, DisconnectedSession, State};
-use crate::clients::will::RETURN_SECS;
+use crate::clients::will::{ConnectionEnd, RETURN_SECS};
 use crate::effects::Effects;
 use crate::observers::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
 use crate::sessions::calls::changes::Changed;
@@ -65,6 +65,8 @@ impl Shard {
         if client.will.is_some() {
             self.stamp_will_end(slot, fx);
         }
+        let will = self.clients[slot].will.as_ref();
+        let kept_copy = kept_copy.map(|copy| (copy, will.map(|will| ConnectionEnd::from_will(&will.message))));
         self.apply_zone_expiry(slot, now, fx);
         let client = &mut self.clients[slot];
         let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
@@ -90,8 +92,8 @@ impl Shard {
         self.session_changed(slot, Changed::State);
         self.expire_disconnected(slot, end, now, fx);
         self.clients.arm_timer(slot);
-        if let Some(copy) = kept_copy {
-            self.sessions.outbox.remove_will_copy_after(staged, copy);
+        if let Some((copy, end)) = kept_copy {
+            self.sessions.outbox.remove_will_copy_after(staged, copy, end);
         }
     }
 

@@ -5,6 +5,7 @@ use mqtt::Now;
 
 use super::outbox::{RaftOutbox, WillCopyKey};
 use crate::clients::client::Client;
+use crate::clients::will::ConnectionEnd;
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
 use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};
@@ -109,11 +110,21 @@ impl RaftOutbox {
         None
     }
 
-    /// Removes a copy once the messages after the `staged_count` of `mark` are committed.
-    pub(in crate::sessions) fn remove_will_copy_after(&mut self, mark: u64, copy: WillCopyKey) {
+    /// Removes a copy once the messages after the `staged_count` of `mark` are committed. Meanwhile the copy gets the `end` of
+    /// its connection. After a loss of this node, it would otherwise replace the retained messages of all the time until then.
+    pub(in crate::sessions) fn remove_will_copy_after(
+        &mut self,
+        mark: u64,
+        copy: WillCopyKey,
+        end: Option<ConnectionEnd>,
+    ) {
         let Some(position) = self.position_since(mark).filter(|position| !self.is_lost(*position)) else {
             return self.push_will_removal(&copy);
         };
+        if let Some(ConnectionEnd::Seen(time)) = end {
+            let ended = WillRequest::Ended { id: &copy.id, stamp: copy.stamp, time };
+            self.push_lazy_extension(self.group_of(&copy.id), &Extension::Will(ended));
+        }
         let ending = &mut self.wills.ending;
         match ending.iter_mut().find(|queue| queue.front().is_some_and(|(first, _)| first.groups == position.groups)) {
             Some(queue) => queue.push_back((position, copy)),

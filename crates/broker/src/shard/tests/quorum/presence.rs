@@ -352,3 +352,27 @@ fn a_will_from_an_earlier_split_ends_no_later_connection_when_a_node_returns() {
     nodes[1].thaw();
     assert_eq!(new.packet_within(1_000), None);
 }
+
+#[test]
+fn a_will_that_waits_for_a_group_without_a_quorum_keeps_the_time_of_its_connection() {
+    let nodes = quorum_with(6, Config::divided);
+    let dead = &nodes.voters_of(main_group())[..2];
+    let running: Vec<usize> = (0..nodes.len()).filter(|n| !dead.contains(n)).collect();
+    let (first, second) = (running[0], running[1]);
+    let survives =
+        |group: &SessionGroup| nodes.voters_of(*group).iter().filter(|n| running[1..].contains(n)).count() > 1;
+    let intact = SessionGroups::PARTS.iter().find(survives).expect("the groups have different voters");
+    absent(&nodes[second], &id_in(main_group(), "sink"), "state", 1);
+    let old = online(&nodes[first], &id_in(intact, "old"), 0);
+    nodes.wait(1_000);
+    dead.iter().for_each(|n| nodes[*n].kill());
+    nodes.wait(10_000);
+    drop(old);
+    nodes.wait(1_000);
+    let mut new = nodes[second].client(&id_in(intact, "new"));
+    new.retain_at_most_once("state", "online");
+    nodes.wait(3_000);
+    nodes[first].kill();
+    dead.iter().for_each(|n| _ = nodes[*n].start());
+    all_show(&nodes, "online", "after the loss of the first node");
+}
