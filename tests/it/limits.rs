@@ -438,7 +438,8 @@ fn a_client_that_reads_nothing_is_disconnected_after_the_send_timeout() {
     let payload = "x".repeat(60_000);
     let from = Instant::now();
     until("the deaf one is closed", || {
-        writer.send(&format!("30 * 't' \"{payload}\"")).alive();
+        // The kernel takes megabytes, and a busy machine runs few commands within the limit.
+        (0..10).for_each(|_| _ = writer.send(&format!("30 * 't' \"{payload}\"")).alive());
         node.ctl(&["listeners"]).ok().contains("{send_timeout,1}")
     });
     assert!(from.elapsed() >= Duration::from_secs(1));

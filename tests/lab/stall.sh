@@ -9,7 +9,8 @@ for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join "$(
 status_has() { ctl s1 durable status | grep -q "$1"; }
 all_vote() { ctl s1 durable status --json | jq -e 'all(.nodes[].replica | (.groups // [.])[]; .voters | length == 3)'; }
 until_ok 20 all_vote
-client() { LAB_TIMEOUT=100 on "$1" "mosquitto_$2" -h "$(mqtt_host)" -q 1 "${@:3}"; }
+# The subscribers live as long as the test, whose writes take minutes on a busy disk.
+client() { LAB_TIMEOUT=900 on "$1" "mosquitto_$2" -h "$(mqtt_host)" -q 1 "${@:3}"; }
 
 client s1 sub -i sink -c -t large -F %l >"$DIR/sink" &
 client s1 sub -t will >"$DIR/wills" &
