@@ -13,9 +13,6 @@ DIR=$TARGET_DIR/lab/$$
 # Settings for tests of sessions in memory, as a file of EMQ X 4.4 has them.
 IN_MEMORY=(mqtt.session_durability=memory zone.external.max_mqueue_len=1000 zone.external.max_mqueue_bytes=0)
 
-# Names the command that has ended a test without a message of its own.
-trap 'echo "FAILED: status $? in line $LINENO of ${BASH_SOURCE[0]}: $BASH_COMMAND" >&2' ERR
-
 skip() { echo "$*"; exit 77; }
 
 # With SESSION_GROUPS=12 each node gets `mqtt.session_groups = 12`.
@@ -38,6 +35,8 @@ lab() {
 end_lab() {
 	local rc=$? d
 	if ((rc != 0 && rc != 77)); then
+		# In a trap, this is the command that has ended the script.
+		[[ $BASH_COMMAND == exit* ]] || echo "FAILED: status $rc of: $BASH_COMMAND"
 		for d in "$DIR"/*/log; do
 			echo "---- $d"
 			tail -q -n 15 "$d"/*.log* 2>/dev/null || true

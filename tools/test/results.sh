@@ -22,7 +22,10 @@ finish() {
 	print_stages "stages of the tests"
 	((${#causes[@]} == 0)) || printf '%s\n' "${causes[@]}"
 	{
-		awk -F '\t' '$1 == "FAIL" {print "failed: " $3}' "$logs/times"
+		awk -F '\t' '$1 == "FAIL" {print $3}' "$logs/times" | while read -r name; do
+			echo "failed: $name"
+			grep -ahs -m 2 '^FAILED: ' "$(log_of "$name")" | sed 's/^/  | /' || true
+		done
 		echo "$(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped"
 	} | tee "$logs/result"
 	exit $(($(count FAIL) > 0))
