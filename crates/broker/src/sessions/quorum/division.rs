@@ -90,7 +90,8 @@ impl Shard {
         outbox.full_buffers.clear();
         outbox.repeat_reads(reads);
         // A later message of a connection must not reach a session that a void one has missed.
-        let serials = Vec::from_iter(void.iter().map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
+        let of_requests = void.iter().filter(|(_, wait)| !matches!(wait.then, AfterCommit::Read(_)));
+        let serials = Vec::from_iter(of_requests.map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
         for part in SessionGroups::PARTS.iter().filter(|_| !serials.is_empty()) {
             void.extend(outbox.withdraw(part, &serials).into_iter().map(|wait| (part, wait)));
         }
