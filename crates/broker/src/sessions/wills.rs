@@ -42,7 +42,7 @@ impl Shard {
     /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        if !self.sessions.registry.is_from_split(claim) {
+        if !self.sessions.registry.has_reunited_since(claim) {
             return self.sessions.registry.forget_wills_before(client, claim);
         }
         if let Some(is_presumed) = self.sessions.registry.take_published_will(client) {

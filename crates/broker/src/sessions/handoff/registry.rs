@@ -116,6 +116,8 @@ impl ClaimRegistry {
         !self.out_of_reach.is_empty()
     }
 
+    /// True if a client id claim is older than the end of the last network split.
+    #[inline]
     pub(crate) fn has_reunited_since(&self, claim: Stamp) -> bool {
         claim < self.reunited
     }
@@ -225,12 +227,6 @@ impl ClaimRegistry {
 
     fn forget_old_wills(&mut self, now: Epoch) {
         while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
-    }
-
-    /// True if a client id claim is older than the end of the last network split.
-    #[inline]
-    pub(crate) fn is_from_split(&self, claim: Stamp) -> bool {
-        claim < self.reunited
     }
 
     /// Takes a claim from after the last split, which makes the record of its client's will obsolete. A much later one shows
