@@ -21,6 +21,7 @@ use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
 use crate::sessions::handoff::held_wills::HeldWill;
 use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::handoff::registry::PublishedWill;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
@@ -42,10 +43,13 @@ impl Shard {
     /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        if !self.sessions.registry.has_reunited_since(claim) {
+        let Some(returned) = self.sessions.registry.return_after(peer, claim) else {
             return self.sessions.registry.forget_wills_before(client, claim);
-        }
-        if let Some(is_presumed) = self.sessions.registry.take_published_will(client) {
+        };
+        // A claim also seems old if the peer's clock is behind. For a Raft log that runs alone, the split ends only with the merge.
+        let is_false = |will: &PublishedWill| will.may_precede(returned) || self.sessions.outbox.is_alone;
+        let will = self.sessions.registry.take_published_will(client).filter(is_false);
+        if let Some(PublishedWill { is_presumed, .. }) = will {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.
@@ -185,7 +189,8 @@ impl Shard {
         let (message, staged) =
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.sessions.outbox.staged_count);
         if self.sessions.registry.has_unreachable_peer() {
-            self.sessions.registry.record_published_will(client.as_bytes(), false);
+            let will = PublishedWill { at: message.created, is_presumed: false };
+            self.sessions.registry.record_published_will(client.as_bytes(), will);
         } else if fx.interest().reaches_any_peer() {
             self.sessions.registry.record_recent_will(client.as_bytes(), message.created);
         }
@@ -237,10 +242,15 @@ impl Shard {
         if self.sessions.registry.has_unreachable_peer() || is_presumed {
             // The Raft log closes only the connection that it considers lost. A newer retained message may come from another
             // connection of the client.
-            let is_later =
-                |known: Stamp| matches!(will.end, ConnectionEnd::Silent(_)) && !will.end.may_have_been_open_at(known);
+            let is_later = |known: Stamp| match will.end {
+                ConnectionEnd::Silent(_) => !will.end.may_have_been_open_at(known),
+                // This process has never heard the other node, which may have served the client in a history of its own.
+                ConnectionEnd::Open(_) => self.sessions.outbox.is_alone,
+                ConnectionEnd::Seen(_) => false,
+            };
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
-            self.sessions.registry.record_published_will(message.publisher, is_presumed && !has_later_value);
+            let will = PublishedWill { at: fx.epoch(), is_presumed: is_presumed && !has_later_value };
+            self.sessions.registry.record_published_will(message.publisher, will);
         }
         if let Ok(client) = str::from_utf8(message.publisher)
             && let Some((peer, claim)) = self.sessions.registry.owner(client).filter(|_| self.sessions.outbox.is_alone)

@@ -3,7 +3,7 @@
 
 use cluster::Stamp;
 use cluster::replica::SKEW_MAX;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -47,14 +47,29 @@ pub struct ClaimRegistry {
     /// Client ids whose last session has ended on this shard while an unreachable node has an older session. Each has the
     /// claim of that last session and its encoded [`crate::clients::ownership::Claimant`].
     ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
-    /// Hashes of the client ids whose wills were published while a node was unreachable. The value is true if the will was
-    /// published only because the client's node was lost.
-    wills: HashMap<u64, bool, FixedState>,
+    /// Hashes of the client ids whose wills were published while a node was unreachable.
+    wills: HashMap<u64, PublishedWill, FixedState>,
     /// Times and client id hashes of other recently published wills, the oldest first. A network split may have begun
     /// unnoticed.
     recent_wills: VecDeque<(Epoch, u64)>,
     /// The time at which a node last became reachable again.
     reunited: Stamp,
+    /// The same for each peer.
+    returns: BTreeMap<Destination, Stamp>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct PublishedWill {
+    pub at: Epoch,
+    /// True if the only cause was the loss of the client's node.
+    pub is_presumed: bool,
+}
+
+impl PublishedWill {
+    /// True if this node may have lacked the claims of a peer that has returned at that time. Both times are of this node.
+    pub fn may_precede(self, returned: Stamp) -> bool {
+        self.at.0 <= returned.unix_millis() + UNNOTICED_MS
+    }
 }
 
 struct PeerClaim {
@@ -75,6 +90,7 @@ impl ClaimRegistry {
             wills: HashMap::with_hasher(FixedState::with_seed(seed)),
             recent_wills: VecDeque::new(),
             reunited: Stamp::default(),
+            returns: BTreeMap::new(),
         }
     }
 
@@ -116,7 +132,13 @@ impl ClaimRegistry {
         !self.out_of_reach.is_empty()
     }
 
-    /// True if a client id claim is older than the end of the last network split.
+    /// The time at which a peer has last become reachable, if its claim is older than that.
+    #[inline]
+    pub(crate) fn return_after(&self, peer: Destination, claim: Stamp) -> Option<Stamp> {
+        self.returns.get(&peer).copied().filter(|returned| claim < *returned)
+    }
+
+    /// True if a claim of this node is older than the end of the last network split.
     #[inline]
     pub(crate) fn has_reunited_since(&self, claim: Stamp) -> bool {
         claim < self.reunited
@@ -133,6 +155,7 @@ impl ClaimRegistry {
     /// list while the peer is marked as absent.
     pub(crate) fn record_peer_return(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
         self.reunited = now;
+        self.returns.insert(destination, now);
         let of_destination =
             self.claims.iter().filter(|e| e.destination == destination && !self.masked.contains(&destination));
         let mut back: Vec<_> = of_destination.map(|e| (e.client.clone(), e.stamp)).collect();
@@ -142,6 +165,7 @@ impl ClaimRegistry {
 
     /// Removes the claims of a peer that has left the cluster.
     pub fn remove_peer(&mut self, destination: Destination) {
+        self.returns.remove(&destination);
         self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);
@@ -201,10 +225,10 @@ impl ClaimRegistry {
     }
 
     /// Records that a will was published whose client may be connected to an unreachable node.
-    pub(crate) fn record_published_will(&mut self, client: &[u8], is_presumed: bool) {
+    pub(crate) fn record_published_will(&mut self, client: &[u8], will: PublishedWill) {
         let client = self.hasher.hash_one(client);
         if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
-            self.wills.insert(client, is_presumed);
+            self.wills.insert(client, will);
         }
     }
 
@@ -216,20 +240,22 @@ impl ClaimRegistry {
         }
     }
 
-    /// Marks the recent wills as published during a network split that was just noticed. False if there are none.
+    /// Marks the recent wills as published during a network split that was just noticed. False if there are none, also
+    /// among those that were marked for another peer.
     pub(crate) fn assign_recent_wills_to_split(&mut self, at: Epoch) -> bool {
         self.forget_old_wills(at);
         let recent = std::mem::take(&mut self.recent_wills);
         let room = ENDED_MAX.saturating_sub(self.wills.len());
-        self.wills.extend(recent.iter().take(room).map(|(_, client)| (*client, false)));
-        !recent.is_empty()
+        let will = PublishedWill { at, is_presumed: false };
+        self.wills.extend(recent.iter().take(room).map(|(_, client)| (*client, will)));
+        self.wills.values().any(|will| at.0.abs_diff(will.at.0) <= UNNOTICED_MS)
     }
 
     fn forget_old_wills(&mut self, now: Epoch) {
         while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
     }
 
-    /// Takes a claim from after the last split, which makes the record of its client's will obsolete. A much later one shows
+    /// Takes a claim that no split has held back, which makes the record of its client's will obsolete. A much later one shows
     /// that all claims from the split have arrived, and clears all records.
     #[inline]
     pub(crate) fn forget_wills_before(&mut self, client: &str, claim: Stamp) {
@@ -242,9 +268,9 @@ impl ClaimRegistry {
         }
     }
 
-    /// Takes the record that a client's will was published during a network split. The value is true if the only cause was
-    /// the loss of the client's node. The will's subscribers have missed the client's later messages on the other side.
-    pub(crate) fn take_published_will(&mut self, client: &str) -> Option<bool> {
+    /// Takes the record that a client's will was published during a network split. The will's subscribers have missed the
+    /// client's later messages on the other side.
+    pub(crate) fn take_published_will(&mut self, client: &str) -> Option<PublishedWill> {
         self.wills.remove(&self.hasher.hash_one(client.as_bytes()))
     }
 
@@ -277,6 +303,14 @@ impl ClaimRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_recent_will_counts_for_each_peer_that_reports_the_same_split() {
+        let mut registry = ClaimRegistry::new(1);
+        registry.record_recent_will(b"device", Epoch(1_000));
+        let reports = [2_000, 2_100, 9_000].map(|at| registry.assign_recent_wills_to_split(Epoch(at)));
+        assert_eq!(reports, [true, true, false]);
+    }
 
     #[test]
     fn the_reachable_peer_with_the_newest_claim_is_the_owner() {

@@ -354,6 +354,27 @@ fn a_will_from_an_earlier_split_ends_no_later_connection_when_a_node_returns() {
 }
 
 #[test]
+fn the_absence_of_a_third_node_ends_no_connection_on_a_node_whose_clock_is_behind() {
+    for is_back in [false, true] {
+        let nodes = quorum(3);
+        nodes[0].kill();
+        nodes[0].set_clock_ahead(40_000);
+        nodes[0].start();
+        nodes.wait(6_000);
+        let connect = |node: usize| nodes[node].connect("device").will("state", "offline").open();
+        let old = connect(0);
+        nodes.cut(&[2]);
+        nodes.wait(2 * SILENT_MS);
+        drop(old);
+        nodes.wait(500);
+        if is_back {
+            nodes.heal();
+        }
+        assert_eq!(connect(1).packet_within(1_000), None, "the third node is back: {is_back}");
+    }
+}
+
+#[test]
 fn a_will_that_waits_for_a_group_without_a_quorum_keeps_the_time_of_its_connection() {
     let nodes = quorum_with(6, Config::divided);
     let dead = &nodes.voters_of(main_group())[..2];
