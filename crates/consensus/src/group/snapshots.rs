@@ -116,7 +116,10 @@ impl<M: Machine, T> Group<M, T> {
             }
             let is_occupied = || self.peers.status(*node, now.at).is_some_and(|status| status.seat.is_occupied);
             let is_declined = outgoing.received == 0 && is_occupied();
-            !is_done && !has_failed && !is_declined
+            // The receiver has installed this snapshot, and has fallen behind the log again before it could catch up.
+            let is_outdated =
+                outgoing.is_sent() && matched >= outgoing.index && engine.needs_snapshot(outgoing.replica);
+            !is_done && !has_failed && !is_declined && !is_outdated
         });
         for status in self.peers.recent_statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
