@@ -80,11 +80,11 @@ struct SecondPassResults {
 }
 
 impl ReliefConditions {
-    /// True if backlogs that are large within their session group have little of the node's memory. The cuts in all groups
-    /// then end the shortage, and no message has to be refused.
-    fn can_spare(&self, kept_items: u64) -> bool {
-        (1..=self.node_items / LARGE_SHARE).contains(&kept_items)
-            && self.node_kept_items <= self.node_items / FREED_SHARE
+    /// True if the large backlogs that cannot be shortened have little of the node's memory. The cuts of the others then end
+    /// the shortage, and no message has to be refused.
+    fn can_spare(&self, kept_items: u64, group_items: u64) -> bool {
+        let all = self.node_items.max(group_items);
+        (1..=all / LARGE_SHARE).contains(&kept_items) && self.node_kept_items <= all / FREED_SHARE
     }
 }
 
@@ -142,7 +142,7 @@ impl ShortageRelief {
                 let is_small_on_node = is_memory && need.node_delayed_items < need.node_items / FREED_SHARE;
                 let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
                 self.kept_items = if is_memory { kept } else { 0 };
-                if need.can_spare(self.kept_items) {
+                if need.can_spare(self.kept_items, all) {
                     (filters, buffers) = Default::default();
                 }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
