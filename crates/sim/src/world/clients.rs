@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker::{ConnId, ConnInfo, ConnectionEndCause, DropReason, PacketInput, Zone};
+use mqtt::packet::{Ack, AckKind};
 use mqtt::session::OutputBuffer;
 use mqtt::{Packet, Version};
 use rand::RngExt;
@@ -36,8 +37,8 @@ impl World {
 
     fn open_stream(&mut self, attempt: u64, host: usize, client: Option<usize>, zone: Arc<Zone>, connect: Vec<u8>) {
         let run = self.hosts[host].run;
-        let (greeting, last_arrival) = (Vec::new(), [0; 2]);
-        let stream = ClientStream { client, zone, host, run, shard: None, greeting, last_arrival };
+        let (greeting, last_arrival, unanswered) = Default::default();
+        let stream = ClientStream { client, zone, host, run, shard: None, greeting, last_arrival, unanswered };
         self.client_streams.insert(attempt, stream);
         if self.hosts[host].process.is_none() {
             return self.break_client_stream(attempt);
@@ -63,6 +64,13 @@ impl World {
         stream.last_arrival[1] = stream.last_arrival[1].max(now + delay);
         let at = stream.last_arrival[1];
         if stream.client.is_none() {
+            // A refusal counts even if the client has left, and repeats the message on its next connection.
+            for packet in packets(if stream.unanswered.is_empty() { &[] } else { &bytes }) {
+                if let Packet::Ack(Ack { kind: AckKind::Puback | AckKind::Pubrec, packet_id, reason, .. }) = packet {
+                    let refused = stream.unanswered.remove(&packet_id).filter(|_| reason.is_error());
+                    self.reports.extend(refused.map(Report::Refused));
+                }
+            }
             let host = stream.host;
             self.reports.push_back(cause.map_or(Report::Served { host }, |cause| Report::Closed { attempt, cause }));
         }
@@ -241,9 +249,17 @@ impl World {
             shard.stats().durable_refused > refused
         });
         // Before 5.0 a refusal ends the connection.
-        let version = process.workers[shard].io.sockets[conn.0 as usize].as_ref().map(|socket| socket.version);
-        if is_refused && version == Some(Version::V5) {
-            self.reports.extend(payloads(&bytes[..used]).map(Report::Refused));
+        let socket = process.workers[shard].io.sockets[conn.0 as usize].as_ref();
+        let Some(attempt) = socket.filter(|socket| socket.version == Version::V5).map(|it| it.attempt) else {
+            return used;
+        };
+        for packet in packets(&bytes[..used]) {
+            let Packet::Publish(publish) = packet else { break };
+            if is_refused {
+                self.reports.push_back(Report::Refused(publish.payload.to_vec()));
+            } else if let Some(stream) = self.client_streams.get_mut(&attempt).filter(|it| it.client.is_none()) {
+                stream.unanswered.insert(publish.packet_id, publish.payload.to_vec());
+            }
         }
         used
     }
@@ -271,12 +287,11 @@ impl World {
     }
 }
 
-/// The payloads of the messages among some packets of MQTT 5.0.
-fn payloads(mut packets: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+/// Decodes whole packets of MQTT 5.0.
+fn packets(mut bytes: &[u8]) -> impl Iterator<Item = Packet<'_>> {
     std::iter::from_fn(move || {
-        let frame = mqtt::frame(packets, usize::MAX).ok()??;
-        packets = &packets[frame.length..];
-        let Ok(Packet::Publish(publish)) = Packet::decode(Version::V5, &frame) else { return None };
-        Some(publish.payload.to_vec())
+        let frame = mqtt::frame(bytes, usize::MAX).ok()??;
+        bytes = &bytes[frame.length..];
+        Packet::decode(Version::V5, &frame).ok()
     })
 }

@@ -55,6 +55,8 @@ struct ClientStream {
     greeting: Vec<u8>,
     /// Arrival times of the last bytes at the node and at the client.
     last_arrival: [u64; 2],
+    /// The payloads of the messages of MQTT 5.0 that the node has read and not answered, by packet identifier.
+    unanswered: BTreeMap<u16, Vec<u8>>,
 }
 
 pub struct World {
