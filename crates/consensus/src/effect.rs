@@ -69,13 +69,15 @@ pub enum Event {
     Merged,
     /// The node has dropped its outdated state, as the disk has no space for a snapshot beside it.
     Discarded,
+    /// A placed group has grown beyond the memory of this node during its absence. The node has dropped its replica.
+    Outgrown,
     /// The cluster no longer needs this replica, and the node has cleared its journal. Pending blob loads get no answer.
     Removed,
     /// This number of blobs is damaged on this node. The other nodes are asked for intact copies.
     BlobsDamaged(usize),
     /// This number of blobs is damaged on all nodes.
     BlobsLost(usize),
-    /// A snapshot of the leader has replaced this node's state. `is_sequel` is true if it continues the same Raft history.
+    /// A snapshot of the leader has replaced this node's state. `is_sequel` is true if it continues that state.
     Installed { bytes: u64, is_sequel: bool },
     /// This node has become the leader.
     Elected { term: u64 },

@@ -12,6 +12,7 @@ mod install;
 mod lead;
 mod loads;
 mod moves;
+mod outgrown;
 mod outlook;
 mod placing;
 mod reads;
@@ -344,6 +345,9 @@ impl<M: Machine, T> Group<M, T> {
         if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
+        if self.seat.catch_up.is_some_and(|catch_up| catch_up.is_abandoned) && !message.entries.is_empty() {
+            return;
+        }
         if self.setup.is_placed {
             engine.allow_for_hand_over(&message, &mut self.dice);
         }
@@ -365,6 +369,7 @@ impl<M: Machine, T> Group<M, T> {
             self.tick_at = self.next_tick_at(now);
         }
         self.follow_heard_end(now);
+        self.drop_replica_if_outgrown(now);
         if !self.is_over() {
             self.advance_log(is_tick, now);
         }

@@ -11,7 +11,7 @@ use crate::archive::Archive;
 use crate::frame::RaftEntry;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::ProposalLedger;
-use crate::lineage::{Lineage, LogEnd, Usage};
+use crate::lineage::{Lineage, LogEnd, UncommittedTail, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::JournalNotes;
 use crate::{Effect, codec};
@@ -96,18 +96,21 @@ pub(crate) struct CheckpointHeader<'a> {
     pub locations: Vec<EntryLocation>,
     #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
-    /// The end of the log of which this group is a part. The header of an undivided log ends before this field.
-    #[serde(deserialize_with = "codec::or_default", skip_serializing_if = "Option::is_none")]
+    /// The end of the log of which this group is a part.
+    #[serde(deserialize_with = "codec::or_default")]
     pub origin: Option<LogEnd>,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub tail: UncommittedTail,
 }
 
 impl<'a> CheckpointHeader<'a> {
     pub fn new(address: u64, head: SnapshotHead, replica: ReplicaId, log: &'a Log) -> CheckpointHeader<'a> {
         let (entries, locations) =
             log.located_entries_after(head.index).map(|(e, at)| (RaftEntry::from(e), *at)).unzip();
-        let (turn, (lineage, notes, usage, origin)) =
+        let (turn, (lineage, notes, usage, origin, tail)) =
             (RaftRecord { state: StoredHardState::new(replica, &log.state), entries }, Default::default());
-        CheckpointHeader { address, head, lineage, notes, archive: log.archive.clone(), turn, locations, usage, origin }
+        let archive = log.archive.clone();
+        CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage, origin, tail }
     }
 
     pub fn encode(&self) -> Vec<u8> {

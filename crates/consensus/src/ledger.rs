@@ -19,7 +19,7 @@ pub(crate) struct EntryHead {
 }
 
 /// The logical time and the wall-clock time of an entry, see [`crate::EntryInfo`].
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogTime {
     pub time: u64,
     pub unix: u64,
@@ -58,7 +58,7 @@ impl<B> Proposal<B> {
     }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProposalLedger {
     /// The time of the last entry.
     pub time: LogTime,
@@ -66,7 +66,7 @@ pub(crate) struct ProposalLedger {
 }
 
 /// The last proposal of a node.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastProposal {
     run: u64,
     number: u64,

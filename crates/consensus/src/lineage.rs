@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use crate::NodeKey;
 use crate::id::GroupId;
+use crate::ledger::ProposalLedger;
+use crate::{NodeKey, codec};
 
 pub(crate) const ANCESTORS_MAX: usize = 64;
 
@@ -28,6 +29,9 @@ pub(crate) struct LogPrefix(pub GroupId, pub (u64, u64));
 pub struct LogEnd {
     pub(crate) last: LogPrefix,
     pub(crate) ancestors: Vec<LogPrefix>,
+    /// Tells a node that has missed the last entries which of its proposals they have.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub(crate) ledger: ProposalLedger,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -35,9 +39,24 @@ pub(crate) struct Lineage {
     /// The earlier Raft log generations that this log continues, oldest first. Storage format 1 does not record them.
     pub ancestors: Vec<LogPrefix>,
     pub founding: Option<GenerationStart>,
-    /// Not serialized here: a checkpoint stores this field at the end of its header, where earlier versions ignore it.
+    /// Not serialized here: a checkpoint stores this field and the next at the end of its header, where earlier versions
+    /// ignore them.
     #[serde(skip)]
     pub usage: Usage,
+    #[serde(skip)]
+    pub tail: UncommittedTail,
+}
+
+/// The entries behind [`GenerationStart::committed`] that the new generation has taken over: the term of each, and the point
+/// behind it. The other one of two nodes may have taken over some of them too.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct UncommittedTail(pub Vec<(u64, Fork)>);
+
+impl UncommittedTail {
+    /// The point behind the last entry that a log with this last entry certainly has. A later term may have replaced them all.
+    fn shared_with(&self, (last_term, last_index): (u64, u64)) -> Option<Fork> {
+        self.0.iter().rfind(|(term, fork)| *term == last_term && fork.index <= last_index).map(|(_, fork)| *fork)
+    }
 }
 
 /// The extent to which clients have used a Raft history since its node began to run alone. When two histories merge, the
@@ -70,10 +89,10 @@ impl LogPrefix {
 }
 
 impl Lineage {
-    pub fn record_new_generation(&mut self, parent: LogPrefix, founding: GenerationStart) {
+    pub fn record_new_generation(&mut self, parent: LogPrefix, founding: GenerationStart, tail: UncommittedTail) {
         self.ancestors.push(parent);
         self.ancestors.drain(..self.ancestors.len().saturating_sub(ANCESTORS_MAX));
-        self.founding = Some(founding);
+        (self.founding, self.tail) = (Some(founding), tail);
     }
 
     /// The parent log and its last committed index, if no client has used this history. See
@@ -114,7 +133,10 @@ impl Lineage {
         // In releases with storage format 1, only the node with the longest log creates a new generation.
         let is_of_format_1 = ancestors.is_empty() && group.generation > applied.0.generation;
         let shared = self.founding.filter(|founding| includes(founding.committed));
-        let fork = shared.map(|founding| Fork { index: founding.committed.1.1, address: founding.address });
+        let fork = shared.map(|GenerationStart { committed: LogPrefix(parent, (_, index)), address, .. }| {
+            let other = ancestors.iter().find(|LogPrefix(of, _)| *of == parent);
+            other.and_then(|LogPrefix(_, last)| self.tail.shared_with(*last)).unwrap_or(Fork { index, address })
+        });
         (!includes(applied) && !is_of_format_1).then(|| fork.unwrap_or_default())
     }
 }

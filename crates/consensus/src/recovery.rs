@@ -59,7 +59,7 @@ impl<M: Machine> Recovery<M> {
     /// `None` if a later version has written the checkpoint: the node must not start then.
     pub fn load_checkpoint(&mut self, mut pieces: impl Iterator<Item = Vec<u8>>) -> Option<u64> {
         let first = pieces.next()?;
-        let CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage, origin } =
+        let CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage, origin, tail } =
             codec::take(&mut first.strip_prefix(&[FORMAT])?)?;
         let mut loader = self.machine.loader();
         pieces.all(|piece| M::load_image_piece(&mut loader, &piece, &AddressMap::default())).then_some(())?;
@@ -86,7 +86,7 @@ impl<M: Machine> Recovery<M> {
             replica,
             log,
             ledger,
-            lineage: Lineage { usage, ..lineage },
+            lineage: Lineage { usage, tail, ..lineage },
             origin,
             checkpoint,
             next,

@@ -22,6 +22,7 @@ pub(crate) struct Seat {
     pub is_returning: bool,
     /// The time until which this node asks for no snapshot, because it had no room for the last one.
     pub declines_until: u64,
+    pub catch_up: Option<CatchUp>,
     pub roster: Option<Roster>,
     pub target: Target,
     /// The time from which a leader makes optional moves.
@@ -40,6 +41,17 @@ impl Seat {
     pub fn unsettle(&mut self, now: Now) {
         self.calm_at = now.at + SETTLE_MS;
     }
+}
+
+/// A replica applies the entries that its group has committed while this node was out of touch.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CatchUp {
+    /// The last of those entries.
+    pub index: u64,
+    /// The memory of the replica at the time when its node had none left.
+    pub memory_when_full: Option<u64>,
+    /// True while the replica takes no further entries, as it is about to be dropped.
+    pub is_abandoned: bool,
 }
 
 /// The latest membership that another node has reported.

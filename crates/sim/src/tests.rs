@@ -139,10 +139,22 @@ fn seeds_with_rare_coincidences_pass() {
     assert!(runs.iter().all(|counts| counts.faults > 0 && counts.acknowledged > 0));
 }
 
+/// In this run a node loses its power in a merge, when it already has the retained message of a device's later connection.
+#[test]
+fn a_device_stays_online_although_a_lone_node_publishes_its_old_will_after_a_restart() {
+    assert!(quorum_runs(23_890_805_700, 1, CHAOS)[0].merges > 0);
+}
+
 #[test]
 fn broadcasts_to_many_absent_sessions_lose_nothing() {
     let all = quorum_runs(QUORUM_CROWDS, 8, CHAOS);
     assert_seen!(all, acknowledged, refusals);
+}
+
+/// In this run a crowd fills the memory, while slow disks let the queue of a connected subscriber grow.
+#[test]
+fn a_shortage_refuses_no_message_for_a_small_share_of_the_backlog() {
+    assert!(quorum_runs(17_716_790_261, 1, CHAOS)[0].acknowledged > 0);
 }
 
 #[test]
@@ -185,6 +197,12 @@ fn seeds_of_twelve_groups_that_once_failed_pass() {
     for seed in [26_306_674_689, 30_601_642_085, 26_306_674_796] {
         assert!(quorum_runs(seed, 1, CHAOS)[0].acknowledged > 0);
     }
+}
+
+/// In this run a new node with a slow disk still lags behind its first snapshot when the leader shortens its log.
+#[test]
+fn a_second_snapshot_does_not_wait_for_the_timeout_of_the_first() {
+    assert!(quorum_runs(27_934_065_743, 1, 1_000)[0].snapshots > 0);
 }
 
 #[test]

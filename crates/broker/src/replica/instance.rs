@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, CommitOutlook, Effect, Fork, Group, GroupReport, Machine, MemberState, NodeKey, Now, ProposalTag, Recovery,
-    Setup,
+    Bytes, CommitOutlook, Effect, Ending, Fork, Group, GroupReport, Machine, MemberState, NodeKey, Now, ProposalTag,
+    Recovery, Setup,
 };
 
 use super::buffers::BufferConsumers;
@@ -442,8 +442,12 @@ impl Replica {
 
     /// Handles the proposals that have been applied. Returns the number of applied imports, for [`ReplicaOutput::imported`].
     fn handle_applied_proposals(&mut self, now: Now) -> usize {
-        let mut imported = 0;
-        for tag in self.group.take_confirmed() {
+        let (confirmed, mut imported) = (self.group.take_confirmed(), 0);
+        // The missed entries may have taken a session from its connection, whose later requests have then had no effect.
+        if !confirmed.is_empty() && self.group.ending() == Ending::Missed {
+            self.notify_all_shards(|| Notice::Reset);
+        }
+        for tag in confirmed {
             self.copying.on_proposal_applied(&tag);
             self.consumers.on_proposal_applied(&tag);
             imported += usize::from(matches!(tag, ProposalOrigin::Import));

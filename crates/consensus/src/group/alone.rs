@@ -97,9 +97,11 @@ impl<M: Machine, T> Group<M, T> {
     /// Starts a Raft log generation above that of the peer's separate history, so that all releases agree on the winner.
     pub(super) fn outrank_peer_generation(&mut self, rival: u32, now: Now) {
         // Keep the start point of the earlier generation, because that is still where the two Raft histories diverged.
-        let earlier = self.lineage.founding;
+        let earlier = self.lineage.founding.map(|founding| (founding, std::mem::take(&mut self.lineage.tail)));
         self.create_generation_above(rival, None, now);
-        self.lineage.founding = earlier.or(self.lineage.founding);
+        if let Some((founding, tail)) = earlier {
+            (self.lineage.founding, self.lineage.tail) = (Some(founding), tail);
+        }
     }
 
     /// Marks this history as used by clients. The mark is written to the journal before the entry that uses the history.

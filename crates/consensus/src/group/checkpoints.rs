@@ -173,7 +173,8 @@ impl<M: Machine, T> Group<M, T> {
         let opening = CheckpointHeader::new(address, engine.snapshot_head(&self.ledger), self.replica, engine.log());
         let (lineage, notes, usage) = (self.lineage.clone(), self.journal_notes(now), self.lineage.usage);
         let origin = self.log_end.clone().filter(|_| self.setup.is_placed);
-        let opening = CheckpointHeader { lineage, notes, usage, origin, ..opening }.encode();
+        let opening =
+            CheckpointHeader { tail: lineage.tail.clone(), lineage, notes, usage, origin, ..opening }.encode();
         let (image, work) = (Some(self.machine.image()), std::mem::take(&mut self.checkpoints.work));
         self.checkpoints.writing =
             Some(CheckpointInProgress { image, live: LiveBlobSet::default(), address, kept, live_bytes: None, work });

@@ -47,6 +47,7 @@ impl<M: Machine, T> Group<M, T> {
         let own = ended.map(|engine| LogEnd {
             last: LogPrefix(engine.group, engine.last_applied()),
             ancestors: self.lineage.ancestors.clone(),
+            ledger: self.ledger.clone(),
         });
         own.or_else(|| self.log_end.clone())
     }
@@ -81,6 +82,7 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn follow_heard_end(&mut self, now: Now) {
         let Some(end) = self.log_end.as_ref().filter(|_| !self.setup.is_placed && !self.is_over()) else { return };
         let (last @ LogPrefix(group, (term, index)), mut ancestors) = (end.last, end.ancestors.clone());
+        let admitted = end.ledger.admitted_count(self.setup.node, self.setup.run);
         let is_near = self.engine.as_mut().is_some_and(|engine| {
             engine.group == group && (engine.commit_entry((term, index)) || now.at < self.awaits_end_until)
         });
@@ -98,6 +100,8 @@ impl<M: Machine, T> Group<M, T> {
         };
         if let Some(fork) = fork {
             self.preserve_for_merge(fork);
+        } else if self.id() == Some(group) && admitted > self.ledger.admitted_count(self.setup.node, self.setup.run) {
+            self.proposals.confirm(admitted, now.at);
         }
         if self.journal.is_used {
             self.loads.abandon();

@@ -9,16 +9,16 @@ use super::Group;
 use super::checkpoints::Checkpoints;
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
-use crate::frame::Status;
+use crate::frame::{RaftEntry, Status};
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::EntryHead;
-use crate::lineage::{GenerationStart, LogEnd, LogPrefix, Usage};
+use crate::lineage::{GenerationStart, LogEnd, LogPrefix, UncommittedTail, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::ClockReadings;
 use crate::peers::SPARSE_FRESH_MS;
 use crate::plan::Change;
 use crate::recovery::RecoveredReplica;
-use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
+use crate::{Effect, Event, Fork, Machine, MemberState, NodeKey, Now, codec};
 
 /// Milliseconds for which a surviving node must have the longest log before it restarts the Raft group without a quorum.
 const HEIR_MS: u64 = 1_200;
@@ -151,7 +151,8 @@ impl<M: Machine, T> Group<M, T> {
         self.clock = LogClock::new(0, 0, now);
         self.create_history(generation.saturating_add(1), 0, now);
         // Without a known origin, any undivided log that a node still has counts as another history.
-        let origin = self.id().map(|group| LogEnd { last: LogPrefix(group, (0, 0)), ancestors: Vec::new() });
+        let (ancestors, ledger) = Default::default();
+        let origin = self.id().map(|group| LogEnd { last: LogPrefix(group, (0, 0)), ancestors, ledger });
         self.log_end = self.log_end.take().or(origin);
         self.out.push(Effect::Event(Event::Recovered { gone, is_empty: true }));
     }
@@ -168,7 +169,11 @@ impl<M: Machine, T> Group<M, T> {
         let unapplied = engine.log().located_entries_after(engine.applied).next();
         let address = unapplied.map_or(self.journal.end, |(_, at)| at.record);
         let committed = LogPrefix(group, engine.last_applied());
-        self.lineage.record_new_generation(LogPrefix(group, last), GenerationStart { committed, address, without });
+        let tail = engine.log().located_entries_after(engine.applied).map(|(entry, at)| {
+            (entry.term, Fork { index: entry.index, address: at.data + RaftEntry::from(entry).data.0.len() as u64 })
+        });
+        let (founding, tail) = (GenerationStart { committed, address, without }, UncommittedTail(tail.collect()));
+        self.lineage.record_new_generation(LogPrefix(group, last), founding, tail);
         self.apply_remaining_entries(now);
         self.create_history(group.generation.max(other) + 1, last.1, now);
     }

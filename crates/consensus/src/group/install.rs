@@ -149,7 +149,9 @@ impl<M: Machine, T> Group<M, T> {
             if let Some(fork) = fork {
                 self.preserve_for_merge(fork);
             }
-            self.discard_state(Event::Discarded);
+            let needed = self.peers.last_status(from).map_or(0, |status| status.seat.size.0);
+            let fits = needed.saturating_sub(self.machine.size().memory) <= self.capacity.memory_free;
+            self.discard_state(if fits || fork.is_some() { Event::Discarded } else { Event::Outgrown });
             return None;
         }
         let (loader, address) = (self.machine.loader(), self.journal.end);
@@ -226,12 +228,19 @@ impl<M: Machine, T> Group<M, T> {
         self.incoming.take_if(|incoming| now.at >= incoming.progress_at + PATIENCE_MS);
     }
 
+    /// True if a later generation has all entries that this replica has applied, so that the node has seen nothing else.
+    fn is_continued_by(&self, head: &SnapshotHead, ancestors: &[LogPrefix]) -> bool {
+        self.engine.as_ref().is_some_and(|own| LogPrefix(own.group, own.last_applied()).is_in(ancestors))
+            && head.ledger.includes(&self.ledger)
+            && self.fork_from(head.group, ancestors).is_none()
+    }
+
     fn install_snapshot(&mut self, incoming: IncomingSnapshot<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
         let IncomingSnapshot { head, ancestors, loader, bytes, .. } = incoming;
         if self.conflicts_with_snapshot(&head) {
             return self.recover_from_divergence(now);
         }
-        let is_sequel = Some(head.group) == self.id();
+        let is_sequel = Some(head.group) == self.id() || self.is_continued_by(&head, &ancestors);
         if Some(head.group) > self.id() {
             let mut engine = RaftEngine::new(head.group, self.replica, Log::default(), 0, self.heartbeat_ticks());
             if !engine.restore_snapshot(&head, leader, term) {

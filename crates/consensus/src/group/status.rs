@@ -69,6 +69,11 @@ impl<M: Machine, T> Group<M, T> {
                 engine.set_patience(0);
             }
         }
+        // The first statuses after a silence may be old ones.
+        if (now.at < self.seat.calm_at || self.is_disk_stuck(now)) && self.has_replica() && status.group == self.id() {
+            let catch_up = self.seat.catch_up.get_or_insert_default();
+            catch_up.index = catch_up.index.max(status.applied.1);
+        }
         // A busy node has few ticks, and would take long to notice that its leader has stepped down.
         if let Some(engine) = &mut self.engine
             && engine.leader() == Some(status.replica)

@@ -338,6 +338,10 @@ impl ReplicaHost {
                 "another node has gone on with the replicated sessions too, and this one adds its messages there: they may come twice \
                  and out of order"
             ),
+            Event::Outgrown => tracing::warn!(
+                group,
+                "this node drops its replica of a session group, which has outgrown its memory: it gets a new one when that fits"
+            ),
             Event::Discarded => tracing::warn!(
                 group,
                 "this node drops its outdated copy of the replicated sessions to make room for a new one"

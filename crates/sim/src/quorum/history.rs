@@ -213,7 +213,7 @@ impl History {
             Event::Recovered { .. } => self.counts.recoveries += 1,
             Event::Diverged => panic!("the log has one history"),
             Event::Alone { .. } => (self.counts.alone, self.forks.ends[0]) = (self.counts.alone + 1, u64::MAX),
-            Event::Removed => self.counts.moves += 1,
+            Event::Removed | Event::Outgrown => self.counts.moves += 1,
             Event::Merged => self.counts.merges += 1,
             Event::BlobsDamaged(_) => self.counts.repairs += 1,
             Event::BlobsLost(_) | Event::Discarded | Event::Founded | Event::Damaged | Event::OldCopy => {}

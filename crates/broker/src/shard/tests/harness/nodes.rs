@@ -219,6 +219,10 @@ impl Cluster {
         self.world.change(|world| world.delayed_links.clear());
     }
 
+    pub fn release_frames_from(&self, index: usize) {
+        self.world.change(|world| world.delayed_links.retain(|(from, _)| *from != self[index].number));
+    }
+
     /// Ends all cuts.
     pub fn heal(&self) {
         self.world.change(|world| world.hosts.iter_mut().for_each(|host| host.side = 0));

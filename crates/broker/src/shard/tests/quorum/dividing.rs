@@ -198,6 +198,58 @@ fn a_node_that_misses_the_end_refuses_its_void_requests_and_gets_its_replicas_ba
 }
 
 #[test]
+fn a_node_that_misses_the_end_confirms_its_committed_requests_and_repeats_none() {
+    for others_restart in [false, true] {
+        let nodes = undivided(3);
+        absent(&nodes[0], "device", "t", 1);
+        let patient = |zone: &mut config::Zone| zone.session_quorum_wait = Some(std::time::Duration::from_secs(60));
+        let mut publisher = nodes[2].connect("late").zone(patient).open();
+        let dying = nodes[2].connect("dying").will("t", "2").will_qos(1).open();
+        nodes.wait(1_000);
+        nodes.delay_frames(0, 2);
+        let id = publisher.send_publish("t", "1", 1);
+        drop(dying);
+        nodes.until("the whole has both messages", || nodes[0].replica().queued == 2);
+        nodes.cut(&[2]);
+        nodes[0].divide().unwrap();
+        nodes.until("the others are divided", || nodes[..2].iter().all(Node::is_divided));
+        if others_restart {
+            nodes[..2].iter().for_each(Node::cut_power);
+            nodes.start_together(&[0, 1]);
+        }
+        nodes.release_frames();
+        nodes.heal();
+        assert_eq!(publisher.answer(id), Reason::Success);
+        nodes.is_divided();
+        nodes.is_healthy();
+        assert!(nodes[2].events().contains(&Event::Removed));
+        gets(&nodes[1], &mut resumed(&nodes[0], "device"), 1..=2);
+    }
+}
+
+#[test]
+fn a_node_that_misses_the_end_acknowledges_no_message_that_the_whole_has_skipped() {
+    let nodes = undivided(3);
+    absent(&nodes[0], "device", "t", 2);
+    let patient = |zone: &mut config::Zone| zone.session_quorum_wait = Some(std::time::Duration::from_secs(60));
+    let mut publisher = nodes[2].connect("source").expiry(600).zone(patient).open();
+    // The leader counts the node as lost, and then gets its request. The node learns of neither.
+    nodes.delay_frames(2, 0);
+    publisher.send_publish("t", "1", 2);
+    nodes.wait(4_500);
+    nodes.delay_frames(0, 2);
+    nodes.wait(700);
+    nodes.release_frames_from(2);
+    nodes.cut(&[2]);
+    nodes[0].divide().unwrap();
+    nodes.until("the others are divided", || nodes[..2].iter().all(Node::is_divided));
+    assert_eq!(nodes[0].replica().queued, 0);
+    nodes.release_frames();
+    nodes.heal();
+    assert_eq!(publisher.packet(), Packet::Disconnect(Reason::ServerBusy));
+}
+
+#[test]
 fn the_end_waits_for_a_node_that_lacks_the_last_entries() {
     let nodes = undivided(3);
     let mut consumer = device(&nodes[2], "device");

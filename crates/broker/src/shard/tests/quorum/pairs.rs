@@ -102,6 +102,23 @@ fn a_node_that_restarts_at_once_keeps_its_vote_and_its_copy() {
 }
 
 #[test]
+fn a_node_that_returns_with_a_torn_write_disconnects_nobody_on_the_other_one() {
+    for dead in [0, 1] {
+        let nodes = pair_with(|config| config.alone_after_ms = Some(60_000));
+        let mut fleet = Fleet::on(&nodes, 1 - dead);
+        nodes.wait(1_000);
+        nodes[dead].cut_power_in_a_write();
+        nodes.wait(3_000);
+        // Both logs are equally long, so the second node founds the next generation in both cases.
+        nodes[dead].start();
+        assert!(fleet.pause_within(5_000) < 1_000);
+        nodes.is_healthy();
+        assert!(nodes[1].events().iter().any(|event| matches!(event, Event::Recovered { .. })));
+        fleet.is_undisturbed();
+    }
+}
+
+#[test]
 fn a_client_whose_connect_has_died_with_the_leader_is_not_refused_by_the_survivor() {
     let nodes = pair_with(|_| {});
     absent(&nodes[0], "device", "t", 1);
@@ -305,4 +322,33 @@ fn the_first_message_of_a_history_makes_it_worth_an_import_even_after_a_power_cu
     nodes[1].start();
     nodes.is_healthy();
     gets_each_once(&mut resumed(&nodes[0], "device"), 1..=2);
+}
+
+#[test]
+fn a_merge_repeats_no_unconfirmed_entry_that_both_nodes_had_and_imports_the_others() {
+    for restarts in [false, true] {
+        let nodes = pair_with(|_| {});
+        absent(&nodes[0], "device", "t", 2);
+        let mut publisher = nodes[0].client("publisher");
+        // The history of the leader loses. The other node has only the first of its two last entries.
+        nodes[0].set_clock_ahead(5_000);
+        nodes.delay_frames(1, 0);
+        let first = publisher.send_publish("t", "1", 1);
+        nodes.wait(20);
+        nodes.cut(&[0]);
+        let second = publisher.send_publish("t", "2", 1);
+        nodes.iter().for_each(goes_on_alone);
+        nodes.release_frames();
+        assert_eq!([first, second].map(|id| publisher.answer(id)), [Reason::Success; 2]);
+        let mut consumer = resumed(&nodes[1], "device");
+        gets(&nodes[1], &mut consumer, 1..=1);
+        if restarts {
+            nodes[0].cut_power();
+            nodes[0].start();
+        }
+        nodes.heal();
+        nodes.until("the import begins", || nodes[0].has_import());
+        nodes.until("the import has ended", || !nodes[0].has_import());
+        gets(&nodes[1], &mut consumer, 2..=2);
+    }
 }

@@ -217,6 +217,50 @@ fn the_replicas_of_a_dead_node_wait_for_memory_instead_of_displacing_messages() 
     all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=20);
 }
 
+/// Three nodes with a queue in each part that drops nothing. The memory of the last one is used up at 8,000 bytes.
+fn with_small_node(log_bytes: u64) -> Cluster {
+    let nodes = cluster_of(3, 3, |config| {
+        (config.zone.mqueue_overflow, config.log_bytes, config.slice) = (config::OverflowPolicy::Refuse, log_bytes, 4);
+    });
+    absent_in_all_parts(&nodes[0]);
+    nodes[2].limit_memory(4_000);
+    nodes
+}
+
+#[test]
+fn a_node_gives_up_the_replicas_that_have_outgrown_its_memory_while_it_was_away() {
+    // It catches up from the logs, or by snapshots.
+    for log_bytes in [32 << 20, 100] {
+        let nodes = with_small_node(log_bytes);
+        nodes.cut(&[2]);
+        nodes.wait(2 * SILENT_MS);
+        // The queues take 24,000 bytes.
+        publish(&nodes[0], 1..=100);
+        nodes.heal();
+        let end = nodes.now() + 6_000;
+        nodes.until("the node has had time to catch up", || {
+            let used = nodes[2].inspect(|replicas| replicas.size().backlog);
+            assert!(used <= 12_000, "{used} bytes with a log of {log_bytes}");
+            nodes.now() >= end
+        });
+        resumed_in_all_parts(&nodes[2]).iter_mut().for_each(|client| gets_each_once(client, 1..=100));
+        nodes.until("the node has its replicas again", || replica_count(&nodes[2]) == SessionGroup::PARTS);
+        no_history_was_replaced(&nodes);
+    }
+}
+
+#[test]
+fn a_node_that_is_short_of_memory_keeps_the_replicas_that_a_quorum_needs() {
+    let nodes = with_small_node(32 << 20);
+    nodes.cut(&[2]);
+    nodes.wait(2 * SILENT_MS);
+    publish(&nodes[0], 1..=100);
+    nodes[1].kill();
+    nodes.heal();
+    resumed_in_all_parts(&nodes[0]).iter_mut().for_each(|client| gets_each_once(client, 1..=100));
+    assert_eq!(replica_count(&nodes[2]), SessionGroup::PARTS);
+}
+
 #[test]
 fn a_node_without_room_delays_no_copy_for_another_node_and_the_placement_rests() {
     for small in [1, 2] {

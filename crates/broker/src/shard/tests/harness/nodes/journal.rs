@@ -64,6 +64,8 @@ pub(super) struct Journal {
     kept: Vec<Range<u64>>,
     checkpoint: Vec<Vec<u8>>,
     unfinished: Vec<Vec<u8>>,
+    /// True if the next start finds an incomplete last write.
+    pub is_torn: bool,
 }
 
 impl Journal {
@@ -75,6 +77,9 @@ impl Journal {
             for (address, end) in self.records.range(first..) {
                 recovery.replay_record(*address, &self.bytes[(address + RECORD_HEADER_BYTES) as usize..*end as usize]);
             }
+        }
+        if std::mem::take(&mut self.is_torn) {
+            recovery.mark_torn();
         }
         recovery.finish(self.end);
         recovery

@@ -88,6 +88,12 @@ impl Node {
         self.change(|host| host.disk.journals.iter_mut().for_each(Journal::lose_unsynced));
     }
 
+    /// Cuts its power in the middle of a write.
+    pub fn cut_power_in_a_write(&self) {
+        self.cut_power();
+        self.change(|host| host.disk.journals.iter_mut().for_each(|journal| journal.is_torn = true));
+    }
+
     /// Gives it no turns until [`Node::thaw`], as SIGSTOP does.
     pub fn freeze(&self) {
         self.change(|host| host.is_frozen = true);

@@ -1,0 +1,47 @@
+//! Admission counts only the memory of the nodes that answer. So the placed groups of an absent node may together grow beyond
+//! its memory. Back in the cluster, it gives up the replicas that no longer fit, and is their guest until they do (ADR 0095).
+
+use super::Group;
+use crate::frame::Status;
+use crate::log::Replicas;
+use crate::seat::CatchUp;
+use crate::{Event, Machine, Now};
+
+/// A replica may still grow by this part of the memory reserve. All placed groups together then stay below the limit.
+const GROWTH_SHARE: u64 = 4;
+
+impl<M: Machine, T> Group<M, T> {
+    pub(super) fn drop_replica_if_outgrown(&mut self, now: Now) {
+        let (Some(CatchUp { index, memory_when_full, .. }), Some(engine)) = (self.seat.catch_up.take(), &self.engine)
+        else {
+            return;
+        };
+        if engine.applied >= index || engine.is_leader() {
+            return;
+        }
+        let own = self.machine.size().memory;
+        let memory_when_full = memory_when_full.or(Some(own)).filter(|_| self.capacity.is_crowded_out);
+        // A snapshot brings the size of the leader at once. The log may lead through a peak that the leader has left behind.
+        let expected = self.peers.recent_statuses(now.at).map(|status| status.seat.size.0).fold(own, u64::max);
+        let is_outgrown =
+            memory_when_full.is_some_and(|full| expected > full + self.capacity.memory_reserve / GROWTH_SHARE);
+        // A quorum is never ahead of so many replicas that their loss would break it.
+        let is_abandoned = is_outgrown && self.is_quorum_of_others(|it| it.applied > engine.last_applied(), now);
+        // The last entries may have been committed with the vote of this replica.
+        if is_abandoned && self.is_quorum_of_others(|it| it.applied >= engine.last_entry_id(), now) {
+            self.finish_entry(now);
+            self.loads.abandon();
+            self.discard_state(Event::Outgrown);
+        } else {
+            self.seat.catch_up = Some(CatchUp { index, memory_when_full, is_abandoned });
+        }
+    }
+
+    /// True if the reliable voters with such a status are a quorum without this replica.
+    fn is_quorum_of_others(&self, counts: impl Fn(&Status) -> bool, now: Now) -> bool {
+        let Some(Replicas { voters, .. }) = self.known_replicas() else { return false };
+        let others =
+            self.peers.recent_statuses(now.at).filter(|it| voters.contains(&it.replica) && it.group == self.id());
+        2 * others.filter(|it| it.has_leader && !it.is_stuck && !it.is_stopping && counts(it)).count() > voters.len()
+    }
+}
