@@ -18,8 +18,8 @@ pub(crate) struct Seat {
     /// True while another replica feeds this node. `followed` is then the last position that the node has got.
     pub is_served: bool,
     pub followed: Option<Position>,
-    /// True if this node has dropped its last replica in order to get a new copy.
-    pub is_returning: bool,
+    /// The memory of the last replica, if this node has dropped it in order to get a new copy.
+    pub former_memory: Option<u64>,
     /// The time until which this node asks for no snapshot, because it had no room for the last one.
     pub declines_until: u64,
     pub catch_up: Option<CatchUp>,

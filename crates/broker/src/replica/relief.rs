@@ -80,8 +80,8 @@ struct SecondPassResults {
 }
 
 impl ReliefConditions {
-    /// True if the large backlogs that cannot be shortened have little of the node's memory. The cuts of the others then end
-    /// the shortage, and no message has to be refused.
+    /// True if the large backlogs that cannot be shortened have little of the node's memory. They do not cause the shortage
+    /// then, so their messages need not be refused.
     fn can_spare(&self, kept_items: u64, group_items: u64) -> bool {
         let all = self.node_items.max(group_items);
         (1..=all / LARGE_SHARE).contains(&kept_items) && self.node_kept_items <= all / FREED_SHARE

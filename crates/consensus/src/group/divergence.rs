@@ -67,7 +67,8 @@ impl<M: Machine, T> Group<M, T> {
             let followed =
                 if self.seat.is_served { self.seat.followed } else { own.filter(|_| why != Event::Diverged) };
             (self.seat.is_served, self.seat.followed) = (true, followed);
-            self.seat.is_returning = !matches!(why, Event::Removed | Event::Outgrown);
+            let returns = !matches!(why, Event::Removed | Event::Outgrown);
+            self.seat.former_memory = returns.then(|| self.machine.size().memory);
         }
         self.setup.is_wanted |= !self.setup.is_placed;
         self.machine.install(self.machine.loader());

@@ -92,13 +92,16 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn gets_further_replica(&self) -> bool {
-        self.is_guest() && !self.seat.is_returning
+        self.is_guest() && self.seat.former_memory.is_none()
     }
 
     /// True if a further replica with the state of `leader` would bring this node close to a shortage of memory. The backlog
-    /// counts twice, because its limit falls as the memory fills.
+    /// counts twice, because its limit falls as the memory fills. A replica that returns needs room only for its growth.
     fn lacks_memory_for_state_of(&self, leader: NodeKey) -> bool {
         let (memory, backlog) = self.peers.last_status(leader).map_or((0, 0), |status| status.seat.size);
+        if let Some(former) = self.seat.former_memory.filter(|_| self.is_guest()) {
+            return !self.capacity.allows_growth(former, memory);
+        }
         let reserve = self.capacity.memory_reserve;
         let fits = memory <= self.capacity.memory_free.saturating_sub(EARLY_RESERVES * reserve)
             && self.capacity.backlog_max.is_none_or(|max| backlog <= max / 2);
@@ -140,6 +143,14 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         (self.unfit_snapshot, self.seat.declines_until) = (None, 0);
+        // Only the leader of a placed group tells its size.
+        let memory = self.peers.last_status(from).map_or(0, |status| status.seat.size.0);
+        let is_outgrown = is_obsolete && !self.capacity.allows_growth(self.machine.size().memory, memory);
+        if is_outgrown && self.may_give_up_vote(&head, now) {
+            self.loads.abandon();
+            self.discard_state(Event::Outgrown);
+            return None;
+        }
         // The new state is probably as large as the old state, so drop the old state if both do not fit. A small state is
         // kept, because dropping it costs this replica its vote.
         if (is_obsolete || fork.is_some())
@@ -149,9 +160,7 @@ impl<M: Machine, T> Group<M, T> {
             if let Some(fork) = fork {
                 self.preserve_for_merge(fork);
             }
-            let needed = self.peers.last_status(from).map_or(0, |status| status.seat.size.0);
-            let fits = needed.saturating_sub(self.machine.size().memory) <= self.capacity.memory_free;
-            self.discard_state(if fits || fork.is_some() { Event::Discarded } else { Event::Outgrown });
+            self.discard_state(Event::Discarded);
             return None;
         }
         let (loader, address) = (self.machine.loader(), self.journal.end);

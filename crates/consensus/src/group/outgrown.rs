@@ -1,14 +1,12 @@
 //! Admission counts only the memory of the nodes that answer. So the placed groups of an absent node may together grow beyond
 //! its memory. Back in the cluster, it gives up the replicas that no longer fit, and is their guest until they do (ADR 0095).
+//! `install.rs` makes the same decision before a snapshot.
 
 use super::Group;
 use crate::frame::Status;
 use crate::log::Replicas;
 use crate::seat::CatchUp;
 use crate::{Event, Machine, Now};
-
-/// A replica may still grow by this part of the memory reserve. All placed groups together then stay below the limit.
-const GROWTH_SHARE: u64 = 4;
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn drop_replica_if_outgrown(&mut self, now: Now) {
@@ -21,10 +19,9 @@ impl<M: Machine, T> Group<M, T> {
         }
         let own = self.machine.size().memory;
         let memory_when_full = memory_when_full.or(Some(own)).filter(|_| self.capacity.is_crowded_out);
-        // A snapshot brings the size of the leader at once. The log may lead through a peak that the leader has left behind.
+        // The replica will reach the size of the leader, perhaps through a peak that the leader has left behind.
         let expected = self.peers.recent_statuses(now.at).map(|status| status.seat.size.0).fold(own, u64::max);
-        let is_outgrown =
-            memory_when_full.is_some_and(|full| expected > full + self.capacity.memory_reserve / GROWTH_SHARE);
+        let is_outgrown = memory_when_full.is_some_and(|full| !self.capacity.allows_growth(full, expected));
         // A quorum is never ahead of so many replicas that their loss would break it.
         let is_abandoned = is_outgrown && self.is_quorum_of_others(|it| it.applied > engine.last_applied(), now);
         // The last entries may have been committed with the vote of this replica.

@@ -69,8 +69,9 @@ impl<M: Machine, T> Group<M, T> {
                 engine.set_patience(0);
             }
         }
-        // The first statuses after a silence may be old ones.
-        if (now.at < self.seat.calm_at || self.is_disk_stuck(now)) && self.has_replica() && status.group == self.id() {
+        // The first statuses after a silence may be old ones, and the group goes on while this replica catches up.
+        let may_lag = now.at < self.seat.calm_at || self.is_disk_stuck(now) || self.seat.catch_up.is_some();
+        if may_lag && self.has_replica() && status.group == self.id() {
             let catch_up = self.seat.catch_up.get_or_insert_default();
             catch_up.index = catch_up.index.max(status.applied.1);
         }

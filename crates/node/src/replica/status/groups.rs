@@ -115,7 +115,11 @@ pub(super) fn with_groups_lacking_copies(status: &ReplicaStatus, message: String
     let sentences = by_count.into_iter().map(|((count, wanted), groups)| {
         let causes: BTreeSet<String> = groups.iter().copied().flat_map(causes_of_missing_copies).collect();
         let causes = Vec::from_iter(causes).join(", ");
-        let causes = if causes.is_empty() { "a member has no vote yet" } else { causes.as_str() };
+        let causes = match (causes.as_str(), status.unfit_snapshot_bytes) {
+            ("", Some(_)) => "this node lacks the disk space or memory for a copy",
+            ("", None) => "a member has no vote yet",
+            (causes, _) => causes,
+        };
         let groups = numbers(groups.iter().map(|it| it.group));
         format!("The session groups {groups} have {count} of {wanted} copies: {causes}")
     });

@@ -250,6 +250,20 @@ fn a_node_gives_up_the_replicas_that_have_outgrown_its_memory_while_it_was_away(
 }
 
 #[test]
+fn a_node_takes_no_snapshot_that_exceeds_its_memory_and_keeps_its_other_replicas() {
+    let nodes = with_small_node(100);
+    absent(&nodes[0], "device", "own", 1);
+    nodes.cut(&[2]);
+    nodes.wait(2 * SILENT_MS);
+    let mut publisher = nodes[0].client("publisher");
+    (1..=600).for_each(|number| publisher.publish("own", &number.to_string(), 1));
+    nodes.heal();
+    nodes.until("the node declines a copy", || nodes[2].replica().group.unfit_snapshot.is_some());
+    assert_eq!((nodes[2].inspect(|replicas| replicas.size().backlog), replica_count(&nodes[2])), (0, 11));
+    gets_each_once(&mut resumed(&nodes[2], "device"), 1..=600);
+}
+
+#[test]
 fn a_node_that_is_short_of_memory_keeps_the_replicas_that_a_quorum_needs() {
     let nodes = with_small_node(32 << 20);
     nodes.cut(&[2]);
