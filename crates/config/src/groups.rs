@@ -125,7 +125,8 @@ pub(crate) fn find_declaration(key: &str) -> Option<(&'static str, &'static Row)
     if let Some(found) = INDEX.exact.get(key) {
         return Some(*found);
     }
-    INDEX.free.get(&split_words(key).count())?.iter().find(|(_, row)| row.matches(key)).copied()
+    let rows = INDEX.free.get(&split_words(key).count())?;
+    rows.iter().find(|it| key.ends_with(it.last_word) && it.row.matches(key)).map(|it| (it.group, it.row))
 }
 
 /// Returns whether a key is that of a setting.
@@ -149,7 +150,14 @@ struct RowIndex {
     /// Rows whose key has no placeholder such as `$name`, by key.
     exact: BTreeMap<&'static str, (&'static str, &'static Row)>,
     /// Rows whose key has placeholders such as `$name`, by the number of words in the key.
-    free: BTreeMap<usize, Vec<(&'static str, &'static Row)>>,
+    free: BTreeMap<usize, Vec<FreeRow>>,
+}
+
+struct FreeRow {
+    group: &'static str,
+    row: &'static Row,
+    /// Empty if that word varies. It rules out most rows much faster than [`Row::matches`].
+    last_word: &'static str,
 }
 
 impl RowIndex {
@@ -158,7 +166,9 @@ impl RowIndex {
         for group in GROUPS.iter() {
             for row in &group.rows {
                 if row.key.contains('$') {
-                    index.free.entry(row.key.split('.').count()).or_default().push((group.name, row));
+                    let last_word = row.key.rsplit('.').next().filter(|word| !word.starts_with(['$', '{']));
+                    let free = FreeRow { group: group.name, row, last_word: last_word.unwrap_or_default() };
+                    index.free.entry(row.key.split('.').count()).or_default().push(free);
                 } else {
                     index.exact.entry(row.key).or_insert((group.name, row));
                 }

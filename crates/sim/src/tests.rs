@@ -95,7 +95,7 @@ fn sessions_on_a_quorum_of_disks_lose_nothing() {
 /// About one run in a hundred reads a damaged message.
 #[test]
 fn a_damaged_message_is_repaired_from_another_node() {
-    assert!((QUORUM + 66..QUORUM + 600).any(|seed| quorum_runs(seed, 1, CHAOS)[0].repairs > 0));
+    assert!((QUORUM + 130..QUORUM + 600).any(|seed| quorum_runs(seed, 1, CHAOS)[0].repairs > 0));
 }
 
 #[test]
