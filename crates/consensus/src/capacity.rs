@@ -4,8 +4,8 @@ use crate::NodeKey;
 
 /// A node is close to a shortage if less than this multiple of a reserve is free.
 pub(crate) const EARLY_RESERVES: u64 = 3;
-/// A replica that catches up may exceed the free memory by this part of the reserve. All placed groups together then stay below
-/// the node's limit.
+/// A replica that catches up may exceed the memory for copies by this part of the reserve. All placed groups together then stay
+/// within the free memory.
 const GROWTH_SHARE: u64 = 4;
 
 /// The free disk space and memory of this node, and their reserves.
@@ -35,7 +35,12 @@ pub struct Capacity {
 impl Capacity {
     /// True if a replica that catches up may grow from one size in memory to another.
     pub(crate) fn allows_growth(&self, from: u64, to: u64) -> bool {
-        to.saturating_sub(from + self.memory_reserve / GROWTH_SHARE) <= self.memory_free
+        to.saturating_sub(from + self.memory_reserve / GROWTH_SHARE) <= self.memory_for_copies()
+    }
+
+    /// The memory that copies of replicas may take. They must cause no shortage, in which leaders drop acknowledged messages.
+    pub(crate) fn memory_for_copies(&self) -> u64 {
+        self.memory_free.saturating_sub(EARLY_RESERVES * self.memory_reserve)
     }
 
     pub(crate) fn memory_above_reserve(&self) -> u64 {

@@ -345,7 +345,7 @@ impl<M: Machine, T> Group<M, T> {
         if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
-        if self.seat.catch_up.is_some_and(|catch_up| catch_up.is_abandoned) && !message.entries.is_empty() {
+        if self.seat.is_abandoned() && !message.entries.is_empty() {
             return;
         }
         if self.setup.is_placed {
@@ -419,7 +419,7 @@ impl<M: Machine, T> Group<M, T> {
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
-        let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended())
+        let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.seat.is_abandoned())
             || self.leadership.as_ref().is_some_and(is_sending);
         let paced = self.leadership.as_ref().and_then(|leadership| leadership.paced_until).unwrap_or(u64::MAX);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at.min(paced) })

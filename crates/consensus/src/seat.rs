@@ -37,6 +37,10 @@ pub(crate) struct Seat {
 }
 
 impl Seat {
+    pub fn is_abandoned(&self) -> bool {
+        self.catch_up.is_some_and(|catch_up| catch_up.is_abandoned)
+    }
+
     /// Postpones optional moves.
     pub fn unsettle(&mut self, now: Now) {
         self.calm_at = now.at + SETTLE_MS;
@@ -48,9 +52,9 @@ impl Seat {
 pub(crate) struct CatchUp {
     /// The last of those entries.
     pub index: u64,
-    /// The memory of the replica at the time when its node had none left.
+    /// The memory of the replica at the time when its node had none left for copies.
     pub memory_when_full: Option<u64>,
-    /// True while the replica takes no further entries, as it is about to be dropped.
+    /// True while the replica takes and applies no further entries, as it is about to be dropped.
     pub is_abandoned: bool,
 }
 

@@ -26,6 +26,9 @@ impl<M: Machine, T> Group<M, T> {
             return false;
         };
         let has_worked = engine.process_ready(&mut self.journal, now.at, &mut self.out);
+        if self.seat.is_abandoned() {
+            return has_worked;
+        }
         if self.progress.is_some() && self.machine.has_budget() {
             self.apply_next(now);
             // A checkpoint or snapshot can begin only if a turn ends between two entries.

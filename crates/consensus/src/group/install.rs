@@ -103,7 +103,7 @@ impl<M: Machine, T> Group<M, T> {
             return !self.capacity.allows_growth(former, memory);
         }
         let reserve = self.capacity.memory_reserve;
-        let fits = memory <= self.capacity.memory_free.saturating_sub(EARLY_RESERVES * reserve)
+        let fits = memory <= self.capacity.memory_for_copies()
             && self.capacity.backlog_max.is_none_or(|max| backlog <= max / 2);
         self.gets_further_replica() && memory > reserve / SMALL_REPLICA_SHARE && !fits
     }

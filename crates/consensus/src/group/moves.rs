@@ -12,6 +12,8 @@ use crate::{Effect, Event, Machine, Now, Transfers, codec};
 const STOP_COPY_MS: u64 = 3_000;
 /// Milliseconds before an optional transfer of the leadership is tried again. A failed one holds up all proposals.
 const HAND_OVER_MS: u64 = 10_000;
+/// Maximum number of entries that the next leader may still have to apply, by its last status. It takes no proposal until it has.
+const SUCCESSOR_LAG: u64 = 256;
 
 impl<M: Machine, T> Group<M, T> {
     /// The snapshots that this group is busy with.
@@ -56,7 +58,10 @@ impl<M: Machine, T> Group<M, T> {
         };
         // The low bits of a replica id are random, so the groups choose different spares.
         let spare = statuses().filter(is_free).min_by_key(|it| (has_running_voter(it), it.replica.0 as u16));
-        let may_lead = |status: &&Status| !status.seat.is_served && status.sync_ms.is_none_or(|ms| ms < SLOW_MS);
+        let may_lead = |status: &&Status| {
+            let is_current = !status.seat.is_served && status.applied.1 + SUCCESSOR_LAG >= self.applied_index();
+            is_current && status.sync_ms.is_none_or(|ms| ms < SLOW_MS)
+        };
         let leader = target.leader.and_then(|node| self.peers.status(node, now.at)).filter(may_lead);
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         Some(Goal {

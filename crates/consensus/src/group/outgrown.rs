@@ -18,7 +18,7 @@ impl<M: Machine, T> Group<M, T> {
             return;
         }
         let own = self.machine.size().memory;
-        let memory_when_full = memory_when_full.or(Some(own)).filter(|_| self.capacity.is_crowded_out);
+        let memory_when_full = memory_when_full.or(Some(own)).filter(|_| self.capacity.memory_for_copies() == 0);
         // The replica will reach the size of the leader, perhaps through a peak that the leader has left behind.
         let expected = self.peers.recent_statuses(now.at).map(|status| status.seat.size.0).fold(own, u64::max);
         let is_outgrown = memory_when_full.is_some_and(|full| !self.capacity.allows_growth(full, expected));

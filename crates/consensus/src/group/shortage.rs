@@ -114,7 +114,9 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn lacks_memory(&self) -> bool {
-        self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max) && !self.is_guest()
+        self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max)
+            && !self.is_guest()
+            && !self.seat.is_abandoned()
     }
 
     pub(super) fn checkpoint_fits(&self) -> bool {

@@ -250,6 +250,19 @@ fn a_node_gives_up_the_replicas_that_have_outgrown_its_memory_while_it_was_away(
 }
 
 #[test]
+fn the_return_of_a_small_node_costs_no_queue_its_oldest_messages() {
+    let nodes = cluster_of(3, 3, |config| config.slice = 4);
+    absent_in_all_parts(&nodes[0]);
+    nodes[2].limit_memory_with_reserve(4_000);
+    nodes[2].kill();
+    publish(&nodes[0], 1..=100);
+    nodes[2].start();
+    nodes.wait(6_000);
+    assert!(replica_count(&nodes[2]) < SessionGroup::PARTS);
+    all_get(&nodes[0], resumed_in_all_parts(&nodes[2]), 1..=100);
+}
+
+#[test]
 fn a_node_takes_no_snapshot_that_exceeds_its_memory_and_keeps_its_other_replicas() {
     let nodes = with_small_node(100);
     absent(&nodes[0], "device", "own", 1);

@@ -50,6 +50,7 @@ pub(super) struct Host {
     pub loses_ask_again: bool,
     /// See [`Capacity::backlog_max`]. Twice as much is all the memory.
     pub backlog_max: Option<u64>,
+    pub memory_reserve: u64,
     pub disk: Disk,
     pub links: Links,
     pub delayed: Delayed,
@@ -91,6 +92,7 @@ impl Host {
             clock_ahead_ms: 0,
             loses_ask_again: false,
             backlog_max: None,
+            memory_reserve: 0,
             disk: Disk::new(),
             links: Links::default(),
             delayed: Delayed::default(),
@@ -223,7 +225,12 @@ impl World {
         }
         let used = host.replica.as_ref().map_or(0, |replica| replica.size().backlog);
         let memory_free = host.backlog_max.map_or(u64::MAX, |max| (2 * max).saturating_sub(used));
-        let capacity = Capacity { backlog_max: host.backlog_max, memory_free, ..host.disk.capacity() };
+        let capacity = Capacity {
+            backlog_max: host.backlog_max,
+            memory_free,
+            memory_reserve: host.memory_reserve,
+            ..host.disk.capacity()
+        };
         let clock = host.clock(now);
         let replica = host.replica.as_mut().expect("the node runs");
         replica.set_capacity(capacity);

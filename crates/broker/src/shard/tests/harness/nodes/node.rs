@@ -159,6 +159,11 @@ impl Node {
         self.change(|host| host.backlog_max = Some(bytes));
     }
 
+    /// The same with the reserve of a real node: half of the way from a shortage to the end of the memory.
+    pub fn limit_memory_with_reserve(&self, bytes: u64) {
+        self.change(|host| (host.backlog_max, host.memory_reserve) = (Some(bytes), bytes / 2));
+    }
+
     fn host<T>(&self, read: impl FnOnce(&Host) -> T) -> T {
         read(&self.world.borrow().hosts[self.number])
     }
