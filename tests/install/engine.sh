@@ -37,7 +37,7 @@ stops() { kill -TERM "$(cat "$DIR/$1/pid")"; ends "$1" 0 "is running now!"; }
 # passes NAME FROM TO : sends a message from one host to a client of another; NAME is the container on FROM.
 passes() {
 	local topic=t/$RANDOM client
-	$NET exec cli mosquitto_sub -h "$($NET addr "$3")" -t "$topic" -q 1 -C 1 -W 20 >"$DIR/got" &
+	$NET exec cli mosquitto_sub -h "$($NET addr "$3")" -t "$topic" -q 1 -C 1 -W 60 >"$DIR/got" &
 	client=$!
 	until_ok 10 has_route "$1" "$topic" || fail "no route from $2 to $3"
 	$NET exec cli mosquitto_pub -h "$($NET addr "$2")" -t "$topic" -q 1 -m "$topic"

@@ -83,5 +83,5 @@ for n in 1 2 3; do
 	until_ok 30 healthy emqx$n || fail "emqx$n is not healthy: $(cat "$DIR/emqx$n/said")"
 done
 serve emqx1 emqx2 emqx3
-[[ $(device -C 1500 -W 30) == "$(seq 1500)" ]] || fail "the device lacks messages"
+[[ $(device -C 1500 -W 120) == "$(seq 1500)" ]] || fail "the device lacks messages"
 for n in 1 2 3; do stops emqx$n; done

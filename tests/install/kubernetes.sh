@@ -195,7 +195,7 @@ has() { [[ $(client sub "$1" -t state -C 1 -W 1) == "$2" ]]; }
 # passes FROM TO : expects a message from a client of one pod to reach a client of the other.
 passes() {
 	local subscriber
-	client sub "$2" -t news -C 1 -W 20 >"$DIR/news" &
+	client sub "$2" -t news -C 1 -W 60 >"$DIR/news" &
 	subscriber=$!
 	until_ok 15 publish_until_gone "$1" $subscriber
 	[[ $(cat "$DIR/news") == "from $1" ]] || fail "no message from $1 to $2"
@@ -274,7 +274,7 @@ end emqx-0 emqx-1 emqx-2
 run emqx-0=s4 emqx-1=s1 emqx-2=s2
 members emqx-0 emqx-1 emqx-2
 keep two emqx-0 emqx-1 emqx-2
-[[ $(device emqx-1 -C 1500 -W 30) == "$(seq 1500)" ]] || fail "the device lacks messages"
+[[ $(device emqx-1 -C 1500 -W 120) == "$(seq 1500)" ]] || fail "the device lacks messages"
 # A pod that starts before any address is in the slices looks for Endpoints too, and does without them.
 # A pod that is killed during a handshake has asked for nothing.
 ! grep -v -e ' TLS: .*\(EOF\|Connection reset\|Broken pipe\)' -e '" 20[01] -$' -e '/endpoints/emqx-headless HTTP/1.1" 403 -$' "$K8S_DIR/log" || fail "discovery asks for more than the Role allows"

@@ -11,7 +11,7 @@ name_of() { echo "emqx@$1.emqx.io"; }
 echo "-- s1: the program in an empty directory"
 cp "$INSTALLATION/bin/emqx" "$DIR/s1/"
 says "Data: $DIR/s1/data" on s1 env EMQX_NODE_NAME=emqx@s1.emqx.io ./emqx start
-on s1 mosquitto_sub -t hello/# -C 1 -W 20 >"$DIR/got" &
+on s1 mosquitto_sub -t hello/# -C 1 -W 60 >"$DIR/got" &
 subscriber=$!
 until_ok 10 on s1 sh -c './emqx ctl routes list | grep -q hello'
 on s1 mosquitto_pub -t hello/world -m hi

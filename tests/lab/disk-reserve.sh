@@ -25,7 +25,10 @@ rm "$disk/fill"
 until_ok 10 has_no_alarm
 prints "" publish after
 # The first message comes again if the client has left before its PUBACK.
-got=$(device -W 6 2>/dev/null || true)
+$NET spawn s1 resumed mosquitto_sub -h "$(mqtt_host)" -i device -c -q 1 -t t >/dev/null
+until_ok 30 grep -qx after "$($NET log s1 resumed)" || fail "the session has not got the last message"
+$NET stop s1 resumed
+got=$(<"$($NET log s1 resumed)")
 [[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
 
 echo "-- a queue that fills the disk, through restarts"

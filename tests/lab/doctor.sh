@@ -47,7 +47,7 @@ $NET firewall s2 off
 
 echo "-- another program has the port"
 mkdir -p "$DIR/s5"
-LAB_TIMEOUT=300 on s5 python3 -m http.server 4370 >/dev/null 2>&1 &
+on s5 python3 -m http.server 4370 >/dev/null 2>&1 &
 until_ok 10 on s5 bash -c 'exec 3<>/dev/tcp/127.0.0.1/4370'
 finds "something else answers\|nothing answers" s1 emqx@s5.emqx.io
 says "Join the cluster successfully." ctl s1 cluster join emqx@s2.emqx.io

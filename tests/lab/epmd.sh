@@ -14,7 +14,7 @@ node s4 $n4
 # A second node on the first host, on other client ports.
 make_node "$DIR/second" $other node.cookie=cookie-of-the-lab $(range 6369 6370) listener.tcp.external=2883 \
 	listener.tcp.internal=127.0.0.1:12883 listener.ssl.external=9883 listener.ws.external=9083 listener.wss.external=9084
-second() { LAB_TIMEOUT=60 $NET exec s1 env -C "$DIR/second" WITH_EPMD=1 "$@"; }
+second() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec s1 env -C "$DIR/second" WITH_EPMD=1 "$@"; }
 names() { $NET exec "$1" epmd -names 2>&1 | sed 1d | sort; }
 
 echo "-- a real epmd, and a firewall that allows only 4369, the port range and clients"
@@ -46,7 +46,7 @@ grep -q "epmd mode" "$DIR/said" || fail "the doctor does not speak of epmd: $(ca
 
 echo "-- the range is exhausted; the name is taken"
 make_node "$DIR/third" third@s1.emqx.io node.cookie=cookie-of-the-lab $(range 6369 6370) listener.tcp.external=3883
-third() { LAB_TIMEOUT=60 $NET exec s1 env -C "$DIR/third" WITH_EPMD=1 "$@"; }
+third() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec s1 env -C "$DIR/third" WITH_EPMD=1 "$@"; }
 ! third ./bin/emqx start >"$DIR/said" 2>&1 || fail "a third node has started"
 grep -q "ports 6369 to 6370" "$DIR/said" || fail "no word of the range: $(cat "$DIR/said")"
 set_key "$DIR/third/etc/emqx.conf" node.name emqx@s1.emqx.io

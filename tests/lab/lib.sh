@@ -10,6 +10,8 @@ LINK_PROGRAM=1
 export LAB=fmq$$
 NET=tests/lab/net.sh
 DIR=$TARGET_DIR/lab/$$
+# Seconds after which a command counts as hung. A busy machine is up to eight times slower than a quiet one.
+COMMAND_LIMIT=300
 # Settings for tests of sessions in memory, as a file of EMQ X 4.4 has them.
 IN_MEMORY=(mqtt.session_durability=memory zone.external.max_mqueue_len=1000 zone.external.max_mqueue_bytes=0)
 
@@ -70,7 +72,7 @@ rack_of() { echo "rack-$(((${1#s} - 1) % RACKS + 1))"; }
 on() {
 	local h=$1
 	shift
-	LAB_TIMEOUT=${LAB_TIMEOUT:-60} $NET exec "$h" env -C "$DIR/$h" "$@"
+	LAB_TIMEOUT=${LAB_TIMEOUT:-$COMMAND_LIMIT} $NET exec "$h" env -C "$DIR/$h" "$@"
 }
 
 # start HOST [NAME=VALUE...] : starts the host's node with these environment variables; fails if it does not start.

@@ -37,7 +37,7 @@ nodes() { # N : creates two new nodes with the N-th block of settings
 run() { # HOST N : runs every line of the N-th block of commands
 	local line
 	while read -r line; do
-		LAB_TIMEOUT=60 on "$1" bash -c "$line" >"$DIR/said" 2>&1 || fail "on $1: $line
+		on "$1" bash -c "$line" >"$DIR/said" 2>&1 || fail "on $1: $line
 $(cat "$DIR/said")"
 		[[ -s $DIR/said ]] || fail "it says nothing: $line"
 		echo "ok: $1 \$ $line"

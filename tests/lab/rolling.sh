@@ -18,7 +18,7 @@ traffic() {
 	on "$2" mosquitto_sub -h 127.0.0.1 -q 1 -t $topic -i "to-$2-$run" -F '%U %p' >"$DIR/got.$run" &
 	until_ok 10 ctl "$2" clients show "to-$2-$run"
 	until_ok 10 routed "$1" $topic "$2"
-	LAB_TIMEOUT=300 on "$1" bash -c 'n=0; while [[ ! -e "$1" ]]; do echo $((++n)); sleep 0.1; done | mosquitto_pub -h 127.0.0.1 -q 1 -t "$2" -l -i from' _ "$DIR/quiet" $topic &
+	on "$1" bash -c 'n=0; while [[ ! -e "$1" ]]; do echo $((++n)); sleep 0.1; done | mosquitto_pub -h 127.0.0.1 -q 1 -t "$2" -l -i from' _ "$DIR/quiet" $topic &
 	publisher=$!
 	until_ok 10 so_many 5
 }

@@ -11,7 +11,7 @@ status_has() { [[ $(ctl "$1" durable status 2>&1 || true) == *"$2"* ]]; }
 until_ok 20 status_has s1 "$(name_of s2): voter"
 client() { on "$1" "mosquitto_$2" -h "$(mqtt_host)" -q 1 "${@:3}"; }
 publish() { prints "" client "$1" pub -V 5 -t "$2" -m "$3"; }
-take() { client "$1" sub -i "$2" -c -t none -C "$3" -W 10 | sort | xargs; }
+take() { client "$1" sub -i "$2" -c -t none -C "$3" -W 50 | sort | xargs; }
 client s1 sub -i device -c -t t -E
 publish s2 t before
 

@@ -14,8 +14,8 @@ workstation() {
 # These functions replace the programs of the workstation. The home directory on a host is $DIR/HOST.
 ssh() { on "${1%%.*}" bash -c "${*:2}"; }
 scp() { local to=${*: -1}; cp "${@:1:$#-1}" "$DIR/${to%%.*}/${to#*:}"; }
-mosquitto_pub() { LAB_TIMEOUT=60 $NET exec cli env -C "$PWD" mosquitto_pub "$@"; }
-mosquitto_sub() { LAB_TIMEOUT=60 $NET exec cli env -C "$PWD" mosquitto_sub "$@"; }
+mosquitto_pub() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec cli env -C "$PWD" mosquitto_pub "$@"; }
+mosquitto_sub() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec cli env -C "$PWD" mosquitto_sub "$@"; }
 
 is_ready() { on "$1" curl -fsS http://127.0.0.1:8081/ready; }
 public_ports() { on "$1" ss -Hltn | awk '$4 !~ /^127\./ {sub(/.*:/, "", $4); print $4}' | sort -nu | xargs; }

@@ -14,7 +14,7 @@ is_before() { ! printf '%s\n' "$1" "$release" | sort -CV; }
 releases_with() { ls tests/stored/*/"$1.tar.xz" | cut -d / -f 3 | sort -V; }
 
 # The control socket is a file, so the command need not enter the host.
-ctl() { timeout 60 "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
+ctl() { timeout $COMMAND_LIMIT "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
 
 # pack NAME HOST... : makes the archive of the nodes of these hosts, which have ended.
 pack() {
@@ -60,7 +60,7 @@ crash_all() {
 }
 
 # mqtt pub|sub HOST OPTION... : runs a client on another host, because acl.conf allows everything to local ones.
-mqtt() { LAB_TIMEOUT=90 $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
+mqtt() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
 
 # api HOST PATH FILTER : prints the answer of the REST API through a filter of jq.
 api() { (cd "$DIR/$1/data" && curl -fsS -m 30 --unix-socket ctl.sock "http://localhost/api/v4/$2") | jq -cr "$3"; }

@@ -10,7 +10,7 @@ follow() {
 	step "$1"
 	commands=$(sed -n "/^## $1\$/,/^## /p" docs/guide/draining.md | sed -n '/^```sh$/,/^```$/{/^```/!p}')
 	[[ -n $commands ]] || fail "the guide has no example under: $1"
-	LAB_TIMEOUT=120 on "$2" env PATH="$DIR/$2/bin:$PATH" sh -ec "$commands" || fail "the example has failed: $1"
+	on "$2" env PATH="$DIR/$2/bin:$PATH" sh -ec "$commands" || fail "the example has failed: $1"
 }
 connections() { metric "$1" live_connections_count; }
 

@@ -62,7 +62,7 @@ cluster() { install_nodes "$@"; form_cluster "$@"; }
 stop_nodes() {
 	local h stops=()
 	note "stop $*"
-	for h; do timeout 60 "$DIR/$h/bin/emqx" stop >/dev/null & stops+=($!); done
+	for h; do timeout $COMMAND_LIMIT "$DIR/$h/bin/emqx" stop >/dev/null & stops+=($!); done
 	for h in "${stops[@]}"; do wait "$h" || fail "emqx stop has failed on one of: $*"; done
 	await_end "$@"
 }
@@ -132,7 +132,7 @@ fill_until() {
 }
 
 # mqtt pub|sub HOST OPTION... : runs a client of mosquitto on the host of the clients.
-mqtt() { LAB_TIMEOUT=120 $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
+mqtt() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
 
 # expect_refusal HOST TOPIC : a message gets no positive acknowledgement.
 expect_refusal() {

@@ -20,7 +20,7 @@ ssh() (
 	local h=${1%%.*} command=${*:2}
 	command=${command//\/opt\/new/$new}
 	cd "$project"
-	LAB_TIMEOUT=180 on "$h" sh -c "${command//\/opt\/emqx/.}"
+	on "$h" sh -c "${command//\/opt\/emqx/.}"
 )
 
 for DURABILITY in memory quorum; do

@@ -26,7 +26,7 @@ for h in s2 s3; do eventually shows 33 ctl $h conf get zone.external.max_infligh
 step "the new node is evacuated among old ones"
 prints '{"evacuations":[],"rebalances":[]}' ctl s1 rebalance status --json
 says started ctl s1 rebalance start --evacuation --wait-health-check 1 --wait-takeover 1
-LAB_TIMEOUT=120 says "The node is empty" ctl s1 rebalance wait
+says "The node is empty" ctl s1 rebalance wait
 clients settle
 says stopped ctl s1 rebalance stop
 

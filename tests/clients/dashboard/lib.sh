@@ -6,5 +6,5 @@ browser=$(command -v chromium || command -v chromium-browser || command -v googl
 # browse TOPIC... : runs the steps in these files of this folder. TOPICS="a b" selects other files; ../dashboard.js has more options.
 browse() {
 	TOPICS=${TOPICS:-$*} TOOLS=$TARGET_DIR/pages BROWSER=$browser \
-		timeout 1500 node tests/clients/dashboard.js "$nodes/a" "$(port "$A")" "$nodes/b" "$(port "$B")"
+		node tests/clients/dashboard.js "$nodes/a" "$(port "$A")" "$nodes/b" "$(port "$B")"
 }

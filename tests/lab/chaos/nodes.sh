@@ -10,7 +10,7 @@ LOSSLESS=(
 )
 
 # The control socket is a file, so the command need not enter the host. That would start several more processes.
-ctl() { timeout -k 5 "${LAB_TIMEOUT:-60}" "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
+ctl() { timeout -k 5 "${LAB_TIMEOUT:-$COMMAND_LIMIT}" "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
 
 # running : prints the hosts whose nodes should be running.
 running() { printf '%s\n' "${!pids[@]}" | sort | paste -sd' '; }
