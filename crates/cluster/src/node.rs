@@ -153,8 +153,7 @@ pub struct Node {
     discovered: BTreeMap<NodeName, u64>,
     /// Force-leave commands that wait until the member has disconnected: the member, and the deadline.
     force_leaves: Vec<(CommandId, NodeId, u64)>,
-    /// Requests without a response yet: the node asked, and the deadline.
-    requests: BTreeMap<u64, (NodeId, u64)>,
+    requests: BTreeMap<u64, PendingRequest>,
     request_serial: u64,
     started_at: u64,
     /// Time at which this process created a cluster of its own; `None` if it already existed.
@@ -186,6 +185,15 @@ pub struct Node {
     /// The member set has changed and must be sent to the peers.
     members_changed: bool,
     scratch: Vec<u8>,
+}
+
+/// A request without a response yet.
+#[derive(Debug)]
+struct PendingRequest {
+    to: NodeId,
+    deadline: u64,
+    /// The frame, if the request may be sent again.
+    retry: Option<Vec<u8>>,
 }
 
 impl Node {
@@ -513,7 +521,7 @@ impl Node {
             (self.autoclean.is_some() && self.local.members.members().count() > 1).then_some(self.autoclean_at),
         );
         wake = self.peers.values().fold(wake, |wake, peer| earlier(wake, peer.lane.wake_at()));
-        wake = self.requests.values().fold(wake, |wake, (_, until)| earlier(wake, Some(*until)));
+        wake = self.requests.values().fold(wake, |wake, request| earlier(wake, Some(request.deadline)));
         wake = self.force_leaves.iter().fold(wake, |wake, (_, _, until)| earlier(wake, Some(*until)));
         earlier(wake, self.phase.wake_at())
     }

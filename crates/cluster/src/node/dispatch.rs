@@ -48,6 +48,9 @@ impl Node {
                 }
             }
             self.greet_peers(fx);
+            if inbox.fresh {
+                self.repeat_requests_to(id);
+            }
         }
         for (kind, start, end) in inbox.frames {
             // A frame may have closed the link or ended this node's membership.

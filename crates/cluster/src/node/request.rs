@@ -4,6 +4,10 @@ use super::*;
 use crate::effects::{IncomingRequest, RequestId};
 use crate::wire::Reader;
 
+fn encode_request(number: u64, kind: u16, body: &[u8]) -> Vec<u8> {
+    [&number.to_be_bytes()[..], &kind.to_be_bytes(), body].concat()
+}
+
 impl Node {
     /// Sends a request to another node. [`Effects::receive_response`] reports the response, or the reason why there is none,
     /// with a later input.
@@ -21,11 +25,27 @@ impl Node {
         self.now = now;
         self.request_serial += 1;
         let number = self.request_serial;
-        let message = [&number.to_be_bytes()[..], &kind.to_be_bytes(), body].concat();
-        self.send_to_running(to, frame::REQUEST, &message)?;
+        self.send_to_running(to, frame::REQUEST, &encode_request(number, kind, body))?;
         let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
-        self.requests.insert(number, (to, now.at.saturating_add(limit)));
+        self.requests.insert(number, PendingRequest { to, deadline: now.at.saturating_add(limit), retry: None });
         Ok(RequestId(number))
+    }
+
+    /// Like [`Self::request`], for a request that may arrive twice. It is repeated if the other node has reset its lane.
+    ///
+    /// # Errors
+    /// As for [`Self::request`].
+    pub fn request_idempotent(
+        &mut self,
+        to: NodeId,
+        kind: u16,
+        body: &[u8],
+        limit: Duration,
+        now: Now,
+    ) -> Result<RequestId, Cause> {
+        let id = self.request(to, kind, body, limit, now)?;
+        self.requests.entry(id.0).and_modify(|pending| pending.retry = Some(encode_request(id.0, kind, body)));
+        Ok(id)
     }
 
     /// Responds to a request of another node. The response is sent with the next input.
@@ -85,22 +105,31 @@ impl Node {
     pub(super) fn handle_response(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let mut reader = Reader(body);
         let (Some(number), Some(cause)) = (reader.u64(), reader.byte()) else { return };
-        if self.requests.get(&number).is_some_and(|(of, _)| *of == from) {
+        if self.requests.get(&number).is_some_and(|pending| pending.to == from) {
             self.requests.remove(&number);
             let response = if cause == 0 { Ok(reader.0) } else { Err(Cause::from_byte(cause)) };
             fx.receive_response(RequestId(number), response);
         }
     }
 
+    /// A peer that has counted this node as down has reset its lane, which may have dropped requests and responses.
+    pub(super) fn repeat_requests_to(&mut self, id: NodeId) {
+        let pending = self.requests.values().filter(|pending| pending.to == id);
+        for message in Vec::from_iter(pending.filter_map(|pending| pending.retry.clone())) {
+            // If the lane is full, the time limit ends the request.
+            let _ = self.send(id, frame::REQUEST, &message);
+        }
+    }
+
     pub(super) fn fail_requests_to(&mut self, id: NodeId, fx: &mut dyn Effects) {
-        for (number, _) in self.requests.extract_if(.., |_, (of, _)| *of == id) {
+        for (number, _) in self.requests.extract_if(.., |_, pending| pending.to == id) {
             fx.receive_response(RequestId(number), Err(Cause::NodeDown));
         }
     }
 
     pub(super) fn expire_requests(&mut self, fx: &mut dyn Effects) {
         let at = self.now.at;
-        for (number, _) in self.requests.extract_if(.., |_, (_, until)| *until <= at) {
+        for (number, _) in self.requests.extract_if(.., |_, pending| pending.deadline <= at) {
             fx.receive_response(RequestId(number), Err(Cause::TimedOut));
         }
     }

@@ -657,6 +657,30 @@ fn requests_are_answered_or_fail_in_time() {
 }
 
 #[test]
+fn a_node_that_was_suspended_repeats_only_its_idempotent_requests() {
+    for (own, other) in [(0, 1), (1, 0)] {
+        let mut harness = cluster(2, 12);
+        let (to, limit) = (harness.node(other).identity().id, Duration::from_secs(3));
+        harness.cut(&[own], &[other]);
+        let suspended = harness.hosts[own].node.take();
+        let link = suspended.as_ref().and_then(|node| node.peers[&to].link).expect("a link").id;
+        harness.run(10_000);
+        harness.hosts[own].node = suspended;
+        let mut ids = Vec::new();
+        harness.input(own, |node, now, fx| {
+            node.expire(now, fx);
+            ids.extend(node.request_idempotent(to, 7, b"twice", limit, now));
+            ids.extend(node.request(to, 7, b"once", limit, now));
+            node.link_down(link, now, fx);
+        });
+        harness.reconnect();
+        harness.run(3_000);
+        let responses = &harness.hosts[own].driver.responses;
+        assert_eq!([&responses[&ids[0]], &responses[&ids[1]]], [&Ok(b"twice".to_vec()), &Err(Cause::TimedOut)]);
+    }
+}
+
+#[test]
 fn large_tables_and_maps_arrive_completely_while_they_change() {
     let mut harness = Harness::new(3, 13);
     for i in 0..20_000 {

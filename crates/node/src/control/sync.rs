@@ -159,7 +159,7 @@ impl Control {
         let number = self.fx.syncs.serial;
         self.fx.syncs.syncs.insert(number, sync);
         for peer in peers {
-            match self.node.request(peer, REQUEST_SYNC, &query, LIMIT, now) {
+            match self.node.request_idempotent(peer, REQUEST_SYNC, &query, LIMIT, now) {
                 Ok(request) => drop(self.fx.syncs.requests.insert(request, (number, peer))),
                 Err(cause) => self.fx.syncs.record_answer(number, peer, Err(cause)),
             }

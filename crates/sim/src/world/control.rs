@@ -181,7 +181,7 @@ fn sync_routes(process: &mut Process, shard: usize, extent: RouteSyncScope, tick
         process.node_input(now, |node, fx| node.expire(now, fx));
         let peers: Vec<NodeId> = process.control.serving.keys().copied().collect();
         for peer in peers {
-            if let Ok(request) = process.node.request(peer, SYNC, &[], ROUTES_LIMIT, now) {
+            if let Ok(request) = process.node.request_idempotent(peer, SYNC, &[], ROUTES_LIMIT, now) {
                 process.control.waiters.insert(request, waiter);
             }
         }

@@ -72,7 +72,7 @@ fn start_round(process: &mut Process, round: RoundId, now: Now) {
     let deadline = now.at + LIMIT.as_millis() as u64;
     let mut state = Round { unanswered: 0, sequences: Vec::new(), silent: Vec::new(), deadline };
     for peer in peers {
-        match process.node.request(peer, SYNC, &[], LIMIT, now) {
+        match process.node.request_idempotent(peer, SYNC, &[], LIMIT, now) {
             Ok(request) => {
                 state.unanswered += 1;
                 process.control.waiters.insert(request, Waiter::Round(round, peer));
