@@ -30,6 +30,7 @@ pub mod holders;
 mod merge;
 pub(crate) mod migration;
 mod peers;
+pub(super) mod published_wills;
 mod push;
 pub(super) mod pushes;
 pub mod registry;

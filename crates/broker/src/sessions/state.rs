@@ -10,6 +10,7 @@ use crate::routing::routes::Destination;
 use crate::sessions::allowance::ShortageAllowance;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::held_wills::HeldWills;
+use crate::sessions::handoff::published_wills::PublishedWills;
 use crate::sessions::handoff::pushes::SessionPush;
 use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::local::session_log::SessionLog;
@@ -24,6 +25,7 @@ pub(crate) struct ShardSessions {
     pub(super) relays: ShardRelays,
     pub(super) session_log: SessionLog,
     pub(super) registry: ClaimRegistry,
+    pub(super) published_wills: PublishedWills,
     pub(super) dedup: MigrationDedup,
     pub(super) pushes: SessionPush,
     pub(super) held_wills: HeldWills,
@@ -44,6 +46,7 @@ impl ShardSessions {
             relays: ShardRelays::default(),
             session_log: SessionLog::default(),
             registry: ClaimRegistry::new(seed),
+            published_wills: PublishedWills::new(seed),
             dedup: MigrationDedup::default(),
             pushes: SessionPush::default(),
             held_wills: HeldWills::default(),

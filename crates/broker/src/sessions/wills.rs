@@ -21,7 +21,7 @@ use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
 use crate::sessions::handoff::held_wills::HeldWill;
 use crate::sessions::handoff::migration::HandoffMessage;
-use crate::sessions::handoff::registry::PublishedWill;
+use crate::sessions::handoff::published_wills::PublishedWill;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
@@ -44,11 +44,14 @@ impl Shard {
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
         let Some(returned) = self.sessions.registry.return_after(peer, claim) else {
-            return self.sessions.registry.forget_wills_before(client, claim);
+            if let Some(reunited) = self.sessions.registry.reunited_at() {
+                self.sessions.published_wills.forget_before(client, claim, reunited);
+            }
+            return;
         };
         // A claim also seems old if the peer's clock is behind. For a Raft log that runs alone, the split ends only with the merge.
         let is_false = |will: &PublishedWill| will.may_precede(returned) || self.sessions.outbox.is_alone;
-        let will = self.sessions.registry.take_published_will(client).filter(is_false);
+        let will = self.sessions.published_wills.take(client).filter(is_false);
         if let Some(PublishedWill { is_presumed, .. }) = will {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
@@ -190,9 +193,9 @@ impl Shard {
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.sessions.outbox.staged_count);
         if self.sessions.registry.has_unreachable_peer() {
             let will = PublishedWill { at: message.created, is_presumed: false };
-            self.sessions.registry.record_published_will(client.as_bytes(), will);
+            self.sessions.published_wills.record(client.as_bytes(), will);
         } else if fx.interest().reaches_any_peer() {
-            self.sessions.registry.record_recent_will(client.as_bytes(), message.created);
+            self.sessions.published_wills.record_recent(client.as_bytes(), message.created);
         }
         self.source.will_of = owner;
         self.publish_from_node(&message, Some(ConnectionEnd::from_will(&will.message)), fx);
@@ -250,7 +253,7 @@ impl Shard {
             };
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
             let will = PublishedWill { at: fx.epoch(), is_presumed: is_presumed && !has_later_value };
-            self.sessions.registry.record_published_will(message.publisher, will);
+            self.sessions.published_wills.record(message.publisher, will);
         }
         if let Ok(client) = str::from_utf8(message.publisher)
             && let Some((peer, claim)) = self.sessions.registry.owner(client).filter(|_| self.sessions.outbox.is_alone)

@@ -125,7 +125,7 @@ impl Shard {
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));
         self.resend_owner_checks(peer, fx);
-        if self.sessions.registry.assign_recent_wills_to_split(fx.epoch()) {
+        if self.sessions.published_wills.assign_recent_to_split(fx.epoch()) {
             for (client, stamp) in self.sessions.registry.record_peer_return(peer, fx.next_stamp()) {
                 self.reconcile_wills(peer, &client, stamp, fx);
             }
@@ -151,7 +151,7 @@ impl Shard {
     pub fn handle_peer_down(&mut self, peer: Destination, absence: AbsenceReason, now: Now, fx: &mut impl Effects) {
         self.sessions.registry.mark_absent(peer, absence);
         if absence == AbsenceReason::OutOfReach {
-            self.sessions.registry.assign_recent_wills_to_split(fx.epoch());
+            self.sessions.published_wills.assign_recent_to_split(fx.epoch());
         }
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));

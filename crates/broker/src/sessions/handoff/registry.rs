@@ -2,14 +2,12 @@
 //! peer are kept, but ignored.
 
 use cluster::Stamp;
-use cluster::replica::SKEW_MAX;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use mqtt::Epoch;
 
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::split_table::SplitTable;
@@ -18,9 +16,6 @@ use crate::routing::routes::Destination;
 /// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. For further clients, older sessions on
 /// unreachable nodes live until they expire.
 const ENDED_MAX: usize = 100_000;
-
-/// Milliseconds for which a network split or a stalled node may go unnoticed by this node.
-const UNNOTICED_MS: u64 = 5_000;
 
 /// Returns the ownership claim for a node that takes over an offline session. It sorts just after the old node's claim and
 /// has the same time, so any later connection of the client wins against it, even with clock skew.
@@ -47,29 +42,10 @@ pub struct ClaimRegistry {
     /// Client ids whose last session has ended on this shard while an unreachable node has an older session. Each has the
     /// claim of that last session and its encoded [`crate::clients::ownership::Claimant`].
     ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
-    /// Hashes of the client ids whose wills were published while a node was unreachable.
-    wills: HashMap<u64, PublishedWill, FixedState>,
-    /// Times and client id hashes of other recently published wills, the oldest first. A network split may have begun
-    /// unnoticed.
-    recent_wills: VecDeque<(Epoch, u64)>,
     /// The time at which a node last became reachable again.
     reunited: Stamp,
     /// The same for each peer.
     returns: BTreeMap<Destination, Stamp>,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct PublishedWill {
-    pub at: Epoch,
-    /// True if the only cause was the loss of the client's node.
-    pub is_presumed: bool,
-}
-
-impl PublishedWill {
-    /// True if this node may have lacked the claims of a peer that has returned at that time. Both times are of this node.
-    pub fn may_precede(self, returned: Stamp) -> bool {
-        self.at.0 <= returned.unix_millis() + UNNOTICED_MS
-    }
 }
 
 struct PeerClaim {
@@ -87,8 +63,6 @@ impl ClaimRegistry {
             masked: Vec::new(),
             out_of_reach: Vec::new(),
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
-            wills: HashMap::with_hasher(FixedState::with_seed(seed)),
-            recent_wills: VecDeque::new(),
             reunited: Stamp::default(),
             returns: BTreeMap::new(),
         }
@@ -142,6 +116,12 @@ impl ClaimRegistry {
     #[inline]
     pub(crate) fn has_reunited_since(&self, claim: Stamp) -> bool {
         claim < self.reunited
+    }
+
+    /// The end of the last network split; `None` during one.
+    #[inline]
+    pub(crate) fn reunited_at(&self) -> Option<Stamp> {
+        (!self.has_unreachable_peer()).then_some(self.reunited)
     }
 
     /// Marks a peer as reachable again. Returns the client ids that the peer claims, sorted.
@@ -224,56 +204,6 @@ impl ClaimRegistry {
         self.ended.remove(client).filter(|(ended, _)| *ended > stamp)
     }
 
-    /// Records that a will was published whose client may be connected to an unreachable node.
-    pub(crate) fn record_published_will(&mut self, client: &[u8], will: PublishedWill) {
-        let client = self.hasher.hash_one(client);
-        if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
-            self.wills.insert(client, will);
-        }
-    }
-
-    /// Records that a will was published while no node is known to be unreachable.
-    pub(crate) fn record_recent_will(&mut self, client: &[u8], at: Epoch) {
-        self.forget_old_wills(at);
-        if self.recent_wills.len() < ENDED_MAX {
-            self.recent_wills.push_back((at, self.hasher.hash_one(client)));
-        }
-    }
-
-    /// Marks the recent wills as published during a network split that was just noticed. False if there are none, also
-    /// among those that were marked for another peer.
-    pub(crate) fn assign_recent_wills_to_split(&mut self, at: Epoch) -> bool {
-        self.forget_old_wills(at);
-        let recent = std::mem::take(&mut self.recent_wills);
-        let room = ENDED_MAX.saturating_sub(self.wills.len());
-        let will = PublishedWill { at, is_presumed: false };
-        self.wills.extend(recent.iter().take(room).map(|(_, client)| (*client, will)));
-        self.wills.values().any(|will| at.0.abs_diff(will.at.0) <= UNNOTICED_MS)
-    }
-
-    fn forget_old_wills(&mut self, now: Epoch) {
-        while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
-    }
-
-    /// Takes a claim that no split has held back, which makes the record of its client's will obsolete. A much later one shows
-    /// that all claims from the split have arrived, and clears all records.
-    #[inline]
-    pub(crate) fn forget_wills_before(&mut self, client: &str, claim: Stamp) {
-        if !self.wills.is_empty() && !self.has_unreachable_peer() {
-            self.take_published_will(client);
-            if claim.unix_millis() > self.reunited.unix_millis() + SKEW_MAX {
-                self.wills.clear();
-                self.wills.shrink_to_fit();
-            }
-        }
-    }
-
-    /// Takes the record that a client's will was published during a network split. The will's subscribers have missed the
-    /// client's later messages on the other side.
-    pub(crate) fn take_published_will(&mut self, client: &str) -> Option<PublishedWill> {
-        self.wills.remove(&self.hasher.hash_one(client.as_bytes()))
-    }
-
     /// Clears the records of ended sessions, once every node is reachable again and has been told about them.
     pub(crate) fn forget_ended(&mut self) {
         self.ended.clear();
@@ -303,14 +233,6 @@ impl ClaimRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_recent_will_counts_for_each_peer_that_reports_the_same_split() {
-        let mut registry = ClaimRegistry::new(1);
-        registry.record_recent_will(b"device", Epoch(1_000));
-        let reports = [2_000, 2_100, 9_000].map(|at| registry.assign_recent_wills_to_split(Epoch(at)));
-        assert_eq!(reports, [true, true, false]);
-    }
 
     #[test]
     fn the_reachable_peer_with_the_newest_claim_is_the_owner() {
