@@ -4,9 +4,9 @@ use crate::NodeKey;
 
 /// A node is close to a shortage if less than this multiple of a reserve is free.
 pub(crate) const EARLY_RESERVES: u64 = 3;
-/// A replica that catches up may exceed the memory for copies by this part of the reserve. All placed groups together then stay
-/// within the free memory.
-const GROWTH_SHARE: u64 = 4;
+/// A replica may always take this part of the reserve of disk or memory. All placed groups together then take less than the
+/// one reserve that copies leave before a shortage.
+pub(crate) const SMALL_REPLICA_SHARE: u64 = 16;
 
 /// The free disk space and memory of this node, and their reserves.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ pub struct Capacity {
 impl Capacity {
     /// True if a replica that catches up may grow from one size in memory to another.
     pub(crate) fn allows_growth(&self, from: u64, to: u64) -> bool {
-        to.saturating_sub(from + self.memory_reserve / GROWTH_SHARE) <= self.memory_for_copies()
+        to.saturating_sub(from + self.memory_reserve / SMALL_REPLICA_SHARE) <= self.memory_for_copies()
     }
 
     /// The memory that copies of replicas may take. They must cause no shortage, in which leaders drop acknowledged messages.

@@ -82,6 +82,8 @@ pub(crate) struct SeatStatus {
     pub lacks_origin: bool,
     /// True between two guests, which send statuses less often.
     pub is_sparse: bool,
+    /// True if the node had no disk space or memory for the last snapshot of this group.
+    pub lacks_room: bool,
 }
 
 /// A request for blobs that are damaged at its sender.

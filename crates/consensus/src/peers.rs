@@ -116,6 +116,12 @@ impl Peers {
         self.0.iter().filter_map(move |peer| peer.recent_status(now))
     }
 
+    /// True if the reliable peers with such a status are a majority of `voters`.
+    pub fn are_quorum(&self, voters: &[ReplicaId], counts: impl Fn(&Status) -> bool, now: u64) -> bool {
+        let reliable = self.recent_statuses(now).filter(|it| !it.is_stuck && !it.is_stopping);
+        2 * reliable.filter(|it| voters.contains(&it.replica) && counts(it)).count() > voters.len()
+    }
+
     /// The last status of each running node, however old.
     pub fn statuses_of_running(&self) -> impl Iterator<Item = &Status> {
         let running = self.0.iter().filter(|peer| peer.standing == MemberState::Running);

@@ -237,11 +237,12 @@ pub struct MoveStatus {
     pub total_bytes: u64,
 }
 
-/// A move waits while one of its nodes sends or receives another copy.
+/// A move waits while one of its nodes sends or receives another copy, or while its receiver lacks disk space or memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveStage {
     Waiting,
+    NoRoom,
     Copying,
     CatchingUp,
 }

@@ -6,7 +6,7 @@ use raft::eraftpb::EntryType;
 
 use super::Group;
 use super::snapshots::PATIENCE_MS;
-use crate::capacity::EARLY_RESERVES;
+use crate::capacity::{EARLY_RESERVES, SMALL_REPLICA_SHARE};
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
 use crate::frame::{Frame, SnapshotPart};
@@ -17,8 +17,6 @@ use crate::log::Log;
 use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
-/// A new replica of less than this part of the reserve of disk or memory causes no shortage, even if all placed groups get one.
-const SMALL_REPLICA_SHARE: u64 = 16;
 /// Milliseconds for which a node without room for a snapshot leaves its sender to the other receivers.
 const DECLINE_MS: u64 = 5_000;
 
@@ -199,12 +197,7 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the other voters are a quorum. A replica that drops its state takes a new id, which only such a quorum can
     /// add.
     fn may_give_up_vote(&self, head: &SnapshotHead, now: Now) -> bool {
-        let voters = &head.replicas.voters;
-        let others = self
-            .peers
-            .recent_statuses(now.at)
-            .filter(|it| voters.contains(&it.replica) && !it.is_stuck && !it.is_stopping);
-        2 * others.count() > voters.len()
+        self.peers.are_quorum(&head.replicas.voters, |_| true, now.at)
     }
 
     /// The part of the local history that the history `other` lacks.

@@ -4,7 +4,6 @@
 
 use super::Group;
 use crate::frame::Status;
-use crate::log::Replicas;
 use crate::seat::CatchUp;
 use crate::{Event, Machine, Now};
 
@@ -34,11 +33,9 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// True if the reliable voters with such a status are a quorum without this replica.
+    /// True if the other voters that follow a leader of this history and have such a status are a quorum.
     fn is_quorum_of_others(&self, counts: impl Fn(&Status) -> bool, now: Now) -> bool {
-        let Some(Replicas { voters, .. }) = self.known_replicas() else { return false };
-        let others =
-            self.peers.recent_statuses(now.at).filter(|it| voters.contains(&it.replica) && it.group == self.id());
-        2 * others.filter(|it| it.has_leader && !it.is_stuck && !it.is_stopping && counts(it)).count() > voters.len()
+        let counts = |it: &Status| it.group == self.id() && it.has_leader && counts(it);
+        self.known_replicas().is_some_and(|replicas| self.peers.are_quorum(&replicas.voters, counts, now.at))
     }
 }

@@ -34,6 +34,8 @@ pub struct MoveReport {
 pub enum MoveStage {
     /// The snapshot has not begun.
     Waiting,
+    /// The node lacks the disk space or the memory for the snapshot.
+    NoRoom,
     Copying,
     /// The node has the state, and gets the entries that it lacks.
     CatchingUp,
@@ -187,13 +189,12 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(replicas) = self.known_replicas().filter(|_| self.setup.is_placed && leader.is_some()) {
             unheard.retain(|node| replicas.has_node(*node));
         }
-        let is_awaited = self.known_replicas().is_some_and(|replicas| replicas.has_node(self.setup.node));
         let bare = GroupReport {
             role: if self.is_guest() { Role::Guest } else { Role::Waiting },
             unheard,
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
-            unfit_snapshot: self.unfit_snapshot.filter(|_| !self.is_guest() || is_awaited),
+            unfit_snapshot: self.unfit_snapshot.filter(|_| !self.is_guest() || self.is_listed()),
             is_alone: self.is_alone(),
             is_stuck: self.is_disk_stuck(now),
             journal_bytes: self.capacity.journal_bytes,
@@ -253,13 +254,16 @@ impl<M: Machine, T> Group<M, T> {
         let (wanted, voters) = (&self.seat.target.nodes, || replicas.voters.iter().map(|id| id.node()));
         let mut replaced = voters().filter(|node| !wanted.contains(node));
         let report = |&to: &NodeKey| {
-            let (received, history) = match self.peers.status(to, now.at) {
-                Some(status) => (status.seat.received, status.group),
-                None if to == self.setup.node => (self.incoming.as_ref().map(|it| (it.bytes, it.total)), self.id()),
-                None => (None, None),
+            let (received, lacks_room, history) = match self.peers.status(to, now.at) {
+                Some(status) => (status.seat.received, status.seat.lacks_room, status.group),
+                None if to == self.setup.node => {
+                    (self.incoming.as_ref().map(|it| (it.bytes, it.total)), self.lacks_room_for_snapshot(), self.id())
+                }
+                None => (None, false, None),
             };
             let stage = match received {
                 Some(_) => MoveStage::Copying,
+                None if lacks_room => MoveStage::NoRoom,
                 None if history == self.latest_history() => MoveStage::CatchingUp,
                 None => MoveStage::Waiting,
             };

@@ -165,7 +165,6 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn seat_status(&self, now: Now) -> SeatStatus {
-        let is_listed = || self.known_replicas().is_some_and(|replicas| replicas.has_node(self.setup.node));
         let leading = self.engine.as_ref().filter(|engine| engine.is_leader());
         let size = leading.map(|_| self.machine.size()).unwrap_or_default();
         SeatStatus {
@@ -174,12 +173,13 @@ impl<M: Machine, T> Group<M, T> {
             leads: leading.map_or(0, RaftEngine::term),
             is_leaving: self.seat.is_leaving,
             copies: self.setup.voters.try_into().unwrap_or(u8::MAX),
-            is_occupied: (self.seat.others.is_receiving || now.at < self.seat.declines_until) && is_listed(),
+            is_occupied: (self.seat.others.is_receiving || now.at < self.seat.declines_until) && self.is_listed(),
             size: (size.memory, size.backlog),
             received: self.incoming.as_ref().map(|incoming| (incoming.bytes, incoming.total)),
             is_tentative: self.checkpoints.is_required(),
             lacks_origin: self.log_end.is_none(),
             is_sparse: false,
+            lacks_room: self.lacks_room_for_snapshot(),
         }
     }
 

@@ -82,6 +82,16 @@ impl<M: Machine, T> Group<M, T> {
         heard.map(|roster| &roster.replicas).or(own.map(|engine| &engine.log().replicas))
     }
 
+    /// True if the group has this node as a voter or a learner.
+    pub(super) fn is_listed(&self) -> bool {
+        self.known_replicas().is_some_and(|replicas| replicas.has_node(self.setup.node))
+    }
+
+    /// True if the last snapshot did not fit. A node that receives one of another group may have found room since.
+    pub(super) fn lacks_room_for_snapshot(&self) -> bool {
+        self.unfit_snapshot.is_some() && self.is_listed() && !self.seat.others.is_receiving
+    }
+
     /// True if the replica has applied the last entry of its log, see [`Machine::has_ended`].
     pub(super) fn has_ended(&self) -> bool {
         self.machine.has_ended() && self.progress.is_none() && self.engine.is_some()

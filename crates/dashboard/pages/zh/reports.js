@@ -384,7 +384,8 @@ export const reports = {
   "{+node} is behind or its disk is stuck": "{+node} 落后或磁盘卡住",
   "{+node} is behind or its disk is stuck, {+rest}": "{+node} 落后或磁盘卡住，{+rest}",
   "a member has no vote yet": "有成员尚无投票权",
-  "this node lacks the disk space or memory for a copy": "本节点没有足够的磁盘空间或内存来存放副本",
+  "{+node} lacks the disk space or memory for a copy": "{+node} 没有足够的磁盘空间或内存来存放副本",
+  "{+node} lacks the disk space or memory for a copy, {+rest}": "{+node} 没有足够的磁盘空间或内存来存放副本，{+rest}",
 
   // Links and events of the cluster.
   "The network works again, and `emqx_ctl cluster heal` merges the two sides.":

@@ -67,6 +67,7 @@ impl ClusterView {
             to: self.node_name(it.to),
             stage: match it.stage {
                 consensus::MoveStage::Waiting => MoveStage::Waiting,
+                consensus::MoveStage::NoRoom => MoveStage::NoRoom,
                 consensus::MoveStage::Copying => MoveStage::Copying,
                 consensus::MoveStage::CatchingUp => MoveStage::CatchingUp,
             },

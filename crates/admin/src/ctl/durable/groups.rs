@@ -70,6 +70,7 @@ pub(super) fn table(groups: &[GroupStatus]) -> String {
 fn move_line(group: u8, MoveStatus { from, to, stage, bytes, total_bytes }: &MoveStatus) -> String {
     let progress = match (stage, bytes.saturating_mul(100).checked_div(*total_bytes)) {
         (MoveStage::Waiting, _) => "waits for its turn".to_owned(),
+        (MoveStage::NoRoom, _) => "lacks disk space or memory".to_owned(),
         (MoveStage::Copying, Some(percent)) => {
             format!("{} of {} ({} %)", size(*bytes), size(*total_bytes), percent.min(100))
         }

@@ -8,7 +8,7 @@ import { Table } from "../../parts/table.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {{ from: string | null, to: string, stage: "waiting" | "copying" | "catching_up", bytes: number, total_bytes: number }} Move
+ * @typedef {{ from: string | null, to: string, stage: "waiting" | "no_room" | "copying" | "catching_up", bytes: number, total_bytes: number }} Move
  * @typedef {{ group: number, role: string, has_quorum: boolean, leader: string | null, voters: string[], copies: string[], copies_wanted: number, unheard: string[], moves: Move[], sessions: number, queued: number, queued_bytes: number }} Group
  */
 
@@ -32,7 +32,12 @@ function state(group) {
 /** @param {Move} move */
 function progress(move) {
   const copied = `${bytes(move.bytes)} / ${bytes(move.total_bytes)}`;
-  const text = { waiting: t("Waits for its turn"), copying: copied, catching_up: t("Catching up") }[move.stage];
+  const text = {
+    waiting: t("Waits for its turn"),
+    no_room: t("No space for a copy"),
+    copying: copied,
+    catching_up: t("Catching up"),
+  }[move.stage];
   return html`<div>${move.from} → ${move.to}: ${text}</div>`;
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::RECOVERED;
-use crate::status::{GroupStatus, ReplicaStatus};
+use crate::status::{GroupStatus, MoveStage, ReplicaStatus};
 
 /// Maximum number of queues in [`ReplicaStatus::largest_queues`].
 const LARGEST_MAX: usize = 10;
@@ -115,11 +115,7 @@ pub(super) fn with_groups_lacking_copies(status: &ReplicaStatus, message: String
     let sentences = by_count.into_iter().map(|((count, wanted), groups)| {
         let causes: BTreeSet<String> = groups.iter().copied().flat_map(causes_of_missing_copies).collect();
         let causes = Vec::from_iter(causes).join(", ");
-        let causes = match (causes.as_str(), status.unfit_snapshot_bytes) {
-            ("", Some(_)) => "this node lacks the disk space or memory for a copy",
-            ("", None) => "a member has no vote yet",
-            (causes, _) => causes,
-        };
+        let causes = if causes.is_empty() { "a member has no vote yet" } else { &causes };
         let groups = numbers(groups.iter().map(|it| it.group));
         format!("The session groups {groups} have {count} of {wanted} copies: {causes}")
     });
@@ -129,7 +125,11 @@ pub(super) fn with_groups_lacking_copies(status: &ReplicaStatus, message: String
 fn causes_of_missing_copies(group: &GroupStatus) -> Vec<String> {
     let silent = group.unheard.iter().map(|node| format!("{node} does not answer"));
     let late = group.voters.iter().filter(|node| !group.copies.contains(node) && !group.unheard.contains(node));
-    silent.chain(late.map(|node| format!("{node} is behind or its disk is stuck"))).collect()
+    let full = group.moves.iter().filter(|it| it.stage == MoveStage::NoRoom);
+    silent
+        .chain(late.map(|node| format!("{node} is behind or its disk is stuck")))
+        .chain(full.map(|it| format!("{} lacks the disk space or memory for a copy", it.to)))
+        .collect()
 }
 
 /// The groups that this process has continued without their quorum. One alarm names them all.
@@ -172,7 +172,7 @@ fn numbers(groups: impl Iterator<Item = u8>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Role;
+    use crate::status::{MoveStatus, Role};
 
     #[test]
     fn the_status_of_a_node_has_the_sums_and_the_worst_of_its_groups() {
@@ -210,5 +210,14 @@ mod tests {
              2 of 3 copies: c is behind or its disk is stuck. A further failure may stop them or lose messages"
         );
         assert_eq!([fine, lost].map(|only| no_quorum_message(&status_of(&[only]))), [None, None]);
+    }
+
+    #[test]
+    fn the_alarm_for_missing_copies_names_a_node_without_room() {
+        let moves = vec![MoveStatus { from: None, to: "c".into(), stage: MoveStage::NoRoom, bytes: 0, total_bytes: 0 }];
+        let copies = vec!["a".into(), "b".into()];
+        let groups = vec![GroupStatus { group: 4, copies, copies_wanted: 3, moves, ..Default::default() }];
+        let message = with_groups_lacking_copies(&ReplicaStatus { groups, ..Default::default() }, String::new());
+        assert!(message.contains("4 have 2 of 3 copies: c lacks the disk space or memory for a copy."), "{message}");
     }
 }

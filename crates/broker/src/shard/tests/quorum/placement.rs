@@ -251,15 +251,18 @@ fn a_node_gives_up_the_replicas_that_have_outgrown_its_memory_while_it_was_away(
 
 #[test]
 fn the_return_of_a_small_node_costs_no_queue_its_oldest_messages() {
-    let nodes = cluster_of(3, 3, |config| config.slice = 4);
-    absent_in_all_parts(&nodes[0]);
-    nodes[2].limit_memory_with_reserve(4_000);
-    nodes[2].kill();
-    publish(&nodes[0], 1..=100);
-    nodes[2].start();
-    nodes.wait(6_000);
-    assert!(replica_count(&nodes[2]) < SessionGroup::PARTS);
-    all_get(&nodes[0], resumed_in_all_parts(&nodes[2]), 1..=100);
+    // The queues take 24,000 bytes. For the larger node each of them is small.
+    for bytes in [4_000, 16_000] {
+        let nodes = cluster_of(3, 3, |config| config.slice = 4);
+        absent_in_all_parts(&nodes[0]);
+        nodes[2].limit_memory_with_reserve(bytes);
+        nodes[2].kill();
+        publish(&nodes[0], 1..=100);
+        nodes[2].start();
+        nodes.wait(6_000);
+        assert!(replica_count(&nodes[2]) < SessionGroup::PARTS);
+        all_get(&nodes[0], resumed_in_all_parts(&nodes[2]), 1..=100);
+    }
 }
 
 #[test]
@@ -273,6 +276,10 @@ fn a_node_takes_no_snapshot_that_exceeds_its_memory_and_keeps_its_other_replicas
     nodes.heal();
     nodes.until("the node declines a copy", || nodes[2].replica().group.unfit_snapshot.is_some());
     assert_eq!((nodes[2].inspect(|replicas| replicas.size().backlog), replica_count(&nodes[2])), (0, 11));
+    let stages = |node: &Node| Vec::from_iter(node.replica().group.moves.iter().map(|it| (it.to, it.stage)));
+    nodes.until("each node knows the cause", || {
+        nodes.iter().all(|node| stages(node) == [(nodes[2].key(), MoveStage::NoRoom)])
+    });
     gets_each_once(&mut resumed(&nodes[2], "device"), 1..=600);
 }
 
@@ -349,4 +356,21 @@ fn a_hand_over_on_slow_disks_takes_one_election() {
             assert!(nodes.now() < 200 * sync_ms, "the moves end");
         }
     }
+}
+
+#[test]
+fn a_returning_node_leads_again_only_when_it_has_applied_most_of_the_log() {
+    let nodes = cluster_of(3, 3, |_| {});
+    let (other, slow) = (&nodes[0], &nodes[2]);
+    for part in SessionGroups::PARTS.iter() {
+        (0..6).for_each(|n| absent(other, &id_in(part, &format!("device-{n}-")), "t", 1));
+    }
+    slow.kill();
+    publish(other, 1..=600);
+    slow.configure(|config| config.slice = 1);
+    nodes.start_together(&[2]);
+    let led = || SessionGroups::PARTS.iter().map(|part| slow.seat(part).group).find(|it| it.role == Role::Leader);
+    nodes.until("the node leads again", || led().is_some());
+    let applied = led().unwrap().applied;
+    assert!(applied >= 600 - 256, "it leads with {applied} applied entries");
 }
