@@ -4,10 +4,6 @@ use super::*;
 use crate::effects::{IncomingRequest, RequestId};
 use crate::wire::Reader;
 
-fn encode_request(number: u64, kind: u16, body: &[u8]) -> Vec<u8> {
-    [&number.to_be_bytes()[..], &kind.to_be_bytes(), body].concat()
-}
-
 impl Node {
     /// Sends a request to another node. [`Effects::receive_response`] reports the response, or the reason why there is none,
     /// with a later input.
@@ -22,13 +18,7 @@ impl Node {
         limit: Duration,
         now: Now,
     ) -> Result<RequestId, Cause> {
-        self.now = now;
-        self.request_serial += 1;
-        let number = self.request_serial;
-        self.send_to_running(to, frame::REQUEST, &encode_request(number, kind, body))?;
-        let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
-        self.requests.insert(number, PendingRequest { to, deadline: now.at.saturating_add(limit), retry: None });
-        Ok(RequestId(number))
+        self.send_request(to, kind, body, limit, now).map(|(id, _)| id)
     }
 
     /// Like [`Self::request`], for a request that may arrive twice. It is repeated if the other node has reset its lane.
@@ -43,9 +33,28 @@ impl Node {
         limit: Duration,
         now: Now,
     ) -> Result<RequestId, Cause> {
-        let id = self.request(to, kind, body, limit, now)?;
-        self.requests.entry(id.0).and_modify(|pending| pending.retry = Some(encode_request(id.0, kind, body)));
+        let (id, message) = self.send_request(to, kind, body, limit, now)?;
+        self.requests.entry(id.0).and_modify(|pending| pending.retry = Some(message));
         Ok(id)
+    }
+
+    /// Returns the id of the request, and its frame.
+    fn send_request(
+        &mut self,
+        to: NodeId,
+        kind: u16,
+        body: &[u8],
+        limit: Duration,
+        now: Now,
+    ) -> Result<(RequestId, Vec<u8>), Cause> {
+        self.now = now;
+        self.request_serial += 1;
+        let number = self.request_serial;
+        let message = [&number.to_be_bytes()[..], &kind.to_be_bytes(), body].concat();
+        self.send_to_running(to, frame::REQUEST, &message)?;
+        let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+        self.requests.insert(number, PendingRequest { to, deadline: now.at.saturating_add(limit), retry: None });
+        Ok((RequestId(number), message))
     }
 
     /// Responds to a request of another node. The response is sent with the next input.
