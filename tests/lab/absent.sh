@@ -11,7 +11,6 @@ for h in s1 s2 s3; do start $h; done
 for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join $n1; done
 whole=$(status $n1 $n2 $n3)
 all_see "s1 s2 s3" "$whole"
-export LAB_TIMEOUT=$COMMAND_LIMIT
 
 # session HOST ID FILTER [SECONDS] : leaves a persistent session with this subscription on the host.
 session() { on "$1" mosquitto_sub -h 127.0.0.1 -V 5 -x "${4:-900}" -c -i "$2" -q 1 -t "$3" -E; }

@@ -24,12 +24,13 @@ prints before device -C 1 -W 50
 rm "$disk/fill"
 until_ok 10 has_no_alarm
 prints "" publish after
+prints "" publish end
 # The first message comes again if the client has left before its PUBACK.
 $NET spawn s1 resumed mosquitto_sub -h "$(mqtt_host)" -i device -c -q 1 -t t >/dev/null
-until_ok 30 grep -qx after "$($NET log s1 resumed)" || fail "the session has not got the last message"
+until_ok 30 grep -qx end "$($NET log s1 resumed)" || fail "the session has not got the last message"
 $NET stop s1 resumed
 got=$(<"$($NET log s1 resumed)")
-[[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
+[[ ${got#before$'\n'} == $'after\nend' ]] || fail "the session got: $got"
 
 echo "-- a queue that fills the disk, through restarts"
 # Each message begins with its number, as a refused one may arrive too (docs/guide/session-recovery.md).

@@ -16,7 +16,7 @@ says successfully ctl s2 trace start client screen log/screen.log
 says successfully ctl s1 traces start all topic 'chaos/#'
 says ok ctl s1 topic-metrics add chaos/0/odd
 says successfully ctl s1 modules load emqx_mod_slow_subs
-eventually shows "has published it" ctl s2 message follow 'chaos/#' 2
+eventually says "has published it" ctl s2 message follow 'chaos/#' 2
 mqtt pub s1 -t plant/state -m on
 eventually grep -q "SEND PUBLISH" "$DIR/s2/log/screen.log"
 eventually grep -rq "PUBLISH" "$DIR"/s?/data/trace
