@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: three nodes open all that a cluster of each release has stored, replicate sessions, and keep it through the next crash.
-# Takes: 60 s
+# Takes: 90 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 4

@@ -23,14 +23,14 @@ pack() {
 		find "$DIR/$h/etc" -name '*.conf' -exec sed -Ei '/^(#|%|$)/d' {} +
 		find "$DIR/$h/data" -type f -exec fallocate --dig-holes {} \; 2>/dev/null || true
 	done
-	date +%s >"$DIR/written"
+	env "${clock[@]}" date +%s >"$DIR/written"
 	mkdir -p "tests/stored/$release"
 	# A stamp would tell the node that its files are a copy, which they are not in an upgrade.
 	XZ_OPT=-9e tar -C "$DIR" --sparse --sort=name --exclude={bin,log,certs,ctl.sock,'*.stamp'} -cJf "tests/stored/$release/$1.tar.xz" written "${@:2}"
 	ls -l "tests/stored/$release/$1.tar.xz"
 }
 
-# unpack NAME HOST... : gives the hosts today's program, and the etc/ and data/ of the archive. Sets `clock` for `start`.
+# unpack NAME HOST... : gives the hosts today's program, and the etc/ and data/ of the archive.
 unpack() {
 	local h
 	for h in "${@:2}"; do
@@ -39,8 +39,13 @@ unpack() {
 		rm -r "$DIR/$h/etc"
 	done
 	tar -C "$DIR" --no-same-owner -xf "tests/stored/$release/$1.tar.xz"
+	set_clock $(($(cat "$DIR/written") + AGE))
+}
+
+# set_clock SECONDS : the nodes of `start_all` take this Unix time for the present moment.
+set_clock() {
 	[[ -e $DIR/clock.so ]] || cc -shared -fPIC -o "$DIR/clock.so" tests/it/wrong_clock.c -ldl
-	clock=(LD_PRELOAD="$DIR/clock.so" WRONG_CLOCK=$(($(cat "$DIR/written") + AGE - $(date +%s))))
+	clock=(LD_PRELOAD="$DIR/clock.so" WRONG_CLOCK=$(($1 - $(date +%s))))
 }
 
 # start_all HOST... : starts the nodes at once, as each may wait for the others.
@@ -60,10 +65,11 @@ crash_all() {
 }
 
 # mqtt pub|sub HOST OPTION... : runs a client on another host, because acl.conf allows everything to local ones.
-mqtt() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
+login=()
+mqtt() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${login[@]}" "${@:3}" 2>&1; }
 
-# api HOST PATH FILTER : prints the answer of the REST API through a filter of jq.
-api() { (cd "$DIR/$1/data" && curl -fsS -m 30 --unix-socket ctl.sock "http://localhost/api/v4/$2") | jq -cr "$3"; }
+# api HOST PATH FILTER CURL_OPTION... : prints the answer of the REST API through a filter of jq.
+api() { (cd "$DIR/$1/data" && curl -fsS -m 30 --unix-socket ctl.sock -H 'content-type: application/json' "${@:4}" "http://localhost/api/v4/$2") | jq -cr "$3"; }
 
 # comes_to TEXT CMD... : waits until the command prints exactly this text. `comes_to_say` waits for these words.
 comes_to() { until_ok 60 matches "$1" '' "${@:2}" || fail "${*:2} does not come to print: $1"; echo "ok: ${*:2}"; }

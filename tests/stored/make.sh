@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lets the real program of a release write the archives in tests/stored/RELEASE. Run it once for each release, and commit them.
 #
-# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.3
+# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.4
 #        tests/stored/make.sh --next RELEASE     today's program writes the format that is new in this coming release
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
@@ -29,9 +29,14 @@ if ! is_before 0.4; then
 	new_nodes "s1 s2 s3"
 	for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
 	all_vote
+	write_retained
 	write_delayed
 	write_sessions
 	write_division
+	write_acl_lists
+	write_registration
+	write_clickhouse_record
+	for h in s1 s2 s3; do check_acl_lists $h; done
 	numbers 3 4
 	crash_all s1 s2 s3
 	pack divided s1 s2 s3
@@ -82,3 +87,18 @@ write_delayed
 write_sessions
 stop s1
 pack memory s1
+! is_before 0.4 || exit 0
+
+echo "-- mosquitto-unstarted, mosquitto: one node after the import, and after its first start and a kill"
+rm -r "$DIR/s1"
+write_mosquitto
+pack mosquitto-unstarted s1
+start_all s1
+comes_to_say "1 replicated session with 4 messages" ctl s1 durable status
+crash_all s1
+pack mosquitto s1
+
+echo "-- emqx5: one node with EMQX_COMPAT=5 after a takeover, which is killed"
+rm -r "$DIR/s1"
+write_emqx5
+pack emqx5 s1

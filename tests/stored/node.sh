@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a single node opens the data that each release has stored with `local` or `memory`, in that mode and with `quorum`.
-# Takes: 55 s
+# Takes: 110 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1

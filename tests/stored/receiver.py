@@ -1,4 +1,4 @@
-"""A web server that prints the path and the body of each request that it accepts.
+"""A web server that prints the path and the body of each request, after the word `refused` if it refuses it.
 
 Usage: receiver.py STATUS_OF_DEAD STATUS_OF_OTHERS
 """
@@ -13,9 +13,8 @@ class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["content-length"])).decode()
         status = int(sys.argv[1 if self.path.endswith("/dead") else 2])
-        if status == 200:
-            sys.stdout.write(f"{self.path} {body}\n")
-            sys.stdout.flush()
+        sys.stdout.write(f"{'' if status == 200 else 'refused '}{self.path} {body}\n")
+        sys.stdout.flush()
         self.send_response_only(status)
         self.send_header("content-length", "0")
         self.end_headers()

@@ -1,6 +1,6 @@
 """Compares the fields and types of a node's answers with those of each release, or records them. It runs in the directory of the node.
 
-Usage: compare.py [RELEASE]
+Usage: compare.py answers|answers-v5 [RELEASE]
 
 A recorded list has a line for each shape of answers, and below it the requests that got this shape. A shape gives the place of each
 object its fields, each with a letter for its type: string, number, boolean, object, array, or ? for null. New fields are no fault.
@@ -17,12 +17,14 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import clients
 
 HERE = Path(__file__).parent
+BACKUP = HERE / "../../it/emqx5/installations/backup.tar.gz"
 NODES = {"SELF": "emqx@s1.emqx.io", "OTHER": "emqx@s2.emqx.io"}
 LETTERS = {str: "s", int: "n", float: "n", bool: "b", dict: "o", list: "a", type(None): "?"}
 # Objects and lists whose content depends on the moment, or that other tests compare.
@@ -34,6 +36,9 @@ PATIENCE, RECORDING_PATIENCE = 90, 12
 
 # The place of an object, the name of a field, and its type.
 Shape = set[tuple[str, str, str]]
+
+# The latest values of the fields that later requests need.
+latest = {"token": "", "msgid": "", "filename": ""}
 
 
 def shape_of(value: Any, place: str = "", name: str = "") -> Shape:
@@ -104,9 +109,34 @@ def request(line: str, is_on_port: bool) -> tuple[bool, Any]:
     return response.status == 200 and not (isinstance(answer, dict) and "message" in answer), answer
 
 
+def remember(answer: Any) -> None:
+    latest.update(re.findall(f'"({"|".join(latest)})": "([^"]+)"', json.dumps(answer)))
+
+
+def request_v5(line: str) -> tuple[bool, Any]:
+    """The same for /api/v5. It returns the answer as {STATUS: BODY}, so that the status is compared too."""
+    method, path, text = (line.split(" ", 2) + [""])[:3]
+    if path.startswith("/api/v4"):
+        return request(line, is_on_port=False)
+    body, kind = text.encode(), "application/json"
+    if text.startswith("@"):
+        head = f'--b0undary\r\nContent-Disposition: form-data; name="filename"; filename="{text[1:]}"\r\n\r\n'
+        body, kind = head.encode() + BACKUP.read_bytes() + b"\r\n--b0undary--\r\n", "multipart/form-data; boundary=b0undary"
+    accepted = "application/json" if path.startswith("prometheus") else "*/*"
+    headers = {"Authorization": f"Bearer {latest['token']}", "Content-Type": kind, "Accept": accepted}
+    with closing(http.client.HTTPConnection("127.0.0.1", 18083, timeout=120)) as connection:
+        connection.request(method, f"/api/v5/{path}", body, headers)
+        response = connection.getresponse()
+        content = response.read()
+    answer = json.loads(content) if content.startswith((b"{", b"[")) else content.decode(errors="replace")
+    remember(answer)
+    return response.status < 300, {str(response.status): answer}
+
+
 def command(line: str) -> tuple[bool, Any]:
     done = subprocess.run(["bin/emqx_ctl", *shlex.split(line), "--json"], capture_output=True, check=False, timeout=180)
     answer = json.loads(done.stdout or "null")
+    remember(answer)
     # Earlier releases answer a subcommand that they lack with the usage.
     if line != "help" and isinstance(answer, dict) and ("usage" in answer or answer.get("error") == "unknown_command"):
         return False, "there is no such path"
@@ -116,13 +146,16 @@ def command(line: str) -> tuple[bool, Any]:
     return done.returncode == 0, answer
 
 
-def steps() -> Iterator[tuple[str, bool, Callable[[], tuple[bool, Any]]]]:
+def steps(suite: str) -> Iterator[tuple[str, bool, Callable[[], tuple[bool, Any]]]]:
     """Yields the name of each request, whether it only reads, and the function that sends it. Runs the steps of the clients."""
     ways: list[tuple[str, str, Callable[[str], tuple[bool, Any]]]] = [
         ("port", "requests.txt", lambda line: request(line, is_on_port=True)),
         ("socket", "requests.txt", lambda line: request(line, is_on_port=False)),
         ("emqx_ctl", "commands.txt", command),
+        ("divided", "requests-divided.txt", lambda line: request(line, is_on_port=False)),
     ]
+    if suite == "answers-v5":
+        ways = [("port", "requests-v5.txt", request_v5), ("emqx_ctl", "commands-v5.txt", command)]
     devices = clients.Clients()
     for way, file, send in ways:
         seen: dict[str, int] = defaultdict(int)
@@ -133,6 +166,7 @@ def steps() -> Iterator[tuple[str, bool, Callable[[], tuple[bool, Any]]]]:
                 seen[line] += 1
                 name = f"{way} {line}" + (f" ({seen[line]})" if seen[line] > 1 else "")
                 words = re.sub("SELF|OTHER", lambda found: NODES[found[0]], line)
+                words = re.sub(r"<(\w+)>", lambda found: latest[found[1]], words)
                 reads = re.match(r"GET |\S+( \S+)? (list|show|status|history)\b|\S+ dead-letters \S+$", line) is not None
                 yield name, reads, lambda: send(words)
 
@@ -155,15 +189,18 @@ def repeat(is_done: Callable[[], bool], seconds: float) -> None:
         time.sleep(0.2)
 
 
-def record(file: Path) -> None:
+def record(suite: str, release: str) -> None:
+    file = HERE.parent / release / f"{suite}.txt.xz"
     shapes = {}
-    for name, reads, send in steps():
+    for name, reads, send in steps(suite):
         outcomes = []
 
         def has_items() -> bool:
             is_done, answer = send()
             outcomes.append((is_done, answer))
-            data = answer.get("data", answer) if isinstance(answer, dict) else answer
+            data = answer
+            for wrapper in ("200", "data"):
+                data = data.get(wrapper, data) if isinstance(data, dict) else data
             return not reads or answer == "there is no such path" or (is_done and data != [])
 
         repeat(has_items, RECORDING_PATIENCE if "monitor" in name else 1)
@@ -176,11 +213,11 @@ def record(file: Path) -> None:
     print(f"{file} has {len(shapes)} answers")
 
 
-def compare() -> list[str]:
-    releases = {file.parent.name: read_list(file) for file in sorted(HERE.parent.glob("*/answers.txt.xz"))}
+def compare(suite: str) -> list[str]:
+    releases = {file.parent.name: read_list(file) for file in sorted(HERE.parent.glob(f"*/{suite}.txt.xz"))}
     assert releases, "there is no recorded list"
     faults: list[str] = []
-    for name, reads, send in steps():
+    for name, reads, send in steps(suite):
         recorded = {release: shapes.pop(name) for release, shapes in releases.items() if name in shapes}
         found: list[str] = []
 
@@ -203,9 +240,9 @@ def main() -> None:
     assert missing(example, shape_of({"a": [{"b": 2, "c": "", "new": 1}]})) == []
     assert missing(example, shape_of({"a": [{"b": "1"}]})) == [".a[].b:n", ".a[].c:?"]
     clients.serve()
-    if len(sys.argv) > 1:
-        record(HERE.parent / sys.argv[1] / "answers.txt.xz")
-    elif faults := compare():
+    if len(sys.argv) > 2:
+        record(sys.argv[1], sys.argv[2])
+    elif faults := compare(sys.argv[1]):
         sys.exit("\n".join(faults))
 
 

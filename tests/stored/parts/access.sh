@@ -55,3 +55,26 @@ check_logins() {
 	comes_to_say '"code":0' on "$1" curl -sS -u monitor:secret-of-the-monitor 127.0.0.1:8081/api/v4/brokers
 	comes_to_say '"code":0' on "$1" curl -sS -u olga:secret-of-olga 127.0.0.1:18083/api/v4/brokers
 }
+
+# An ordered ACL list, an edited ACL file, a superuser with a bcrypt hash, and bans by network and pattern.
+write_acl_lists() {
+	prints 0 api s1 acl_lists/username/lister .code -X PUT -d '{"rules": [
+		{"topic": "hall/door", "action": "pub", "access": "allow"}, {"topic": "hall/#", "action": "pub", "access": "deny"}]}'
+	prints true api s1 acl_file .data.edited -X PUT -d '{"text": "{deny, all, publish, [\"edited\"]}. {allow, all}."}'
+	# The password is U*U.
+	lines user_id,password_hash,salt,is_superuser 'chief,$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW,,true' >"$DIR/users.csv"
+	says "Imported 1" ctl s1 users import "$DIR/users.csv" --hash bcrypt
+	says ok ctl s1 users add lister secret-of-the-lister
+	says ok ctl s1 banned add peerhost_net 198.51.100.0/24
+	says ok ctl s1 banned add clientid_re '^test-'
+}
+
+# check_acl_lists HOST
+check_acl_lists() {
+	local taken='PUBACK (Mid: 1, RC:16)' lister=(-u lister -P secret-of-the-lister) topic
+	comes_to_say "$taken" mqtt pub "$1" -d "${lister[@]}" -t hall/door -m on
+	for topic in hall/light edited; do comes_to_say "Publish 1 failed: Not authorized" mqtt pub "$1" "${lister[@]}" -t $topic -m on; done
+	comes_to_say "$taken" mqtt pub "$1" -d -u chief -P 'U*U' -t edited -m on
+	comes_to_say Banned mqtt pub "$1" -i test-1 -t hall/door -m on
+	comes_to_say 198.51.100.0/24 ctl "$1" banned list
+}

@@ -3,6 +3,7 @@
 # receiver STATUS_OF_DEAD STATUS_OF_OTHERS : starts the web server of the rules.
 receiver() {
 	$NET stop svc receiver
+	rm -f "$($NET log svc receiver)"
 	$NET spawn svc receiver python3 tests/stored/receiver.py "$@"
 	until_ok 30 grep -q listening "$($NET log svc receiver)"
 }
@@ -41,4 +42,25 @@ check_records() {
 	for rule in disk log dead; do comes_to "1 2 3" received $rule; done
 	mqtt pub s1 -i recorder -t records/a -m 4
 	for rule in disk log dead; do comes_to "1 2 3 4" received $rule; done
+	$NET stop svc receiver
+}
+
+# A record for ClickHouse has an id, from which its insert gets a token. The archive keeps the token that the release has sent.
+write_clickhouse_record() {
+	receiver 200 200
+	says "" ctl s1 resources create backend_clickhouse -i clickhouse -c '{"server": "http://svc.emqx.io:9000", "database": "default"}'
+	says "" ctl s1 rules create 'SELECT payload FROM rows' -i rows \
+		'[{"name": "data_to_clickhouse", "params": {"$resource": "clickhouse", "delivery": "at_least_once", "sql": "INSERT INTO r (v) VALUES (${payload})"}}]'
+	receiver 503 503
+	mqtt pub s1 -t rows -m reading
+	until_ok 30 clickhouse_token || fail "no insert has a token: $(cat "$($NET log svc receiver)")"
+	clickhouse_token >"$DIR/s1/clickhouse-token"
+}
+clickhouse_token() { grep -om 1 "insert_deduplication_token = '[0-9a-f]*'" "$($NET log svc receiver)"; }
+
+check_clickhouse_record() {
+	receiver 200 200
+	comes_to "$(cat "$DIR/s1/clickhouse-token")" clickhouse_token
+	says '{"v":"reading"}' cat "$($NET log svc receiver)"
+	$NET stop svc receiver
 }
