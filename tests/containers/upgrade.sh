@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# Test: chart and image of release 0.3 are upgraded and rolled back under traffic.
+# Test: chart and image of release 0.4 are upgraded and rolled back under traffic.
 # Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh
-! grep -qx 'version = "0.3.0"' Cargo.toml || skip "the image of this source tree has the same tag as that of release 0.3"
-sandbox 173448d6
+sandbox a1e04192
 start_kubernetes
 install_chart "$DIR/old/$CHART"
 leave_retained
@@ -13,6 +12,7 @@ begin_traffic "$service:1883"
 change helm upgrade emqx $CHART --reuse-values
 settle
 change helm rollback emqx
+# Release 0.4 prints this version.
 says " 0.3.0 " in_pod 0 emqx versions
 settle
 change helm upgrade emqx $CHART --reuse-values

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Test: a cluster of 0.3 is upgraded and divided under traffic with QoS 2, and a node is killed at each stage.
+# Test: a cluster of an earlier release is upgraded and divided under traffic with QoS 2, and a node is killed at each stage.
 # Takes: 60 s
 set -euo pipefail
-FROM=0.3
+SESSION_GROUPS=1
 . "$(dirname "$0")/../stories/lib.sh"
 . tests/upgrade/lib.sh
 story 4
@@ -24,7 +24,6 @@ upgrade() {
 }
 upgrade s1
 DIE_BEFORE="rename */replica/groups.new" upgrade s2
-! ctl s1 durable divide --yes || fail "the cluster was divided with a member of 0.3"
 DIE_BEFORE="unlink */replica/log-*" upgrade s3
 
 clients divided
@@ -45,14 +44,13 @@ expect_replicas 12
 await_health
 clients settle
 
-step "all nodes are killed, and the old program refuses the data"
+step "all nodes are killed, and the old program opens the groups of the new one"
 kill_nodes s1 s2 s3
 cp --remove-destination "$old/bin/emqx" "$DIR/s1/bin/"
-! on s1 ./bin/emqx start || fail "0.3 has opened the data of a divided cluster"
-cp --remove-destination "$new/bin/emqx" "$DIR/s1/bin/"
 start_nodes s1 s2 s3
 await_health
 clients settle
+upgrade s1
 
 step "a new node is killed while replicas move to it"
 drain s4

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Test: an upgraded cluster only warns about LwM2M names that differ from their keys, also on a new node; stored registrations leave an old node alone.
+# Test: a cluster that began with 0.3 only warns about LwM2M names that differ from their keys, also on a new node; registrations survive upgrades and moves.
 # Takes: 20 s
 set -euo pipefail
+SESSION_GROUPS=1
 . "$(dirname "$0")/../lab/lib.sh"
 . tests/upgrade/lib.sh
 lab 3
@@ -20,15 +21,14 @@ gets() { $NET exec cli coap-client-openssl -v 6 -B 10 -m post "${@:3}" "$2" 2>&1
 under_another_name() { post "$1" "coaps://$2.emqx.io/rd?ep=meter-$2&lwm2m=1.0" -u key-1 -k 1234; }
 has_alarm() { ctl "$1" alarms list | grep -F lwm2m_identity_mismatch; }
 
-for h in s1 s2; do with_gateway $h "$old"; done
+tar -C "$DIR" --no-same-owner -xf tests/stored/0.3/memory.tar.xz s1/data
+with_gateway s1 "$new"
+with_gateway s2 "$old"
 says "Join the cluster successfully." ctl s2 cluster join emqx@s1.emqx.io
-stop s1
-cp --remove-destination "$new/bin/emqx" "$DIR/s1/bin/"
-start s1
 under_another_name 2.01 s1
 until_ok 60 has_alarm s1 || fail "the upgraded node has no alarm"
 
-# The old node does not replace the record of a device that moves to it.
+# A device that has moved to the old node stays there when the new one restores its devices.
 post 2.01 "coap://s1.emqx.io/rd?ep=mover&lwm2m=1.0"
 post 2.01 "coap://s2.emqx.io/rd?ep=mover&lwm2m=1.0"
 stop s1
@@ -42,3 +42,10 @@ says "Join the cluster successfully." ctl s3 cluster join emqx@s2.emqx.io
 under_another_name 2.01 s3
 until_ok 60 has_alarm s3 || fail "the new node has no alarm"
 post 2.04 coap://s2.emqx.io/rd/mover
+
+for program in "$new" "$old"; do
+	stop s2
+	cp --remove-destination "$program/bin/emqx" "$DIR/s2/bin/"
+	start s2
+	post 2.04 coap://s2.emqx.io/rd/mover
+done

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Test: nodes of 0.1 and 0.2 are refused with advice and without a loss; their clusters upgrade when all nodes stop.
-# Takes: 60 s
+# Test: nodes of 0.1 to 0.3 are refused with advice and without a loss; their clusters upgrade when all nodes stop.
+# Takes: 90 s
+#
+# RELEASES="0.2 0.3" picks some of them.
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 new=$(realpath "$INSTALLATION")
-advice="Upgrade all nodes to 0.3 first, or stop all nodes and start them with this version"
+advice="Upgrade all nodes to 0.4 first, or stop all nodes and start them with this version"
 needs_one_group "earlier releases have no other"
 lab 3
 
@@ -24,7 +26,7 @@ both_vote() { [[ $(ctl "$1" durable status) == *"Voters: emqx@s1.emqx.io, emqx@s
 has_new_rules() { local status; status=$(ctl s1 durable status) && [[ $status == *Leader:* && $status != *"Off until"* ]]; }
 pair=$(status emqx@s1.emqx.io emqx@s2.emqx.io)
 
-for release in 0.1 0.2; do
+for release in ${RELEASES:-0.1 0.2 0.3}; do
 	echo "-- release $release"
 	old=$(tools/released.sh $release) settings=()
 	[[ $release == 0.1 ]] || settings=(mqtt.session_durability=quorum)
@@ -32,7 +34,7 @@ for release in 0.1 0.2; do
 	says "Join the cluster successfully." ctl s2 cluster join emqx@s1.emqx.io
 	retain s1 kept old
 	until_ok 30 has_retained s2 kept old || fail "s2 lacks the retained message"
-	if [[ $release == 0.2 ]]; then
+	if [[ $release != 0.1 ]]; then
 		until_ok 30 both_vote s1 || fail "the old nodes have no Raft log"
 		device s1 -E
 		on s2 mosquitto_pub -q 1 -t t -m first
@@ -67,7 +69,7 @@ for release in 0.1 0.2; do
 	all_see "s1 s2" "$pair"
 
 	echo "-- all nodes stop; the last entries of the Raft log are in no checkpoint"
-	if [[ $release == 0.2 ]]; then
+	if [[ $release != 0.1 ]]; then
 		until_ok 30 both_vote s2 || fail "s2 does not vote again"
 		on s2 mosquitto_pub -q 1 -t t -m second
 	fi
@@ -78,6 +80,7 @@ for release in 0.1 0.2; do
 	echo "-- an old member that returns is reported"
 	start s2
 	until_ok 30 names_old s1 s2 || fail "no alarm names the old member"
+	[[ $release != 0.3 ]] || ! ctl s1 durable divide --yes || fail "the cluster was divided with a member of 0.3"
 	stop s2
 	install s2 "$new"
 	start s2
@@ -86,11 +89,16 @@ for release in 0.1 0.2; do
 		until_ok 30 has_no_alarm $h || fail "the alarm stays on $h"
 		until_ok 30 has_retained $h kept old || fail "$h has lost the retained message"
 	done
-	if [[ $release == 0.2 ]]; then
+	if [[ $release != 0.1 ]]; then
 		until_ok 30 has_new_rules || fail "the Raft log keeps the old rules: $(ctl s1 durable status)"
 		on s1 mosquitto_pub -q 1 -t t -m third
 		prints $'first\nsecond\nthird' device s2 -C 3 -W 30
 	fi
+	[[ $release != 0.3 ]] || says "" ctl s1 durable divide --yes
 	for h in s1 s2; do stop $h; done
+	if [[ $release == 0.3 ]]; then
+		install s1 "$old"
+		! on s1 ./bin/emqx start || fail "0.3 has opened the data of a divided cluster"
+	fi
 	rm -r "$DIR"/s[123]
 done

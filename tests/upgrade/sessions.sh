@@ -2,6 +2,7 @@
 # Test: a cluster of an earlier release with sessions in memory is upgraded to `quorum`; then a session survives its node.
 # Takes: 20 s
 set -euo pipefail
+SESSION_GROUPS=1
 . "$(dirname "$0")/../lab/lib.sh"
 . tests/upgrade/lib.sh
 lab 3

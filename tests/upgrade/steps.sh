@@ -2,6 +2,7 @@
 # Test: a cluster of an earlier release takes the steps of docs/guide/upgrade.md node by node, and back, and keeps its data.
 # Takes: 20 s
 set -euo pipefail
+SESSION_GROUPS=1
 . "$(dirname "$0")/../lab/lib.sh"
 . tests/upgrade/lib.sh
 lab 2

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Test: a cluster of an earlier release with `quorum` is upgraded node by node; the first node goes back once.
+# Test: a cluster of an earlier release with `quorum` is upgraded node by node; the first node goes back once, and at the end all do.
 # Takes: 60 s
 set -euo pipefail
 . "$(dirname "$0")/../stories/lib.sh"
 . tests/upgrade/lib.sh
 story 3
 INSTALLATION=$old cluster s1 s2 s3
+((SESSION_GROUPS == 1)) || expect_replicas 12
 begin_traffic
 clients archive away
 
@@ -32,4 +33,10 @@ says stopped ctl s1 rebalance stop
 
 replace_program s1 "$old"
 for h in s1 s2 s3; do replace_program $h "$new"; done
+clients archive back
+clients settle
+expect_healthy
+
+clients archive away
+for h in s1 s2 s3; do replace_program $h "$old"; done
 end_traffic
