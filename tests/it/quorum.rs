@@ -14,6 +14,7 @@ mod limits;
 mod members;
 mod merging;
 mod republish;
+mod restarts;
 mod restoring;
 mod room;
 mod seen;

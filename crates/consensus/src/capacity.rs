@@ -28,6 +28,10 @@ pub struct Capacity {
     /// True if the backlogs of all placed groups together have used up the memory. This group must not grow then, even if it
     /// is too small to have a `backlog_max`.
     pub is_crowded_out: bool,
+    /// True if new proposals have made the backlogs of this node grow while its memory was short. Nothing else justifies a cut.
+    pub has_grown_in_memory: bool,
+    /// The same for the blobs and the disk.
+    pub has_grown_on_disk: bool,
     /// True while the state of a replaced Raft history is in memory for import. A new snapshot waits until it is freed.
     pub holds_old_state: bool,
 }
@@ -38,7 +42,7 @@ impl Capacity {
         to.saturating_sub(from + self.memory_reserve / SMALL_REPLICA_SHARE) <= self.memory_for_copies()
     }
 
-    /// The memory that copies of replicas may take. They must cause no shortage, in which leaders drop acknowledged messages.
+    /// The memory that copies of replicas may take. They must cause no shortage, in which new messages displace old ones.
     pub(crate) fn memory_for_copies(&self) -> u64 {
         self.memory_free.saturating_sub(EARLY_RESERVES * self.memory_reserve)
     }
@@ -60,6 +64,8 @@ impl Default for Capacity {
             memory_free: u64::MAX,
             memory_reserve: 0,
             is_crowded_out: false,
+            has_grown_in_memory: false,
+            has_grown_on_disk: false,
             holds_old_state: false,
         }
     }

@@ -15,7 +15,7 @@ use crate::log::Replicas;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
-    Status(Status),
+    Status(Status, StatusTail),
     Raft(GroupId, #[serde(borrow)] RaftMessage<'a>),
     /// A proposal that a node sends to the leader.
     Propose(GroupId, Proposal<Raw<'a>>),
@@ -37,7 +37,7 @@ pub(crate) enum Frame<'a> {
         blobs: Vec<Raw<'a>>,
     },
     /// The status in a placed group, with the replicas as of the sender's last applied entry.
-    Seated(Status, SeatStatus, Replicas),
+    Seated(Status, SeatStatus, Replicas, StatusTail),
     Dismiss(Dismissal),
     /// The undivided log has ended with this committed entry.
     Ended(LogEnd),
@@ -136,7 +136,8 @@ pub(crate) struct Status {
     pub rules: u8,
     /// True if the node is short of disk space, see [`crate::Shortage`].
     pub lacks_disk: bool,
-    pub lacks_memory: bool,
+    /// True if the node asks the leader to free memory, see [`crate::Group::overflow`].
+    pub overflows_memory: bool,
     pub regard: Option<ReceiverInfo>,
     /// The longest duration of the node's recent disk syncs. The status of release 0.3 ends before this field.
     #[serde(deserialize_with = "codec::or_default")]
@@ -149,9 +150,9 @@ pub(crate) struct Status {
     /// True if the node can still take some data although it is short of disk or memory.
     #[serde(deserialize_with = "codec::or_default")]
     pub has_reserve: bool,
-    /// True if blobs are about to fill the disk, see [`crate::Group::backlog_shortage`].
+    /// True if the node asks the leader to free disk space.
     #[serde(deserialize_with = "codec::or_default")]
-    pub has_too_many_blobs: bool,
+    pub overflows_disk: bool,
     #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
     /// Set if no client has used this node's Raft history: the history that it continues, with its commit index.
@@ -167,9 +168,22 @@ pub(crate) struct Status {
     /// [`Frame::Seated`] has this field beside the status, so that the status of an undivided log does not.
     #[serde(skip)]
     pub seat: SeatStatus,
+    #[serde(skip)]
+    pub tail: StatusTail,
+}
+
+/// The fields of a status that release 0.4 lacks. They end the frame, so that release overlooks them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StatusTail {
+    #[serde(deserialize_with = "codec::or_default")]
+    pub lacks_memory: bool,
 }
 
 impl Status {
+    pub fn lacks_memory(&self) -> bool {
+        self.tail.lacks_memory || self.overflows_memory
+    }
+
     /// The history to which the node's marks and proposals belong.
     pub fn followed_history(&self) -> Option<GroupId> {
         if self.seat.is_served { self.seat.follows } else { self.group }
@@ -322,10 +336,12 @@ mod tests {
     #[test]
     fn the_status_of_release_0_3_has_defaults_for_the_later_fields() {
         let bytes = [crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9, 2, 8, 2, 0, 1, 1, 5, 6, 1];
-        let Some(Frame::Status(status)) = codec::decode(&bytes) else { panic!("a status") };
+        let Some(Frame::Status(status, StatusTail { lacks_memory: false })) = codec::decode(&bytes) else {
+            panic!("a status")
+        };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (2, 8)));
         let regard = ReceiverInfo { replica: ReplicaId(5), applied: 6, consent: StopConsent::Heard };
-        assert_eq!((status.rules, status.lacks_memory, status.regard), (2, true, Some(regard)));
+        assert_eq!((status.rules, status.lacks_memory(), status.regard), (2, true, Some(regard)));
         assert_eq!((status.sync_ms, status.usage, status.settled), (None, Usage::Served, None));
     }
 }

@@ -130,6 +130,8 @@ pub struct Group<M: Machine, T> {
     /// The previous replica id, if the node started with a torn last write. A power cut can tear a write even on a voter
     /// that has lost no confirmed entry.
     torn_id: Option<ReplicaId>,
+    /// True from the start on an undamaged copy of the journal until the other nodes are known.
+    is_restoring: bool,
     /// True if the journal was intact at the start, and the group had no other replica.
     was_only_copy: bool,
     /// The term of a leader whose Raft log conflicts with the locally applied entries, and the time of the first conflict.
@@ -186,6 +188,7 @@ impl<M: Machine, T> Group<M, T> {
             heir_since: None,
             countdown: None,
             torn_id: None,
+            is_restoring: is_copy && !is_damaged,
             was_only_copy: false,
             contradicted: None,
             may_found: true,
@@ -250,7 +253,10 @@ impl<M: Machine, T> Group<M, T> {
     /// Sets all other nodes that the cluster knows of.
     pub fn set_nodes(&mut self, nodes: impl Iterator<Item = (NodeKey, MemberState)>, now: Now) {
         self.peers.set(nodes, now.at);
-        self.heard.retain(|node| self.peers.is_member(node));
+        self.heard.retain(|node| self.peers.member_state(node));
+        if std::mem::take(&mut self.is_restoring) {
+            self.peers.absent().for_each(|node| self.heard.write_off(ReplicaId::new(node, &mut self.dice)));
+        }
         if let Some(engine) = &mut self.engine
             && engine.leader().is_some_and(|leader| self.peers.member_state(leader.node()) != MemberState::Running)
         {
@@ -312,9 +318,11 @@ impl<M: Machine, T> Group<M, T> {
         let Some(frame) = codec::decode(bytes).filter(|_| self.peers.is_member(from)) else { return };
         let is_placed = self.setup.is_placed;
         match frame {
-            Frame::Status(status) if status.replica.node() == from && !is_placed => self.receive_status(status, now),
-            Frame::Seated(status, seat, replicas) if status.replica.node() == from && is_placed => {
-                self.receive_seated_status(Status { seat, ..status }, replicas, now)
+            Frame::Status(status, tail) if status.replica.node() == from && !is_placed => {
+                self.receive_status(Status { tail, ..status }, now)
+            }
+            Frame::Seated(status, seat, replicas, tail) if status.replica.node() == from && is_placed => {
+                self.receive_seated_status(Status { seat, tail, ..status }, replicas, now)
             }
             Frame::Dismiss(dismissal) if is_placed => self.receive_dismissal(&dismissal, now),
             Frame::Ended(end) => self.learn_end(&end, now),
@@ -332,7 +340,7 @@ impl<M: Machine, T> Group<M, T> {
             Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
             Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
             Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
-            Frame::Status(_) | Frame::Seated(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
+            Frame::Status(..) | Frame::Seated(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
         }
     }
 

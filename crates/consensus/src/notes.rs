@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
-use crate::{NodeKey, Uptime};
+use crate::{MemberState, NodeKey, Uptime};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct JournalNotes {
@@ -41,6 +41,10 @@ pub(crate) struct ReplicaProgress {
     pub rules: u8,
 }
 
+/// The value of [`ReplicaProgress::applied`] for a node that is written off. Release 0.4 discards the entry with those of all
+/// other nodes that are no members.
+const WRITTEN_OFF: u64 = u64::MAX;
+
 impl ReportedProgress {
     pub fn record_status(&mut self, &Status { group, replica, applied: (_, applied), rules, .. }: &Status) {
         let new = ReplicaProgress { group, replica, applied, rules };
@@ -57,8 +61,23 @@ impl ReportedProgress {
         self.0.iter().find(|progress| progress.replica.node() == node)
     }
 
-    pub fn retain(&mut self, is_known: impl Fn(NodeKey) -> bool) {
-        self.0.retain(|progress| is_known(progress.replica.node()));
+    /// Notes that autoclean had removed the node of this id before the backup from which the journal was restored (ADR 0097).
+    pub fn write_off(&mut self, replica: ReplicaId) {
+        if !self.is_written_off(replica.node()) {
+            self.0.push(ReplicaProgress { group: None, replica, applied: WRITTEN_OFF, rules: crate::FORMAT_2_RULES });
+        }
+    }
+
+    pub fn is_written_off(&self, node: NodeKey) -> bool {
+        self.progress_of(node).is_some_and(|progress| progress.applied == WRITTEN_OFF)
+    }
+
+    /// Keeps the progress of members. A node stays written off until it returns.
+    pub fn retain(&mut self, state_of: impl Fn(NodeKey) -> MemberState) {
+        self.0.retain(|progress| match state_of(progress.replica.node()) {
+            state if progress.applied == WRITTEN_OFF => state == MemberState::Absent,
+            state => state.is_member(),
+        });
     }
 }
 

@@ -50,6 +50,8 @@ const ARRIVAL_PAUSE: Duration = Duration::from_secs(3);
 const EVICTED_AT_ONCE: usize = 16;
 /// Clients are evicted only if together they hold at least 1/`WORTHWHILE` of the memory that has to be freed.
 const WORTHWHILE: u64 = 10;
+/// Clients are evicted only if they have taken this percentage of the limit since the node refuses messages (ADR 0096).
+const EVICTING_GROWTH: u64 = 1;
 
 /// One measurement of memory use, together with the limit that applies to it.
 struct MemoryMeter {
@@ -237,6 +239,8 @@ pub async fn monitor_memory(gauge: Arc<MemoryGauge>, shards: Vec<ShardHandle>, c
     }
     let (mut evicted_at, mut released_at) = (tokio::time::Instant::now(), tokio::time::Instant::now());
     let (mut trend, mut is_eviction_useless) = (MemoryTrend::default(), false);
+    // The least that all clients have held since the node refuses messages.
+    let mut held_least = None;
     loop {
         tokio::time::sleep(gauge.next_check_delay()).await;
         let resident = host::resident_memory();
@@ -247,20 +251,29 @@ pub async fn monitor_memory(gauge: Arc<MemoryGauge>, shards: Vec<ShardHandle>, c
             report_pressure_change(used, limit, before, now, &control);
         }
         let is_arriving = || gauge.arrival_at.lock().is_some_and(|at| at.elapsed() < ARRIVAL_PAUSE);
+        held_least = match held_least {
+            _ if now < Pressure::Refuse => None,
+            None => Some(largest_clients(&shards).await.1),
+            known => known,
+        };
         if now == Pressure::Evict && !is_arriving() && evicted_at.elapsed() >= EVICT_PAUSE {
             let bytes = used.saturating_sub(limit / 100 * (STEPS[3].1 - HYSTERESIS));
-            let was_useful = evict_largest_clients(&shards, bytes).await;
-            if !was_useful && !std::mem::replace(&mut is_eviction_useless, true) {
+            let (largest, held) = largest_clients(&shards).await;
+            held_least = held_least.min(Some(held));
+            let growth = held - held_least.unwrap_or(held);
+            if held >= bytes / WORTHWHILE && growth >= limit / 100 * EVICTING_GROWTH {
+                evict_clients(&shards, largest, bytes.min(growth)).await;
+            } else if !std::mem::replace(&mut is_eviction_useless, true) {
                 tracing::error!(
                     used,
                     limit,
-                    "memory is short, but messages that wait for clients are not the cause: no more clients are evicted. Give the node more memory, or limit retained messages and sessions"
+                    "memory is short, but new messages for clients are not the cause: no more clients are evicted. Give the node more memory, or limit retained messages and sessions"
                 );
             }
             evicted_at = tokio::time::Instant::now();
         }
-        let is_short = now > Pressure::None && released_at.elapsed() >= RELEASE_PAUSE;
-        if is_short {
+        let is_short = gauge.replicated_queues_max().is_some() && released_at.elapsed() >= RELEASE_PAUSE;
+        if is_short && now > Pressure::None {
             // Raise the alarm again in case an operator has cleared it, because readiness depends on the alarm.
             control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
         }
@@ -313,9 +326,11 @@ fn report_pressure_change(used: u64, limit: u64, before: Pressure, now: Pressure
     }
 }
 
-/// Evicts the clients that hold the most memory, until `bytes` bytes are freed. Returns `false` without any eviction if all
-/// clients together hold too little.
-async fn evict_largest_clients(shards: &[ShardHandle], bytes: u64) -> bool {
+/// The bytes that a client holds, the number of its shard, and its id.
+type MemoryUser = (usize, usize, Arc<str>);
+
+/// Returns the clients that hold the most memory, the largest first, and the bytes of all clients.
+async fn largest_clients(shards: &[ShardHandle]) -> (Vec<MemoryUser>, u64) {
     let (mut all, mut held_by_all) = (Vec::new(), 0);
     for (number, shard) in shards.iter().enumerate() {
         let count = EVICTED_AT_ONCE;
@@ -324,10 +339,12 @@ async fn evict_largest_clients(shards: &[ShardHandle], bytes: u64) -> bool {
         held_by_all += held as u64;
         all.extend(largest.into_iter().map(|(client, bytes)| (bytes, number, client)));
     }
-    if held_by_all < bytes / WORTHWHILE {
-        return false;
-    }
     all.sort_by(|a, b| b.cmp(a));
+    (all, held_by_all)
+}
+
+/// Evicts the first of these clients, until `bytes` bytes are freed.
+async fn evict_clients(shards: &[ShardHandle], all: Vec<MemoryUser>, bytes: u64) {
     let mut freed = 0;
     for (held, number, client) in all.into_iter().take(EVICTED_AT_ONCE) {
         if freed >= bytes {
@@ -341,7 +358,6 @@ async fn evict_largest_clients(shards: &[ShardHandle], bytes: u64) -> bool {
         );
         let _ = shards[number].ask(|reply| ClientCommand::Evict { client, reply }).await;
     }
-    true
 }
 
 #[cfg(test)]

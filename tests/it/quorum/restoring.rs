@@ -67,6 +67,51 @@ fn messages_that_a_volume_snapshot_has_hidden_come_when_their_last_node_returns(
     assert!(numbers.into_iter().eq(1..=110));
 }
 
+/// Returns the nodes that remain of a cluster after autoclean has forgotten one. They are down, and have a copy of their data.
+fn restored_after_autoclean(count: usize, groups: &str) -> Vec<Node> {
+    let mut nodes = quorum_with(count + 1, |node| {
+        node.set("mqtt.session_groups", groups);
+        node.set("cluster.autoclean", "3s");
+    });
+    absent(&nodes[0], "device", "t", 1);
+    nodes.pop().unwrap().stop();
+    nodes.iter().for_each(|node| node.sees(&Vec::from_iter(&nodes), &[]));
+    is_healthy(&nodes);
+    publish(&nodes[0], 1..=3);
+    until("all nodes have the messages", || nodes.iter().all(|node| replica(node)["queued"] == 3));
+    nodes.iter_mut().for_each(Node::kill);
+    for node in &nodes {
+        node.set("cluster.autoclean", "5m");
+        fs::rename(node.root.join("data"), node.root.join("lost")).unwrap();
+        copy_folder(&node.root.join("lost"), &node.root.join("data"));
+    }
+    nodes
+}
+
+#[test]
+fn one_backup_serves_although_autoclean_had_forgotten_a_node() {
+    let mut nodes = restored_after_autoclean(2, "1");
+    nodes[0].start();
+    let (node, waiting) = (&nodes[0], format!("no quorum without {}.", nodes[1].name));
+    until("an alarm names the other member", || has_alarm(node, &waiting));
+    node.ctl(&["durable", "status"]).has(&format!("waiting for {}", nodes[1].name));
+    node.ctl(&["cluster", "doctor"]).has(&waiting);
+    // After a restart the journal is no longer known as a copy.
+    nodes[0].kill();
+    nodes[0].start();
+    nodes[0].ctl(&["cluster", "force-leave", &nodes[1].name]).has("go on now");
+    is_healthy(&nodes[..1]);
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+}
+
+#[test]
+fn the_backups_of_twelve_groups_serve_although_autoclean_had_forgotten_a_node() {
+    let mut nodes = restored_after_autoclean(3, "12");
+    std::thread::scope(|all| nodes.iter_mut().for_each(|node| _ = all.spawn(|| _ = node.start())));
+    is_healthy(&nodes);
+    gets(&nodes[0], &mut resumed(&nodes[1], "device"), 1..=3);
+}
+
 /// A node with an empty disk whose only seed does not answer.
 fn beside_silent(seed: &Node) -> Node {
     seed.signal("STOP");

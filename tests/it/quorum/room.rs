@@ -1,4 +1,4 @@
-//! A consumer stays away until a limit is reached, and returns.
+//! A consumer stays away until a limit is reached, and returns. `restarts.rs` has the peaks that must drop nothing.
 
 use super::*;
 use crate::client::Level;

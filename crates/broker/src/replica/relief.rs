@@ -39,7 +39,7 @@ pub(super) struct ReliefConditions {
     pub shortage: Shortage,
     /// True if the queues cause the shortage, and all nodes are able to shorten queues.
     pub is_shortening: bool,
-    /// True if this node is the Raft leader, and its last cut of the queues has been applied.
+    /// True if new messages need room, this node is the Raft leader, and its last cut of the queues has been applied.
     pub may_cut: bool,
     /// The bytes of the largest queue of all session groups on this node. The disk is shared with that queue.
     pub largest_bytes: u64,

@@ -12,6 +12,7 @@
 mod dividing;
 mod envelope;
 mod first_copies;
+mod growth;
 mod imports;
 mod job;
 mod operator;
@@ -33,6 +34,7 @@ use super::request::RequestBatch;
 use super::session_group::{SessionGroup, SessionGroups};
 use crate::routing::routes::Change;
 use dividing::LocalDivision;
+use growth::QueueGrowth;
 use imports::PendingImports;
 pub use job::DivisionJob;
 pub use operator::{DivisionRefusal, DivisionStage};
@@ -79,6 +81,7 @@ pub struct Replicas {
     zones: Option<Zones>,
     read_rule_source: Option<ReadRuleSource>,
     capacity: Capacity,
+    growth: QueueGrowth,
     may_found: bool,
     is_stopping: bool,
     is_leaving: bool,
@@ -112,6 +115,7 @@ impl Replicas {
             zones: None,
             read_rule_source: None,
             capacity: Capacity::default(),
+            growth: QueueGrowth::default(),
             may_found: true,
             is_stopping: false,
             is_leaving: false,
@@ -159,7 +163,7 @@ impl Replicas {
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.capacity = capacity;
         if let [whole] = &mut self.seats[..] {
-            whole.set_capacity(capacity);
+            whole.set_capacity(self.growth.apply_to(capacity));
         }
     }
 

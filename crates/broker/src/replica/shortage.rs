@@ -23,6 +23,8 @@ pub(super) struct ShortageState {
     allowance: Option<WeightLimits>,
     weights_at: u64,
     pub relief: ShortageRelief,
+    /// The earliest entry that can have this node's last cut of the queues.
+    cut_index: u64,
     /// The large backlogs that the last round through the queues has found during this shortage.
     backlogs: Option<Arc<StalledBacklogs>>,
     /// The load of all seats of this node; empty with one group.
@@ -119,13 +121,17 @@ impl Replica {
 
     pub(super) fn relieve_shortage(&mut self, now: Now) {
         let excess = self.group.backlog_shortage(now).filter(|_| self.sessions().has_rules_3());
-        let Some(shortage) = excess.or_else(|| self.group.shortage(now)).filter(|_| !self.is_guest()) else {
+        // A new generation of the Raft log may be shorter.
+        let overflow =
+            excess.and_then(|_| self.group.overflow(self.shortages.cut_index.min(self.group.applied_index()), now));
+        let Some(shortage) = overflow.or(excess).or_else(|| self.group.shortage(now)).filter(|_| !self.is_guest())
+        else {
             self.shortages.backlogs = None;
             return self.shortages.relief.cancel_round();
         };
         let is_leader = self.group.leader(now) == Some(self.node);
-        let may_cut =
-            is_leader && !self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Shorten));
+        let is_cutting = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Shorten));
+        let may_cut = overflow.is_some() && is_leader && !is_cutting;
         let (node, mut requests) = (self.shortages.node_load, Vec::new());
         let need = ReliefConditions {
             shortage,
@@ -140,6 +146,7 @@ impl Replica {
             self.shortages.backlogs = Some(Arc::new(backlogs));
         }
         if !requests.is_empty() {
+            self.shortages.cut_index = self.group.applied_index() + 1;
             self.group.propose(ProposalOrigin::Shorten, requests);
         }
     }

@@ -186,13 +186,6 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         let others = || self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
-        // If the logs of all survivors are damaged, wait for absent nodes: a node removed by autoclean may be a voter that
-        // only the lost entries name. If one log is intact, the longest log has all its entries.
-        let mut survivors = others().map(|status| status.replica).chain([self.replica]).chain(self.torn_id);
-        let are_all_damaged = survivors.all(|own| engine.log().replicas.all().all(|id| id != own));
-        if are_all_damaged && self.peers.absent().next().is_some() {
-            return None;
-        }
         let is_longest =
             others().all(|s| !s.has_leader && (s.last, s.replica) < (engine.last_entry_id(), self.replica));
         is_longest.then(|| self.gone_voters_if_no_quorum(engine, now)).flatten()
@@ -230,14 +223,14 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// Nodes that may have a log and do not answer.
+    /// Nodes that may have a log and do not answer. A group without a quorum waits for exactly these.
     pub fn silent_nodes(&self, now: Now) -> Vec<NodeKey> {
         let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
         let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();
-        if nodes.is_empty() || self.may_have_moved(now) {
+        if nodes.is_empty() || self.may_have_moved(now) || self.may_all_lack_entries(now) {
             // Also count the nodes removed by autoclean: this node has no state and no members, so it may itself be cut off.
-            // Or a placed group has moved to these nodes.
-            nodes.extend(self.peers.absent());
+            // Or a placed group has moved to these nodes, or they are voters that only lost entries name.
+            nodes.extend(self.peers.absent().filter(|node| !self.heard.is_written_off(*node)));
         }
         nodes.retain(|node| {
             *node != self.setup.node && !self.is_permanently_gone(*node) && self.peers.status(*node, now.at).is_none()
@@ -245,6 +238,15 @@ impl<M: Machine, T> Group<M, T> {
         nodes.sort_unstable();
         nodes.dedup();
         nodes
+    }
+
+    /// True if the logs of all survivors are damaged or restored. If one log is intact, the longest log has all its entries.
+    fn may_all_lack_entries(&self, now: Now) -> bool {
+        self.engine.as_ref().filter(|engine| engine.leader().is_none()).is_some_and(|engine| {
+            let others = self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
+            let mut survivors = others.map(|status| status.replica).chain([self.replica]).chain(self.torn_id);
+            survivors.all(|own| engine.log().replicas.all().all(|id| id != own))
+        })
     }
 
     /// True if a placed group may be on other nodes than this one knows: it has no replica, or one of its voters has none.

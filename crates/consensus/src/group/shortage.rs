@@ -24,8 +24,7 @@ impl<M: Machine, T> Group<M, T> {
         if self.lacks_disk() {
             return Some(Shortage::Disk(own));
         }
-        let other = self.peers.recent_statuses(now.at).find(|status| status.lacks_memory);
-        if let Some(node) = self.lacks_memory().then_some(own).or(other.map(|status| status.replica.node())) {
+        if let Some(node) = self.find_node(self.lacks_memory(), Status::lacks_memory, now) {
             return Some(Shortage::Memory(node));
         }
         let voters = &self.known_replicas()?.voters;
@@ -38,19 +37,18 @@ impl<M: Machine, T> Group<M, T> {
 
     /// A node with a replica that is short of disk space, whether or not the quorum needs it.
     pub fn node_that_lacks_disk(&self, now: Now) -> Option<NodeKey> {
-        let other = self.peers.recent_statuses(now.at).find(|status| status.lacks_disk);
-        self.lacks_disk().then_some(self.setup.node).or(other.map(|status| status.replica.node()))
+        self.find_node(self.lacks_disk(), |status| status.lacks_disk, now)
     }
 
     /// True if a replica is [crowded out](Capacity::is_crowded_out). Its status then has neither a reserve nor a shortage.
     pub fn is_crowded_out(&self, now: Now) -> bool {
-        let is_it = |status: &Status| !(status.has_reserve || status.lacks_disk || status.lacks_memory);
+        let is_it = |status: &Status| !(status.has_reserve || status.lacks_disk || status.lacks_memory());
         self.setup.is_placed && (self.capacity.is_crowded_out || self.peers.recent_statuses(now.at).any(is_it))
     }
 
     /// True during a shortage in which the state must not grow at all.
     pub fn is_capacity_exhausted(&self, now: Now) -> bool {
-        let is_exhausted = |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
+        let is_exhausted = |status: &Status| (status.lacks_disk || status.lacks_memory()) && !status.has_reserve;
         self.shortage(now).is_some()
             && (!self.has_reserve_capacity() || self.peers.recent_statuses(now.at).any(is_exhausted))
     }
@@ -58,12 +56,41 @@ impl<M: Machine, T> Group<M, T> {
     /// Returns the resource, disk or memory, that queued messages are about to use up on some node. A shortage that other
     /// programs or clients cause is not reported here.
     pub fn backlog_shortage(&self, now: Now) -> Option<Shortage> {
-        let find = |own: bool, of_other: fn(&Status) -> bool| {
-            let other = || self.peers.recent_statuses(now.at).find(|status| of_other(status));
-            own.then_some(self.setup.node).or_else(|| other().map(|status| status.replica.node()))
+        let disk = || self.find_node(self.has_too_many_blobs(), |it| it.overflows_disk, now).map(Shortage::Disk);
+        self.find_node(self.lacks_memory(), Status::lacks_memory, now).map(Shortage::Memory).or_else(disk)
+    }
+
+    /// Returns a [`Group::backlog_shortage`] in which new messages need the room of old ones (ADR 0096). Another node counts
+    /// only if it has applied the entry `last_cut`.
+    pub fn overflow(&self, last_cut: u64, now: Now) -> Option<Shortage> {
+        let find = |own, of_other: fn(&Status) -> bool| {
+            self.find_node(own, |it| of_other(it) && it.applied.1 >= last_cut, now)
         };
-        let disk = || find(self.has_too_many_blobs(), |status| status.has_too_many_blobs).map(Shortage::Disk);
-        find(self.lacks_memory(), |status| status.lacks_memory).map(Shortage::Memory).or_else(disk)
+        let disk = || find(self.overflows_disk(), |it| it.overflows_disk).map(Shortage::Disk);
+        find(self.overflows_memory(), |it| it.overflows_memory).map(Shortage::Memory).or_else(disk)
+    }
+
+    fn find_node(&self, is_own: bool, is_other: impl Fn(&Status) -> bool, now: Now) -> Option<NodeKey> {
+        let other = || self.peers.recent_statuses(now.at).find(|status| is_other(status));
+        is_own.then_some(self.setup.node).or_else(|| other().map(|status| status.replica.node()))
+    }
+
+    pub(super) fn overflows_memory(&self) -> bool {
+        self.capacity.has_grown_in_memory && self.lacks_memory()
+    }
+
+    pub(super) fn overflows_disk(&self) -> bool {
+        self.capacity.has_grown_on_disk && self.has_too_many_blobs()
+    }
+
+    /// True if the state grows only by new proposals, and not by a journal, a snapshot or entries that this node has missed.
+    pub fn is_up_to_date(&self) -> bool {
+        let applied = self.engine.as_ref().filter(|_| self.incoming.is_none()).map(|engine| engine.applied);
+        self.has_caught_up_since_start() && applied >= Some(self.seat.catch_up.map_or(0, |it| it.index))
+    }
+
+    pub fn is_disk_nearly_full(&self) -> bool {
+        self.capacity.disk_free < EARLY_RESERVES * self.capacity.disk_reserve + self.checkpoint_bytes()
     }
 
     /// The least [`Capacity::memory_free`] of all running replicas, without their reserves.
@@ -92,9 +119,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn may_have_too_many_blobs(&self) -> bool {
-        let Capacity { disk_free, disk_size, disk_reserve, .. } = self.capacity;
-        disk_free < EARLY_RESERVES * disk_reserve + self.checkpoint_bytes()
-            && self.live_bytes_max() > disk_size / BLOBS_SHARE
+        self.is_disk_nearly_full() && self.live_bytes_max() > self.capacity.disk_size / BLOBS_SHARE
     }
 
     /// An upper bound for the size of the blobs in the journal that are still needed.

@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::engine::{RaftEngine, TICK_MS};
-use crate::frame::{Frame, ReceiverInfo, SeatStatus, Status};
+use crate::frame::{Frame, ReceiverInfo, SeatStatus, Status, StatusTail};
 use crate::id::ReplicaId;
 use crate::log::Replicas;
 use crate::seat::{Roster, STATUS_MS};
@@ -17,8 +17,8 @@ impl<M: Machine, T> Group<M, T> {
     /// Handles a frame, and returns true, if it is a status that needs no turn before the next tick. Any other frame is left
     /// to [`Group::receive`]. No earlier frame of that node may be waiting.
     pub fn receive_if_routine(&mut self, from: NodeKey, bytes: &[u8], now: Now) -> bool {
-        let Some(Frame::Seated(status, seat, replicas)) = codec::decode(bytes) else { return false };
-        let status = Status { seat, ..status };
+        let Some(Frame::Seated(status, seat, replicas, tail)) = codec::decode(bytes) else { return false };
+        let status = Status { seat, tail, ..status };
         let is_routine = self.peers.status(from, now.at).is_some_and(|earlier| earlier.is_like(&status))
             && self.setup.is_placed
             && !(self.is_stopping || status.is_stopping || seat.lacks_origin);
@@ -127,9 +127,10 @@ impl<M: Machine, T> Group<M, T> {
             }
             let status = Status { regard: (!self.is_guest()).then(|| self.receiver_info(node, now)), ..status };
             let frame = if self.setup.is_placed {
-                Frame::Seated(status, SeatStatus { is_sparse, ..status.seat }, replicas.cloned().unwrap_or_default())
+                let seat = SeatStatus { is_sparse, ..status.seat };
+                Frame::Seated(status, seat, replicas.cloned().unwrap_or_default(), status.tail)
             } else {
-                Frame::Status(status)
+                Frame::Status(status, status.tail)
             };
             self.out.push(Effect::Send(node, codec::encode(&frame)));
             self.out.extend(end.clone().map(|frame| Effect::Send(node, frame)));
@@ -149,18 +150,19 @@ impl<M: Machine, T> Group<M, T> {
             applied: self.engine.as_ref().map_or((0, 0), RaftEngine::last_applied),
             rules: self.setup.rules,
             lacks_disk: self.lacks_disk(),
-            lacks_memory: self.lacks_memory(),
+            overflows_memory: self.overflows_memory(),
             regard: None,
             sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
             rack: self.setup.rack,
             memory_free: self.own_memory_free(),
             has_reserve: self.has_reserve_capacity(),
-            has_too_many_blobs: self.has_too_many_blobs(),
+            overflows_disk: self.overflows_disk(),
             usage: self.lineage.usage,
             parent: self.lineage.parent_if_unused(),
             is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
             settled: Some(self.proposals.settled_time(now.unix)),
             seat: if self.setup.is_placed { self.seat_status(now) } else { SeatStatus::default() },
+            tail: StatusTail { lacks_memory: self.lacks_memory() },
         }
     }
 

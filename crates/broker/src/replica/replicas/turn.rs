@@ -174,6 +174,8 @@ impl Replicas {
     }
 
     fn turn_whole(&mut self, now: Now) -> ReplicasOutput {
+        self.growth.update(&self.seats, self.capacity);
+        self.seats[0].set_capacity(self.growth.apply_to(self.capacity));
         let ReplicaOutput { mut effects, mut notices, routes, imported } = self.seats[0].turn(now);
         if self.division.is_writing() {
             effects.retain(|effect| matches!(effect, Effect::Send(..) | Effect::Event(_)));
@@ -187,6 +189,7 @@ impl Replicas {
     /// Shares the facts that concern the whole node, and returns the parts that have work.
     fn prepare_parts(&mut self, now: Now) -> SessionGroups {
         self.placement.update(self.seats.iter_mut().map(|seat| &mut seat.group), now);
+        self.growth.update(&self.seats, self.capacity);
         let (mut due, mut load) = (SessionGroups::NONE, None);
         for (at, group) in SessionGroups::PARTS.iter().enumerate() {
             let input = &mut self.inputs[at];
@@ -194,7 +197,8 @@ impl Replicas {
                 let (journal_bytes, is_writable) = input.journal.unwrap_or((0, self.capacity.is_writable));
                 let sum = || self.seats.iter().fold(SeatLoad::default(), |all, seat| all + seat.load());
                 let load = *load.get_or_insert_with(sum);
-                self.seats[at].share_capacity(Capacity { journal_bytes, is_writable, ..self.capacity }, load);
+                let capacity = self.growth.apply_to(Capacity { journal_bytes, is_writable, ..self.capacity });
+                self.seats[at].share_capacity(capacity, load);
                 due.insert(group);
             }
         }

@@ -129,6 +129,29 @@ fn two_damaged_journals_go_on_beside_an_intact_one_although_a_node_was_cleaned_a
 }
 
 #[test]
+fn a_group_whose_journals_are_all_damaged_names_the_forgotten_node_that_it_waits_for() {
+    let nodes = quorum(4);
+    absent(&nodes[0], &id_in(main_group(), "other"), "last", 1);
+    nodes[3].kill();
+    nodes.wait(3_000);
+    nodes[3].clean_away();
+    // The removal of its replica causes a checkpoint, which must precede the damaged record.
+    nodes.wait(5_000);
+    nodes.is_healthy();
+    nodes[0].client("publisher").publish("last", "the damaged record", 1);
+    nodes.wait(500);
+    nodes[..3].iter().for_each(Node::kill);
+    nodes[..3].iter().for_each(|node| node.damage("the damaged record"));
+    nodes[..3].iter().for_each(|node| _ = node.start());
+    nodes.wait(5_000);
+    for group in nodes[..3].iter().map(|node| node.replica().group) {
+        assert_eq!((group.leader, group.unheard), (None, vec![nodes[3].key()]));
+    }
+    nodes[3].force_out();
+    resumed(&nodes[0], &id_in(main_group(), "other"));
+}
+
+#[test]
 fn five_voters_survive_the_loss_of_two() {
     let nodes = quorum_with(5, |config| config.voters = 5);
     assert!(nodes.iter().all(|node| node.replica().group.voters.len() == 5));

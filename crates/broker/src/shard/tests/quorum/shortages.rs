@@ -95,10 +95,79 @@ fn messages_of_qos_0_go_first() {
         publisher.publish("readings", &number.to_string(), 1);
     }
     nodes[2].limit_memory(20_000);
+    publisher.publish("readings", "301", 1);
     nodes.wait(20_000);
     assert_eq!(shortened(&nodes), 1_200);
     are_served(&nodes, live);
-    gets_each_once(&mut resumed(&nodes[1], "abandoned"), 1..=300);
+    gets_each_once(&mut resumed(&nodes[1], "abandoned"), 1..=301);
+}
+
+#[test]
+fn restarts_with_a_peak_of_memory_drop_nothing_although_some_messages_arrive() {
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
+    drop(live);
+    absent(&nodes[0], "away", "readings", 1);
+    let send = |node: &Node, numbers: RangeInclusive<u32>| {
+        let mut publisher = node.client("sensor");
+        numbers.for_each(|number| publisher.publish("readings", &number.to_string(), 1));
+    };
+    send(&nodes[0], 1..=1_200);
+    for (node, last) in nodes.iter().zip([1_210, 1_220, 1_230]) {
+        node.stop();
+        node.limit_memory_with_reserve(20_000);
+        node.start();
+        send(node, last - 9..=last);
+        nodes.wait(12_000);
+        assert!(node.groups().iter().any(|group| node.seat(group).group.shortage.is_some()));
+        node.limit_memory(1 << 30);
+        nodes.is_healthy();
+    }
+    assert_eq!(shortened(&nodes), 0);
+    gets_each_once(&mut resumed(&nodes[1], "away"), 1..=1_230);
+}
+
+#[test]
+fn a_lasting_shortage_cuts_the_queues_only_for_new_messages() {
+    let (nodes, _live) = with_good_neighbours(OverflowPolicy::DropOldest);
+    absent(&nodes[0], "away", "readings", 1);
+    let mut publisher = nodes[1].client("sensor");
+    (1..=1_800).for_each(|number| publisher.publish("readings", &number.to_string(), 1));
+    nodes.wait(500);
+    nodes[2].limit_memory(20_000);
+    nodes.wait(20_000);
+    assert_eq!(shortened(&nodes), 0);
+    publisher.publish("readings", "1801", 1);
+    nodes.wait(20_000);
+    assert!((450..=451).contains(&shortened(&nodes)), "{}", shortened(&nodes));
+}
+
+#[test]
+fn new_messages_get_their_room_although_the_memory_was_used_up_before_them() {
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
+    absent(&nodes[0], "away", "readings", 1);
+    let mut publisher = nodes[1].client("sensor");
+    (1..=2_100).for_each(|number| publisher.publish("readings", &number.to_string(), 1));
+    nodes.wait(500);
+    nodes[2].limit_memory_with_reserve(20_000);
+    nodes.wait(10_000);
+    assert_eq!(shortened(&nodes), 0);
+    (0..250).for_each(|_| publisher.publish("readings", "new", 1));
+    nodes.wait(10_000);
+    assert!((585..=590).contains(&shortened(&nodes)), "{}", shortened(&nodes));
+    are_served(&nodes, live);
+}
+
+#[test]
+fn a_disk_that_shrinks_under_a_large_queue_drops_nothing() {
+    let (nodes, _live) = with_good_neighbours(OverflowPolicy::DropOldest);
+    absent(&nodes[0], "away", "large", 1);
+    let mut publisher = nodes[1].client("camera");
+    (1..=80).for_each(|number| publisher.publish("large", &large(number), 1));
+    nodes.wait(500);
+    nodes.iter().for_each(|node| node.limit_disk(20_000_000));
+    nodes.wait(20_000);
+    assert_eq!(shortened(&nodes), 0);
+    gets_large(&mut resumed(&nodes[2], "away"), 1..=80);
 }
 
 #[test]
