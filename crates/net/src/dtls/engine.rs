@@ -155,7 +155,10 @@ impl DtlsEngine {
         self.stream.get_mut().input = Cursor::new(input);
         let outcome = call(&mut self.stream);
         self.stream.get_mut().input = Cursor::default();
-        ffi::free_buffers(&mut self.stream);
+        // The system's OpenSSL may be 3.0, whose DTLS does not allocate the write buffer again, and crashes.
+        if cfg!(feature = "vendored-openssl") {
+            ffi::free_buffers(&mut self.stream);
+        }
         outcome
     }
 }
