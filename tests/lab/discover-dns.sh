@@ -60,6 +60,21 @@ for h in s1 s2; do start $h & done
 wait
 all_see "s1 s2" "$(status emqx@s1.emqx.io emqx@s2.emqx.io)"
 
+echo "-- the name has a dead address, and later only that of the younger node"
+for h in s1 s2; do stop $h & done
+wait
+$NET firewall s3 allow 1883
+dns set late.emqx.io A "$(ip s3)"
+for h in s1 s2; do
+	rm -rf "$DIR/$h"
+	node $h "emqx@$(ip $h)" $(by late.emqx.io a)
+	start $h
+done
+dns add late.emqx.io A "$(ip s2)"
+all_see "s1 s2" "$(status $n1 $n2)"
+takes_qos1() { on "$1" mosquitto_pub -V 5 -d -q 1 -t t -m taken | grep 'PUBACK.*RC:\(0\|16\))'; }
+for h in s1 s2; do until_ok 20 takes_qos1 $h || fail "$h refuses QoS 1"; done
+
 echo "-- AAAA records give addresses of IPv6"
 for h in s1 s2; do stop $h & done
 wait

@@ -11,6 +11,7 @@ mod etcd;
 mod k8s;
 mod mcast;
 mod node;
+mod one_sided;
 mod round;
 mod seeds;
 
@@ -19,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::discovery::{Candidate, Decision, decide_join, decide_replacement};
-use cluster::{Cause, NodeName, Outcome};
+use cluster::{Cause, DiscoveryMode, NodeName, Outcome, RankFactors};
 use config::{Cluster, Discovery, ProtoDist};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -29,11 +30,13 @@ use dns::Dns;
 use etcd::Etcd;
 use k8s::K8s;
 use mcast::Mcast;
+use one_sided::{AwaitedNodes, Finders, Outsider};
 use round::{AloneReason, CandidateOutcome, CandidateReply, RoundResult};
 use seeds::StaticSeeds;
 
 pub use answer::{DiscoveryAnswer, DiscoveryCandidate};
 pub use node::{Node, NodeState};
+pub use one_sided::{JoinFacts, JoinPolicy};
 
 /// Time limit for a candidate node to report which cluster it belongs to.
 const IDENTIFY_LIMIT: Duration = Duration::from_secs(1);
@@ -55,9 +58,37 @@ pub struct DiscoveryHandle {
     last: Mutex<Option<(DiscoveryAnswer, Instant)>>,
     start_round: Notify,
     may_found: AtomicBool,
+    finders: Mutex<Finders>,
+    is_automatic: bool,
+    cluster_name: String,
 }
 
 impl DiscoveryHandle {
+    pub fn new(settings: &Cluster) -> DiscoveryHandle {
+        let (is_automatic, cluster_name) = (settings.discovery.is_automatic(), settings.name.clone());
+        DiscoveryHandle { is_automatic, cluster_name, ..DiscoveryHandle::default() }
+    }
+
+    pub fn join_facts(&self, here: &NodeState) -> JoinFacts {
+        JoinFacts { policy: self.join_policy(here), cluster_name: self.cluster_name.clone(), has_data: here.has_data }
+    }
+
+    fn join_policy(&self, here: &NodeState) -> JoinPolicy {
+        match here.mode {
+            _ if here.missed_by.is_some() => JoinPolicy::Suspended,
+            DiscoveryMode::OffUntilStart => JoinPolicy::Suspended,
+            DiscoveryMode::On if self.is_automatic => JoinPolicy::Automatic,
+            DiscoveryMode::On | DiscoveryMode::Off => JoinPolicy::ByCommand,
+        }
+    }
+
+    /// Makes a node that has found this one a candidate of the next rounds.
+    pub fn add_finder(&self, name: NodeName) {
+        if self.is_automatic && self.finders.lock().add(name, Instant::now()) {
+            self.start_round();
+        }
+    }
+
     /// Starts a round now.
     pub fn start_round(&self) {
         self.start_round.notify_one();
@@ -202,6 +233,7 @@ struct Discoverer<N> {
     logged: String,
     logged_alone: Option<AloneReason>,
     logged_failure: Option<(NodeName, Cause)>,
+    awaited: AwaitedNodes,
 }
 
 /// Starts discovery, unless `cluster.discovery` is `manual`. The receiver is notified at the end of the first round, when
@@ -225,6 +257,7 @@ pub fn start<N: Node>(
         logged: String::new(),
         logged_alone: None,
         logged_failure: None,
+        awaited: AwaitedNodes::default(),
     };
     let task = tokio::task::spawn_local(discoverer.run(stopped));
     Some((DiscoveryTask { task, stop }, first_round_ended))
@@ -269,7 +302,10 @@ impl<N: Node> Discoverer<N> {
     /// Runs a round and returns the pause until the next one.
     async fn run_round(&mut self) -> Duration {
         let Some(here) = self.node.state().await else { return RETRY_PAUSE };
-        if here.stays_out {
+        if here.mode != DiscoveryMode::On {
+            *self.handle.finders.lock() = Finders::default();
+            self.awaited = AwaitedNodes::default();
+            self.node.report_needed_join(None);
             self.strategy.stop_advertising().await;
             *self.handle.last.lock() = None;
             self.handle.may_found.store(true, Ordering::Relaxed);
@@ -288,12 +324,22 @@ impl<N: Node> Discoverer<N> {
         };
         // An empty DNS answer counts as complete: the DNS name may get its first record only when a node is ready.
         let has_all_names = error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
-        let replies = self.query_candidate_clusters(names, &here).await;
+        let mut finders = self.handle.finders.lock().names(Instant::now());
+        finders.retain(|name| !names.contains(name));
+        let replies = self.query_candidate_clusters([&finders[..], &names].concat(), &here).await;
         let found: Vec<Candidate> = replies.iter().filter_map(round::candidate_from_reply).collect();
         self.dial_members(&found, &here);
-        let decision = match here.missed_by {
-            Some(cluster) => decide_replacement(cluster, &found),
-            None => decide_join(here.rank, here.stays_out, &found),
+        let unjoined = self.introduce_to(found.iter().filter(|it| names.contains(&it.name.to_string())), &here).await;
+        // This node may have got data, a member or a command while it waited for the answers.
+        let Some(here) = self.node.state().await.filter(|it| it.mode == DiscoveryMode::On) else {
+            return FIRST_JOIN_PAUSE;
+        };
+        let is_any_silent = replies.iter().any(|(_, reply)| matches!(reply, CandidateReply::Silent(_)));
+        let joinable = unjoined.iter().find(|it| it.may_be_joined(here.rank, &self.handle.cluster_name, is_any_silent));
+        let decision = match (here.missed_by, decide_join(here.rank, false, &found), joinable) {
+            (Some(cluster), ..) => decide_replacement(cluster, &found),
+            (None, Decision::Stay | Decision::Wait, Some(other)) => Decision::Join(other.candidate.name.clone()),
+            (None, decision, _) => decision,
         };
         let mut round = RoundResult::new(
             &here,
@@ -303,9 +349,17 @@ impl<N: Node> Discoverer<N> {
             error,
             self.strategy.diagnostic_text(),
         );
+        let unjoined = if matches!(decision, Decision::Join(_)) { &[] } else { &unjoined[..] };
+        unjoined.iter().for_each(|it| round.set_join_outcome(&it.candidate.name, CandidateOutcome::NeedsCommand));
+        self.node.report_needed_join(unjoined.first().map(|other| {
+            match other.facts.has_data && other.precedes(here.rank) {
+                true => (&self.own, &other.candidate.name),
+                false => (&other.candidate.name, &self.own),
+            }
+        }));
         if let Decision::Join(target) = decision {
             self.log_round(&round);
-            tracing::info!(node = %target, "its cluster is older: this node joins it");
+            tracing::info!(node = %target, "its cluster has precedence: this node joins it");
             let outcome = self.join(&target).await;
             round.set_join_outcome(&target, outcome);
         }
@@ -313,7 +367,9 @@ impl<N: Node> Discoverer<N> {
         round.set_remark(self.strategy.diagnostic_text());
         self.log_round(&round);
         self.warn_if_alone(&round);
-        self.handle.may_found.store(has_all_names && round.may_found_cluster(), Ordering::Relaxed);
+        self.handle
+            .may_found
+            .store((has_all_names || round.has_company()) && round.may_found_cluster(), Ordering::Relaxed);
         let (is_incomplete, join_failed) = (round.is_incomplete(), round.join_failed());
         *self.handle.last.lock() = Some((round.into_answer(), Instant::now()));
         // Retry a failed join sooner while the listeners still wait for it. They close the `first_round` channel after
@@ -323,6 +379,37 @@ impl<N: Node> Discoverer<N> {
         }
         self.end_first_round();
         if is_incomplete { RETRY_PAUSE + jitter() } else { IDLE_PAUSE }
+    }
+
+    /// Introduces this node to the candidates of other clusters, whose strategies may not name it. Returns those without
+    /// precedence that do not join by themselves.
+    async fn introduce_to(&mut self, found: impl Iterator<Item = &Candidate>, here: &NodeState) -> Vec<Outsider> {
+        let (mut requests, is_free) = (JoinSet::new(), self.handle.join_policy(here) == JoinPolicy::Automatic);
+        for candidate in found.filter(|it| is_free && it.rank.cluster != here.rank.cluster).cloned() {
+            let (node, handle) = (self.node.clone(), self.handle.clone());
+            requests.spawn_local(async move {
+                let answer = node.introduce(candidate.name.clone(), &handle.cluster_name);
+                (tokio::time::timeout(IDENTIFY_LIMIT, answer).await.ok().flatten(), candidate)
+            });
+        }
+        let mut outsiders = Vec::new();
+        for (facts, candidate) in requests.join_all().await {
+            let RankFactors { stays_out, is_blank, .. } = candidate.rank.standing;
+            let assumed = || JoinFacts {
+                policy: if stays_out { JoinPolicy::Suspended } else { JoinPolicy::Automatic },
+                cluster_name: self.handle.cluster_name.clone(),
+                has_data: !is_blank,
+            };
+            // A join of a removed member would undo the operator's command.
+            if (stays_out || here.rank.precedes(candidate.rank)) && !here.removed.contains(&candidate.name) {
+                outsiders.push(Outsider { candidate, facts: facts.unwrap_or_else(assumed) });
+            }
+        }
+        let policies = Vec::from_iter(outsiders.iter().map(|it| (it.candidate.name.clone(), it.facts.policy)));
+        let unjoined = self.awaited.update(&policies, Instant::now());
+        outsiders.retain(|it| unjoined.contains(&it.candidate.name));
+        outsiders.sort_by_key(|it| (!it.facts.has_data, it.candidate.rank.cluster, it.candidate.name.clone()));
+        outsiders
     }
 
     fn end_first_round(&mut self) {

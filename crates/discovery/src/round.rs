@@ -29,6 +29,8 @@ pub(super) enum CandidateOutcome {
     Member,
     /// The candidate's cluster is younger, so the candidate has to join this node's cluster.
     Younger,
+    /// The candidate does not join by itself, and this node may not join it.
+    NeedsCommand,
     /// The candidate is alone, and has left its cluster or waits for a join.
     StaysOut,
     /// The candidate is not in the cluster that lists an absent member with this node's name, which is the only cluster to
@@ -55,11 +57,13 @@ impl CandidateOutcome {
             CandidateReply::Cluster(rank) if here.missed_by.is_some_and(|cluster| cluster != rank.cluster) => {
                 CandidateOutcome::OtherCluster
             }
+            CandidateReply::Cluster(_) if matches!(decision, Decision::Join(target) if target.as_str() == name) => {
+                CandidateOutcome::Joining
+            }
             CandidateReply::Cluster(rank) if rank.standing.stays_out && here.missed_by.is_none() => {
                 CandidateOutcome::StaysOut
             }
             CandidateReply::Cluster(_) => match decision {
-                Decision::Join(target) if target.as_str() == name => CandidateOutcome::Joining,
                 Decision::Join(_) => CandidateOutcome::NotChosen,
                 Decision::Wait | Decision::Stay => CandidateOutcome::Younger,
             },
@@ -73,6 +77,9 @@ impl fmt::Display for CandidateOutcome {
             CandidateOutcome::Myself => f.write_str("this node"),
             CandidateOutcome::Member => f.write_str("a member of this cluster"),
             CandidateOutcome::Younger => f.write_str("not joined: its cluster is younger, so it joins this one"),
+            CandidateOutcome::NeedsCommand => {
+                f.write_str("not joined: it does not join by itself, see the alarm discovery_needs_join")
+            }
             CandidateOutcome::StaysOut => {
                 f.write_str("not joined: its discovery is off, or it waits to join its own cluster")
             }
@@ -160,11 +167,16 @@ impl RoundResult {
         self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::JoinFailed(_)))
     }
 
+    /// True if another candidate is a member of this cluster.
+    pub fn has_company(&self) -> bool {
+        self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::Member | CandidateOutcome::Joined))
+    }
+
     /// Returns whether this node may assume that no other cluster exists. A candidate that does not answer may belong to an
     /// older cluster. But seed lists often name hosts that do not exist yet, so such a candidate is ignored once another
     /// candidate is a member of this cluster.
     pub fn may_found_cluster(&self) -> bool {
-        let has_company = self.outcomes.iter().any(|(_, outcome)| *outcome == CandidateOutcome::Member);
+        let has_company = self.has_company();
         self.outcomes.iter().all(|(_, outcome)| match outcome {
             CandidateOutcome::JoinFailed(_) => false,
             CandidateOutcome::Silent(cause) => has_company || *cause == Cause::NodeDown,
@@ -264,7 +276,15 @@ mod tests {
 
     fn round(replies: &[(&str, CandidateReply)], with: &[&str]) -> (RoundResult, Decision) {
         let running = std::iter::once(&"a@h").chain(with).map(|n| name(n)).collect();
-        let here = NodeState { rank: cluster(5), missed_by: None, stays_out: false, running, stopped: Vec::new() };
+        let here = NodeState {
+            rank: cluster(5),
+            missed_by: None,
+            mode: Default::default(),
+            has_data: false,
+            removed: Vec::new(),
+            running,
+            stopped: Vec::new(),
+        };
         let replies: Vec<_> = replies.iter().map(|(name, reply)| ((*name).to_owned(), *reply)).collect();
         let found: Vec<_> = replies.iter().filter_map(candidate_from_reply).collect();
         let decision = cluster::discovery::decide_join(here.rank, false, &found);
@@ -333,7 +353,9 @@ mod tests {
         assert!(silent.explain(AloneReason::NoAnswer).contains("b@h (not joined: no answer (bad_cookie))"));
         let here = NodeState {
             rank: cluster(5),
-            stays_out: false,
+            mode: Default::default(),
+            has_data: false,
+            removed: Vec::new(),
             running: vec![name("a@h")],
             stopped: Vec::new(),
             missed_by: Default::default(),

@@ -273,7 +273,7 @@ fn accept_peers(
         .map_err(|e| StartError(format!("The cluster port cannot be polled: {e}")))?;
     let local = dialer.local.clone();
     let local = move || local.read().clone().expect("the control thread has set the identity");
-    let (bus, clock, control) = (dialer.bus.clone(), shared.clock.clone(), shared.control.sender.clone());
+    let (bus, clock, control) = (dialer.bus.clone(), shared.clock.clone(), shared.control.clone());
     Ok(spawn_local(control::accept_peers(socket, bus, local, clock, control, discovery.clone())))
 }
 

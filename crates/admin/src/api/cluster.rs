@@ -304,7 +304,7 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
             format!("{node} is the name of another running node, or another node answers there")
         }
         Cause::IncompatibleVersion => format!(
-            "{node} runs a version that this one cannot talk to, such as 0.1 or 0.2. {}",
+            "{node} runs a version that this one cannot talk to, such as 0.3. {}",
             node::control::UPGRADE_ADVICE
         ),
         Cause::BadCertificate => format!("TLS with {node} failed: its certificate or ours was refused"),

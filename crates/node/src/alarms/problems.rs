@@ -57,6 +57,7 @@ pub static ROWS: &[ProblemKind] = &[
     problem_kind("cluster_state_damaged", AtRisk, "the node has lost its list of members"),
     problem_kind("settings_not_applied", AtRisk, "the node cannot apply settings of the cluster"),
     problem_kind("node_too_old", AtRisk, "another node runs a release that is too old"),
+    problem_kind("discovery_needs_join", AtRisk, "a discovered node does not join the cluster"),
     problem_kind("node_down", AtRisk, "a member is down"),
     problem_kind("partition", AtRisk, "a member cannot be reached"),
     problem_kind("data_lane_down", AtRisk, "messages cannot reach a member"),

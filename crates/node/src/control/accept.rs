@@ -8,11 +8,10 @@ use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity};
 use discovery::DiscoveryHandle;
 use net::wire::Wire;
 use platform::Clock;
-use platform::inbox::Sender;
 use tokio::task::JoinHandle;
 
 use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
-use super::message::ControlMessage;
+use super::message::{ControlHandle, ControlMessage};
 use super::probe;
 use crate::shard::message::OutgoingLaneConnection;
 
@@ -27,7 +26,7 @@ pub async fn accept_peers(
     settings: BusSettings,
     local: impl Fn() -> HandshakeIdentity + Clone + 'static,
     clock: Arc<Clock>,
-    control: Sender<ControlMessage>,
+    control: ControlHandle,
     discovery: Arc<DiscoveryHandle>,
 ) {
     let mut handshakes: VecDeque<JoinHandle<()>> = VecDeque::new();
@@ -50,8 +49,8 @@ pub async fn accept_peers(
         let (settings, local, clock, control, discovery) =
             (settings.clone(), local.clone(), clock.clone(), control.clone(), discovery.clone());
         handshakes.push_back(tokio::task::spawn_local(async move {
-            if let Some(message) = handshake_incoming(tcp, &settings, local(), clock, &discovery).await {
-                control.send(message);
+            if let Some(message) = handshake_incoming(tcp, &settings, local(), clock, &discovery, &control).await {
+                control.sender.send(message);
             }
         }));
     }
@@ -65,6 +64,7 @@ async fn handshake_incoming(
     local: HandshakeIdentity,
     clock: Arc<Clock>,
     discovery: &DiscoveryHandle,
+    control: &ControlHandle,
 ) -> Option<ControlMessage> {
     let from = tcp.peer_addr().ok();
     set_socket_options(&tcp);
@@ -105,7 +105,15 @@ async fn handshake_incoming(
             if peer.rank().precedes(local.rank()) && !peer.standing.stays_out {
                 discovery.start_round();
             }
-            probe::answer_probe(PeerConnection { peer, wire, rest }, settings.clone(), local, clock).await;
+            probe::answer_probe(
+                PeerConnection { peer, wire, rest },
+                settings.clone(),
+                local,
+                clock,
+                discovery,
+                control,
+            )
+            .await;
             None
         }
     }

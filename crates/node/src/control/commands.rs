@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster::member::{Member, State};
 use cluster::{Cause, CommandId, Digest, NodeName};
 
 use super::Control;
@@ -31,10 +32,13 @@ impl Control {
             }
             ControlCommand::DiscoveryState(reply) => {
                 let status = self.node.status();
+                let is_removed = |it: &&Member| matches!(it.state, State::Left | State::ForcedOut);
                 let state = discovery::NodeState {
+                    removed: self.node.member_records().filter(is_removed).map(|it| it.name.clone()).collect(),
                     rank: self.update_rank(),
+                    has_data: self.has_data(),
                     missed_by: self.node.replaced_member().map(|replaced_member| replaced_member.cluster),
-                    stays_out: self.node.discovery_mode() != cluster::DiscoveryMode::On,
+                    mode: self.node.discovery_mode(),
                     running: status.running,
                     stopped: status.stopped,
                 };

@@ -1,9 +1,13 @@
 //! The interface of this node that cluster discovery uses.
 
 use cluster::{Cause, ClusterRank, Command, NodeName, Outcome};
+use discovery::JoinFacts;
+use serde_json::json;
 
 use super::dial::Dialer;
 use super::message::{ControlCommand, ControlHandle};
+
+const NEEDS_JOIN: &str = "discovery_needs_join";
 
 /// Adapter through which discovery queries the control thread and other nodes.
 pub struct DiscoveryAdapter {
@@ -18,6 +22,19 @@ impl discovery::Node for DiscoveryAdapter {
 
     async fn query_cluster_rank(&self, name: NodeName) -> Result<ClusterRank, Cause> {
         self.dialer.probe_identity(name).await.map(|peer| peer.rank())
+    }
+
+    async fn introduce(&self, name: NodeName, cluster_name: &str) -> Option<JoinFacts> {
+        self.dialer.introduce(name, cluster_name).await
+    }
+
+    fn report_needed_join(&self, join: Option<(&NodeName, &NodeName)>) {
+        let Some((joiner, target)) = join else { return self.control.deactivate_alarm(NEEDS_JOIN) };
+        let message = format!(
+            "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {target}` \
+             on {joiner}, which deletes the data there. If they should stay apart, change the discovery source"
+        );
+        self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": joiner.as_str(), "target": target.as_str() }), message);
     }
 
     fn dial(&self, name: NodeName) {

@@ -318,13 +318,18 @@ impl Control {
         self.fx.data.disk.commit_retained();
     }
 
-    /// Updates the rank of this node's cluster. When two clusters meet, their ranks decide which joins the other.
-    fn update_rank(&mut self) -> cluster::ClusterRank {
+    /// True if a join would delete something.
+    fn has_data(&mut self) -> bool {
         self.fx.data.release_retained_lock();
-        let has_data = self.has_stored_sessions
+        self.has_stored_sessions
             || !self.fx.data.access.has_no_operator_writes()
             || self.has_replicated_sessions.load(Ordering::Relaxed)
-            || self.fx.data.retained.read().has_messages_of_clients();
+            || self.fx.data.retained.read().has_messages_of_clients()
+    }
+
+    /// Updates the rank of this node's cluster. When two clusters meet, their ranks decide which joins the other.
+    fn update_rank(&mut self) -> cluster::ClusterRank {
+        let has_data = self.has_data();
         self.node.set_has_data(has_data);
         let is_divided = self.has_begun_division.load(Ordering::Relaxed);
         self.node.require_capabilities(if is_divided { wire_ids::CAN_DIVIDE } else { 0 });

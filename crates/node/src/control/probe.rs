@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cluster::bus::handshake::{ConnectionPurpose, HandshakeIdentity, MAGIC, Peer};
 use cluster::{Cause, NodeName};
+use discovery::{DiscoveryHandle, JoinFacts, JoinPolicy};
 use platform::Clock;
 use platform::product::VERSION;
 use rustls::pki_types::ServerName;
@@ -16,6 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::bus::{BusSettings, PeerConnection};
 use super::dial::{self, Dialer};
+use super::message::{ControlCommand, ControlHandle};
 use super::wire::AsyncWire;
 use crate::doctor::{PeerInfo, Probe, ProbeError};
 
@@ -23,6 +25,8 @@ use crate::doctor::{PeerInfo, Probe, ProbeError};
 const ASK_FACTS: u8 = b'h';
 /// Probe request like `ASK_FACTS`, but the probed node first tries to connect back to the caller.
 const ASK_CONNECT_BACK: u8 = b'b';
+/// Probe request like `ASK_FACTS`, with which the caller says that its discovery has found the node.
+const INTRODUCE: u8 = b'i';
 const ANSWER_BYTES_MAX: usize = 4096;
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
@@ -36,6 +40,8 @@ struct ProbeAnswer {
     certificate_until_ms: Option<u64>,
     /// Reason why the node cannot connect to the caller.
     trouble: Option<String>,
+    /// Release 0.4 lacks this field.
+    join: Option<JoinFacts>,
 }
 
 impl Dialer {
@@ -48,18 +54,20 @@ impl Dialer {
         if peer.name == name { Ok(peer) } else { Err(Cause::NameMismatch) }
     }
 
+    /// See [`discovery::Node::introduce`].
+    pub(super) async fn introduce(&self, name: NodeName, cluster_name: &str) -> Option<JoinFacts> {
+        let send = async |query| ask(self.dial(name.clone(), ConnectionPurpose::Probe).await?, query).await;
+        let facts = send(ASK_FACTS).await.ok()?.1.join?;
+        if facts.policy == JoinPolicy::Automatic && facts.cluster_name == cluster_name {
+            send(INTRODUCE).await.ok()?;
+        }
+        Some(facts)
+    }
+
     /// Sends one probe request to the node at an address. Returns the node's name and its answer.
     async fn send_probe(&self, address: SocketAddr, name: &str, query: u8) -> Result<(String, ProbeAnswer), Cause> {
         let name = NodeName::parse(name).map_err(|_| Cause::NameMismatch)?;
-        let PeerConnection { peer, wire, rest } = self.dial_address(address, name, ConnectionPurpose::Probe).await?;
-        let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
-        let answer = tokio::time::timeout(ANSWER_LIMIT, async {
-            write_and_flush(&mut wire, &[query]).await?;
-            read_to_end(&mut wire, rest).await
-        });
-        let answer = answer.await.map_err(|_| Cause::TimedOut)?.map_err(|_| Cause::Closed)?;
-        let facts = serde_json::from_slice(&answer).map_err(|_| Cause::IncompatibleVersion)?;
-        Ok((peer.name.to_string(), facts))
+        ask(self.dial_address(address, name, ConnectionPurpose::Probe).await?, query).await
     }
 
     /// Diagnoses why a probe has failed, for example because only one side uses TLS.
@@ -114,12 +122,25 @@ impl Probe for Dialer {
     }
 }
 
+async fn ask(PeerConnection { peer, wire, rest }: PeerConnection, query: u8) -> Result<(String, ProbeAnswer), Cause> {
+    let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
+    let answer = tokio::time::timeout(ANSWER_LIMIT, async {
+        write_and_flush(&mut wire, &[query]).await?;
+        read_to_end(&mut wire, rest).await
+    });
+    let answer = answer.await.map_err(|_| Cause::TimedOut)?.map_err(|_| Cause::Closed)?;
+    let facts = serde_json::from_slice(&answer).map_err(|_| Cause::IncompatibleVersion)?;
+    Ok((peer.name.to_string(), facts))
+}
+
 /// Answers the request of a probe.
 pub(super) async fn answer_probe(
     connection: PeerConnection,
     settings: BusSettings,
     local: HandshakeIdentity,
     clock: Arc<Clock>,
+    discovery: &DiscoveryHandle,
+    control: &ControlHandle,
 ) {
     let PeerConnection { peer: caller, wire, rest } = connection;
     let Ok(mut wire) = AsyncWire::new(wire) else { return };
@@ -139,7 +160,11 @@ pub(super) async fn answer_probe(
         } else {
             None
         };
+        if query == Some(INTRODUCE) {
+            discovery.add_finder(caller.name.clone());
+        }
         let facts = ProbeAnswer {
+            join: control.ask(ControlCommand::DiscoveryState).await.ok().map(|here| discovery.join_facts(&here)),
             version: VERSION.into(),
             clock_ms: Clock::epoch().0,
             certificate_until_ms: settings.certificate().map(|certificate| certificate.not_after),

@@ -17,6 +17,8 @@ const COPY_FILE: &str = "cluster.copy";
 /// Header of the eight-byte checksum field, which earlier releases skip. The field is at the start of the file, so that a
 /// truncated file still has it.
 const CHECKSUM_FIELD: [u8; 5] = [0xC5, 0, 0, 0, 8];
+/// The field after the checksum, with the release that has written the file. Releases before 0.5 skip it, and write none.
+const RELEASE_FIELD: [u8; 7] = [0xC6, 0, 0, 0, 2, 0, 5];
 
 /// The membership state as it was found on disk at startup.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,9 +58,10 @@ impl SavedState {
     }
 }
 
-/// Returns the membership state if a release before 0.3 has written it, which wrote no checksum.
-pub(super) fn read_if_of_old_release(data_dir: &Path) -> Option<Vec<u8>> {
-    std::fs::read(data_dir.join(STATE_FILE)).ok().filter(|bytes| !bytes.starts_with(&CHECKSUM_FIELD))
+/// Returns the membership state if an earlier release has written it.
+pub(super) fn read_if_of_earlier_release(data_dir: &Path) -> Option<Vec<u8>> {
+    let bytes = std::fs::read(data_dir.join(STATE_FILE)).ok()?;
+    verify_checksum(&bytes).filter(|state| !state.starts_with(&RELEASE_FIELD)).map(<[u8]>::to_vec)
 }
 
 enum StateFileContent {
@@ -102,7 +105,8 @@ fn checksum(state: &[u8]) -> [u8; 8] {
 
 /// Replaces the state file, and then its copy.
 pub(super) fn write(data_dir: &Path, state: &[u8]) -> io::Result<()> {
-    let bytes = [&CHECKSUM_FIELD[..], &checksum(state), state].concat();
+    let state = [&RELEASE_FIELD[..], state].concat();
+    let bytes = [&CHECKSUM_FIELD[..], &checksum(&state), &state].concat();
     let path = data_dir.join(STATE_FILE);
     write_atomically(&path, &bytes)?;
     // The copy is not synced to disk, to save time: after a power cut the main file is still intact.

@@ -1,4 +1,4 @@
-//! Keeps a node from converting the data of release 0.1 or 0.2 while other members still run such a release (ADR 0078).
+//! Keeps an upgraded node from opening its data while other members still run a release before 0.4 (ADR 0078, 0099).
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,12 +15,13 @@ use super::{dial, state_file};
 /// Timeout for the answers of the members.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// Probes the other members if an old release has written the data directory. Call this before the data is opened.
+/// Probes the other members if an earlier release has written the data directory. Call this before the data is opened.
 ///
 /// # Errors
 /// Fails if a member runs an old release. The data is then unchanged, so the previous program can start again.
 pub async fn ensure_no_old_member_runs(data_dir: &Path, bus: &BusSettings) -> Result<(), String> {
-    let stored = state_file::read_if_of_old_release(data_dir).and_then(|state| cluster::Setup::stored_members(&state));
+    let stored =
+        state_file::read_if_of_earlier_release(data_dir).and_then(|state| cluster::Setup::stored_members(&state));
     let Some((Identity { id, name, incarnation, cluster }, others)) = stored else { return Ok(()) };
     let standing = RankFactors { stays_out: true, is_blank: true, ..RankFactors::default() };
     let cookies = bus.cookies.clone();

@@ -27,7 +27,7 @@ pub const ACCESS: MapId = MapId(2);
 /// Registrations of devices: see [`crate::registrations`]. Releases before 0.4 ignore this map.
 pub const REGISTRATIONS: MapId = MapId(3);
 
-/// The capabilities that release 0.3 looks for in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
+/// The capabilities of this node in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
 /// answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
 pub const CAPABILITIES: u64 = 0b11 | CAN_DIVIDE;
 /// The capability to take part in twelve session groups. A divided cluster takes no node without it (ADR 0091).

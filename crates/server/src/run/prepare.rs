@@ -74,7 +74,7 @@ impl PreparedNode {
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
-        let (discovery, is_divided) = (Arc::new(DiscoveryHandle::default()), journal.is_divided());
+        let (discovery, is_divided) = (Arc::new(DiscoveryHandle::new(&settings.cluster)), journal.is_divided());
         let replica = Box::new(ReplicaHost::new(journal, recovery, settings, discovery.clone()));
 
         let unstarted = (0..count).map(|_| shard::prepare_shard()).collect::<Result<Vec<_>, _>>();

@@ -64,6 +64,14 @@ fn a_wrong_cookie_is_reported_on_both_sides() {
 }
 
 #[test]
+fn a_node_of_0_3_is_refused_in_both_directions() {
+    let (old, new) = (HandshakeIdentity { capabilities: 0b11, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
+    let refused = [(); 2].map(|()| HandshakeProgress::Close(Cause::IncompatibleVersion)).into();
+    assert_eq!(run(old.clone(), new.clone(), "b@h", 100), refused);
+    assert_eq!(run(new, old, "a@h", 100), refused);
+}
+
+#[test]
 fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_cookie() {
     use ConnectionPurpose::{Control, Probe};
     let cases = [

@@ -117,9 +117,15 @@ function kinds() {
       more: cluster,
     },
     node_too_old: {
-      title: t("A node runs release 0.1 or 0.2"),
+      title: t("A node runs a release before 0.4"),
       text: t("It cannot be in a cluster with this version. A node that has started beside it refuses clients."),
-      todo: t("Upgrade all nodes to 0.3 first, or stop all nodes and start them with this version."),
+      todo: t("Upgrade all nodes to 0.4 first, or stop all nodes and start them with this version."),
+      more: cluster,
+    },
+    discovery_needs_join: {
+      title: t("A discovered node does not join"),
+      text: t("Its discovery is off or manual, or it cannot reach this node. Its clients get no messages from here."),
+      todo: t("Run the join command on the node whose data may be deleted."),
       more: cluster,
     },
     node_down: {
