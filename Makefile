@@ -7,7 +7,7 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-groups test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs site
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-all test-sample test-quick test-rust test-groups test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard bench-guard-all sim chaos stories docs site
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
@@ -41,15 +41,23 @@ cluster: ## three nodes on this host, joined; sends a message across them
 cluster-stop: ## ends what `make cluster` started
 	@tools/cluster.sh stop
 
-test: ## every test: units, sockets, the release, stored data, real clients, several hosts, operator stories
-	@tools/setup.sh test
-	@tools/test.sh all
+test: ## units, scenarios, a short simulation, sockets and stored data; needs no root, no server and no browser
+	@tools/setup.sh first
+	@tools/test.sh first
+
+test-all: ## also servers, installations, real clients, several hosts and operator stories; ONLY="rust lab stories/leave" picks areas or scripts
+	@for area in $(or $(sort $(foreach it,$(ONLY),$(firstword $(subst /, ,$(it))))),test); do tools/setup.sh $$area; done
+	@tools/test.sh all $(ONLY)
+
+test-sample: ## the five minutes of `make test-all` that CI runs: a database, clients, a browser and a network split
+	@tools/setup.sh sample
+	@tools/test.sh sample
 
 test-quick: ## units, scenarios and a short simulation; builds no program and starts no node
 	@tools/setup.sh build
 	@tools/test.sh quick
 
-test-rust: ## units and sockets only
+test-rust: ## all Rust tests, also those with servers
 	@tools/setup.sh rust
 	@tools/test.sh rust
 
@@ -57,7 +65,7 @@ test-groups: ## all tests of replicated sessions with twelve session groups: sce
 	@tools/setup.sh test
 	@tools/test.sh groups
 
-test-scripts: ## all of `make test` but units and sockets
+test-scripts: ## all of `make test-all` but units and sockets
 	@tools/setup.sh scripts
 	@tools/test.sh scripts
 
@@ -73,7 +81,7 @@ test-unsafe: ## the unit tests of each module with unsafe code, under valgrind
 	@tools/setup.sh unsafe
 	@tools/unsafe.sh
 
-test-sinks: ## each sink against its server, also those that `make test` leaves out: RabbitMQ, ClickHouse, TimescaleDB and S3
+test-sinks: ## each sink against its server, also those that `make test-all` leaves out: RabbitMQ, ClickHouse, TimescaleDB and S3
 	@tools/setup.sh sinks
 	@tools/test.sh sinks
 
@@ -98,9 +106,9 @@ stories: ## the procedures of docs/guide on real nodes under traffic; ONLY="a b"
 	@tools/test.sh stories $(ONLY)
 
 check: ## format, lints, licences, advisories, links of the site, layout; writes nothing
-	@tools/setup.sh build
+	@tools/setup.sh trial
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	tools/clippy.sh -- -D warnings
 	@tools/setup.sh check
 	$(CARGO) deny --locked check licenses bans sources
 	@tools/advisories.sh
@@ -111,7 +119,7 @@ check: ## format, lints, licences, advisories, links of the site, layout; writes
 
 fix: ## formats and applies lint suggestions
 	$(CARGO) fmt --all
-	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	tools/clippy.sh --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 	@tools/setup.sh check
 	@tools/pages.sh fix
@@ -120,8 +128,12 @@ bench: ## the same load on FlockMQ and on its peers, with a report in target/ben
 	@tools/setup.sh bench
 	@tools/bench.sh
 
-bench-guard: release ## instruction counts of the hot path against the table in the repository
-	@tools/setup.sh bench
+bench-guard: ## instruction counts of the hot path against the table in the repository; builds no node
+	@tools/setup.sh guard
+	$(CARGO) run --release --locked -p flockmq-guard --example count -- crates/bench/instructions.tsv
+
+bench-guard-all: release ## the same with the cases of a whole node
+	@tools/setup.sh guard
 	$(CARGO) build --release --locked -p flockmq-bench
 	@. tools/lib.sh && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
 

@@ -26,6 +26,13 @@ target_dir() {
 	$CARGO metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 
+# lean_features : prints cargo's options for a build without the drivers for Kafka, MongoDB and RabbitMQ. It compiles OpenSSL only if the
+# system has none.
+lean_features() {
+	echo --no-default-features
+	pkg-config --atleast-version=3 openssl 2>/dev/null || echo --features=vendored-openssl
+}
+
 # build_bench OPTION... : builds emqx_bench with the profile of the tests. Naming a test selects the libraries that the tests have built.
 build_bench() { $CARGO build --workspace --locked --bin emqx_bench --test allocations "$@" ${JOBS:+-j "$JOBS"}; }
 

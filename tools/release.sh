@@ -18,9 +18,7 @@ case ${1:-} in
 quick) to=_rel/quick profile=dev folder=debug ;;
 trial)
 	[[ -z ${PROGRAM_IS_BUILT:-} ]] || exec tools/release.sh quick
-	to=_rel/quick profile=trial folder=trial features=--no-default-features
-	# OpenSSL takes longer to compile than any crate, and its build ignores the profile.
-	if pkg-config --atleast-version=3 openssl 2>/dev/null; then export OPENSSL_NO_VENDOR=1; fi
+	to=_rel/quick profile=trial folder=trial features=$(lean_features)
 	export CFLAGS="-O0 ${CFLAGS:-}"
 	;;
 *) die "usage: tools/release.sh [quick|trial]" ;;

@@ -10,7 +10,8 @@ cd "$(dirname "$0")/.."
 # A new release needs a row here, and its stored data: tests/stored/make.sh.
 releases='0.1 66cae53
 0.2 9598d99
-0.3 173448d6'
+0.3 173448d6
+0.4 a1e04192'
 
 # build_release COMMIT DIR
 build_release() {
@@ -37,7 +38,8 @@ build_release() {
 		# Cargo writes over these files, so they must not be links.
 		cp -a "$here/debug/.fingerprint" "$work/target/debug/"
 	fi
-	(cd "$source" && $CARGO build -q --workspace --bin emqx --target-dir "$work/target")
+	# Naming a test selects the features that the libraries have in the tests.
+	(cd "$source" && $CARGO build -q --workspace --bin emqx --test allocations --target-dir "$work/target")
 	strip --strip-debug -o "$2.new/bin/emqx" "$work/target/debug/emqx"
 	ln -s emqx "$2.new/bin/emqx_ctl"
 	cp -R "$source/release/etc" "$2.new/etc"

@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|trial|check|site|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
+# Usage: tools/setup.sh TARGET     the last lines list them
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
+
+has_openssl() { pkg-config --exists openssl 2>/dev/null; }
+# `make check` must not wait for the lock below if it lacks nothing.
+[[ ${1:-} != trial ]] || ! has_openssl || set -- build
 
 # One installation runs at a time: .ci/run has one in the background. The lock must not pass to the services that packages start.
 [[ ${1:-} == build || -n ${SETUP_HAS_LOCK:-} ]] || SETUP_HAS_LOCK=1 exec flock --close tools/setup.sh tools/setup.sh "$@"
@@ -68,6 +72,9 @@ build() {
 	command -v cc >/dev/null && command -v c++ >/dev/null && command -v make >/dev/null || apt build-essential
 	perl -MFindBin -MIPC::Cmd -MTime::Piece -e 1 2>/dev/null || apt perl
 }
+
+# With the OpenSSL of the system, the first build is minutes shorter. It also works without.
+system_openssl() { has_openssl || (apt libssl-dev pkg-config) 2>/dev/null || true; }
 
 # Only the release 9598d99 needs these, which the test of an upgrade builds.
 released() {
@@ -180,7 +187,7 @@ back_ends() {
 	conda databases mongodb=8.0 mysql-server=8.4
 }
 
-# The servers that are too large or too slow for `make test`.
+# The servers that are too large or too slow for `make test-all`.
 heavy_sinks() {
 	[[ -x /usr/lib/rabbitmq/bin/rabbitmq-server ]] || without_service rabbitmq-server
 	[[ -x /usr/sbin/clickhouse-server ]] || without_service clickhouse-server
@@ -292,20 +299,24 @@ stop_service() {
 build
 case ${1:-} in
 build | fuzz) ;;
-unsafe) command -v valgrind >/dev/null || apt valgrind ;;
-# With the OpenSSL of the system, the first build is minutes shorter. It also works without.
-trial) pkg-config --exists openssl 2>/dev/null || (apt libssl-dev pkg-config) 2>/dev/null || true ;;
+unsafe | guard) command -v valgrind >/dev/null || apt valgrind ;;
+trial) system_openssl ;;
+first)
+	system_openssl
+	for c in openssl:openssl pkill:procps xz:xz-utils; do command -v "${c%%:*}" >/dev/null || apt "${c#*:}"; done
+	;;
+sample) clients; browser; lab; postgres ;;
 check) deny; pages; site; apt pyflakes3 ;;
 site) site ;;
-rust | sinks)
+rust | servers | sinks)
 	command -v openssl >/dev/null || apt openssl
 	command -v python3 >/dev/null || apt python3
 	[[ -x /usr/sbin/nginx ]] || without_service nginx
 	back_ends
-	[[ $1 == rust ]] || heavy_sinks
+	[[ $1 != sinks ]] || heavy_sinks
 	;;
 clients) clients; browser; postgres ;;
-lab) lab ;;
+lab | stored | stories) lab ;;
 chaos) lab; postgres ;;
 released) released ;;
 packages) packages ;;
@@ -328,5 +339,5 @@ install) lab; install ;;
 containers) containers ;;
 scripts) clients; browser; lab; install; postgres ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|trial|check|site|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
+*) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories" ;;
 esac

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh all|quick|rust|groups|sinks|scripts
+# Usage: tools/test.sh first|sample|quick|rust|groups|sinks|scripts
+#        tools/test.sh all [AREA|AREA/NAME...]     rust, servers (its second tier), install, stored, clients, lab, stories
 #        tools/test.sh install|stored|clients|lab|stories|upgrade|containers [NAME...]     NAME narrows: tests/lab/NAME.sh
 #        tools/test.sh renew     writes the times of the last run into the lines `# Takes:` of its scripts
 #
@@ -22,30 +23,68 @@ prepare() {
 }
 
 # Builds the programs that scripts run, with the libraries of the Rust tests.
-build_programs() { build_bench --bin emqx && tools/release.sh quick >/dev/null; }
+build_programs() { build_bench --bin emqx "${features[@]}" && tools/release.sh quick >/dev/null; }
 
 # Earlier releases are built before the tests, which have a time limit.
 earlier_releases() {
 	[[ $what != upgrade ]] || prepare "release ${FROM:-before this one}" tools/released.sh ${FROM:+"$FROM"}
 	local release
-	for release in 0.1 0.2 0.3; do
+	for release in 0.1 0.2 0.3 0.4; do
 		[[ ${queue[*]} != *upgrade/old-* ]] || prepare "release $release" tools/released.sh $release
 		# These tests are skipped in a clone without its history.
-		[[ $release == 0.1 || ${queue[*]} != *containers/upgrade* ]] || stage "release $release" tools/released.sh $release || true
+		[[ $release == 0.[13] || ${queue[*]} != *containers/upgrade* ]] || stage "release $release" tools/released.sh $release || true
 	done
 }
 
 untracked() { git ls-files --others --exclude-standard 2>/dev/null || true; }
 
+# pick AREA|AREA/NAME... : selects the Rust tests, and fills the queue of scripts.
+pick() {
+	local it scripts=()
+	for it; do
+		case $it in
+		rust) targets=(--lib --bins --tests) filter=() repeats_scenarios=true ;;
+		servers) ((${#targets[@]})) || targets=(--lib --bins --tests) filter=(-- "${second_tier[@]}") ;;
+		install | stored | clients | lab | stories | upgrade | containers) scripts+=(tests/"$it"/*.sh) ;;
+		*) is_test "tests/$it.sh" && scripts+=("tests/$it.sh") || die "there is no area or test $it" ;;
+		esac
+	done
+	enqueue "${scripts[@]}"
+	# The program of `make test` serves these areas too.
+	printf '%s\n' "$@" | grep -vE '^(lab|stories|upgrade)(/|$)' >/dev/null || features=($(lean_features))
+}
+
+# Prints the tests that `make test` has not run.
+left_out() {
+	local area
+	say "left to \`make test-all\`, which needs root and installs servers, clients and a browser; ONLY= picks areas"
+	echo "  rust: the tests in tests/second-tier.txt, and those of the drivers for Kafka, MongoDB and RabbitMQ"
+	for area in "install: packages, images and charts" "stored: all parts of the data and the answers of each release" \
+		"clients: real clients and the dashboard" "lab: several hosts and network faults" "stories: procedures of the manual under traffic"; do
+		echo "  $area ($(grep -l '^# Test: ' tests/"${area%%:*}"/*.sh | wc -l) scripts)"
+	done
+}
+
+mapfile -t second_tier < <(grep -v '^#\|^$' tests/second-tier.txt)
+# The scenarios of replicated sessions may run a second time, with twelve session groups.
+repeats_scenarios=false features=()
 # The Rust tests do not run if `targets` is empty.
 what=${1:-all} targets=() filter=() scripts_beside_rust=${SCRIPTS:-4}
 (($#)) && shift
 case $what in
-all | scripts)
-	enqueue tests/{install,stored,clients,lab,stories}/*.sh
-	[[ $what == scripts ]] || targets=(--lib --bins --tests)
+first)
+	pick rust
+	export NO_SERVERS=1
+	filter=(--) closing_note=$(left_out)
+	for name in "${second_tier[@]}"; do filter+=(--skip "$name"); done
 	;;
-rust) targets=(--lib --bins --tests) ;;
+sample)
+	pick clients/{mosquitto,paho_python,dashboard_access} lab/{page,partition,discover-dns} stored/cluster stories/{rolling-restart,restore-backup}
+	targets=(--lib --bins --tests) filter=(-- sinks::sql::postgresql::the_example)
+	;;
+all) if (($#)); then pick "$@"; else pick rust install stored clients lab stories; fi ;;
+scripts) pick install stored clients lab stories ;;
+rust) pick rust ;;
 groups)
 	export SESSION_GROUPS=12
 	# A divided node takes several times the CPU. With more clusters on two cores, a commit takes longer than the clients wait.
@@ -57,17 +96,16 @@ groups)
 quick) targets=(--lib) ;;
 sinks) targets=(--lib --bins --tests) filter=(-- --include-ignored sinks::) ;;
 install | stored | clients | lab | stories | upgrade | containers)
-	for name; do is_test "tests/$what/$name.sh" || die "there is no test tests/$what/$name.sh"; done
-	if (($#)); then set -- "${@/#/tests/$what/}"; enqueue "${@/%/.sh}"; else enqueue tests/"$what"/*.sh; fi
+	if (($#)); then pick "${@/#/$what/}"; else pick "$what"; fi
 	[[ $what != containers ]] || : "${LIMIT:=1800}" "${SCRIPTS:=1}"
 	;;
 renew) renew_durations; exit ;;
-*) die "usage: tools/test.sh all|quick|rust|groups|sinks|scripts|renew, or install|stored|clients|lab|stories|upgrade|containers [NAME...]" ;;
+*) die "usage: tools/test.sh first|sample|all|quick|rust|groups|sinks|scripts|renew, or install|stored|clients|lab|stories|upgrade|containers [NAME...]" ;;
 esac
 
-# The scenarios of replicated sessions run a second time, with twelve session groups.
-repeats_scenarios=false
-[[ ! $what =~ ^(all|rust)$ || ${SESSION_GROUPS:-1} != 1 ]] || repeats_scenarios=true
+[[ ${SESSION_GROUPS:-1} == 1 ]] || repeats_scenarios=false
+[[ ! $what =~ ^(first|sample|quick|groups)$ ]] || features=($(lean_features))
+rust_tests+=("${features[@]}")
 
 # A second Ctrl-C must not cut the clean-up short.
 trap 'trap "" INT TERM HUP PIPE; end_rust; end_scripts' EXIT

@@ -34,7 +34,8 @@ dashboard:
 admin: mqtt cluster broker config platform net auth discovery emqx4 emqx5 dashboard node observe rules integration protocols gateways
 server: mqtt cluster consensus broker store config platform net auth discovery emqx4 emqx5 mosquitto node observe admin integration gateways
 sim: mqtt cluster consensus broker config pipeline
-bench: mqtt cluster broker store config platform server
+guard: mqtt broker
+bench: guard mqtt cluster broker store config platform server
 '
 for dir in crates/*/; do
 	crate=$(basename "$dir")
@@ -111,6 +112,13 @@ for link in $(grep -oE 'docs/guide/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u
 	anchors=$(sed -n 's/^##* //p' "${link%#*}" | tr 'A-Z ' 'a-z-' | tr -cd 'a-z0-9\n-')
 	grep -qxF "${link#*#}" <<<"$anchors" || fault "tests/README.md names the heading $link, which does not exist"
 done
+
+# The program, the changelog and the files for containers name one version, and no earlier release has it.
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) newest=$(sed -n '/^## /{s///p;q}' CHANGELOG.md)
+[[ $version == "$newest" || $version == "$newest.0" ]] || fault "Cargo.toml has version $version, but CHANGELOG.md begins with $newest"
+[[ $(tools/released.sh --name).0 != "$version" ]] || fault "tools/released.sh lists $version as released: raise the version in Cargo.toml"
+while IFS= read -r line; do fault "not version $version: $line"; done < <(
+	grep -rnE 'flockmq:[0-9]|^(appV|v)ersion: [0-9]' deploy docs/guide | grep -vF "$version" || true)
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
 node tools/cycles.mjs || fault "circles of imports or calls differ from their limits (listed above)"

@@ -193,7 +193,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: emqx
-          image: flockmq:0.3.0
+          image: flockmq:0.5.0
           imagePullPolicy: IfNotPresent
           envFrom:
             - configMapRef:

@@ -10,7 +10,7 @@ LINK_PROGRAM=1
 
 # ten_ports : sets `ports` to the first of ten free ports in a row. A lock reserves them until this script ends.
 ten_ports() {
-	local base i folder=${TMPDIR:-/tmp}/flockmq-test-ports
+	local base i folder=${TMPDIR:-/tmp}/flockmq-test-ports-$UID
 	mkdir -p "$folder"
 	for ((i = 0; i < 2000; i++)); do
 		base=$((10000 + ($$ + i) % 2000 * 10))

@@ -2,7 +2,8 @@
 
 causes=()
 
-begin_results() { : >"$logs/times"; }
+# With KEEP_RESULTS the report also counts the previous run.
+begin_results() { [[ -n ${KEEP_RESULTS:-} ]] || : >"$logs/times"; }
 
 # record PASS|SKIP|FAIL SECONDS NAME [CAUSE] : SECONDS is empty for a result that is no single test.
 record() {
@@ -21,6 +22,7 @@ finish() {
 	awk -F '\t' '$2 != "" {printf "%7.1f  %s\n", $2, $3}' "$logs/times" | LC_ALL=C sort -rn | sed -n 1,20p
 	print_stages "stages of the tests"
 	((${#causes[@]} == 0)) || printf '%s\n' "${causes[@]}"
+	[[ -z ${closing_note:-} ]] || echo "$closing_note"
 	{
 		awk -F '\t' '$1 == "FAIL" {print $3}' "$logs/times" | while read -r name; do
 			echo "failed: $name"
@@ -34,7 +36,7 @@ finish() {
 # renew_durations : gives each script that has passed in the last run its time, rounded up to 5 s.
 renew_durations() {
 	local took name renewed=0
-	[[ -s $logs/times ]] || die "there are no times yet: make test"
+	[[ -s $logs/times ]] || die "there are no times yet: make test-all"
 	while read -r took name; do
 		is_test "tests/$name" || continue
 		sed -i -e '3{/^# Takes: /d}' -e "2a # Takes: $((took / 5 * 5 + 5)) s" "tests/$name"

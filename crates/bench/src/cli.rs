@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::ArgMatches;
+use guard::instructions;
 use serde_json::json;
 
 use crate::connections::Target;
@@ -16,7 +17,7 @@ use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
 use crate::{
-    Fallible, chaos, compare, durable, gateways, guard, operations, process, relay, rules, sinks, tables, tls,
+    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, sinks, tables, tls, transports,
 };
 use commands::command;
 
@@ -27,12 +28,8 @@ pub fn main() -> ExitCode {
     let outcome = match matches.subcommand() {
         Some(("run", m)) => run(m),
         Some(("guard", m)) => match text(m, "work") {
-            Some(name) => guard::work(name),
-            None => guard::run(
-                Path::new(text(m, "table").unwrap_or_default()),
-                text(m, "ours").map(Path::new),
-                flag(m, "write"),
-            ),
+            Some(name) => instructions::work(name),
+            None => count_instructions(m),
         },
         Some(("tables", m)) => match text(m, "work") {
             Some(work) => tables::work(work),
@@ -60,6 +57,12 @@ pub fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn count_instructions(m: &ArgMatches) -> Fallible<()> {
+    let (table, write) = (Path::new(text(m, "table").unwrap_or_default()), flag(m, "write"));
+    let Some(release) = text(m, "ours") else { return instructions::run(table, None, write) };
+    instructions::run(table, Some(&|report| transports::count(&Path::new(release).join("bin/emqx"), report)), write)
 }
 
 fn text<'m>(m: &'m ArgMatches, name: &str) -> Option<&'m str> {

@@ -14,9 +14,7 @@ mod disk;
 mod durable;
 pub mod fleet;
 mod gateways;
-mod guard;
 pub mod histogram;
-pub mod hot;
 mod operations;
 mod ports;
 mod postgres;
@@ -37,7 +35,5 @@ pub mod tool;
 pub mod traffic;
 mod transports;
 pub mod verify;
-pub mod wire;
 
-/// The result of a run. The error is a text for users.
-pub type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
+pub use guard::{Fallible, hot, wire};

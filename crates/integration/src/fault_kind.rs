@@ -1,4 +1,5 @@
 //! Classifies the errors of external servers, to choose the advice for the operator. This does not affect delivery.
+//! The kind comes from the error's text, because a typed class would have to pass through every sink, outcome and status.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -53,7 +53,8 @@ impl Kafka {
     fn kcat(&self, arguments: &str, input: &str) -> String {
         let mut command = Command::new("kcat");
         command.args(["-b", &self.file("mock"), "-q", "-m", "60"]).args(arguments.split(' '));
-        let mut kcat = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`make test` installs kcat");
+        let mut kcat =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`make test-all` installs kcat");
         kcat.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = kcat.wait_with_output().unwrap();
         assert!(output.status.success(), "kcat {arguments}");

@@ -10,13 +10,13 @@ use serde_json::Value;
 
 use super::setup::{Kind, Setup};
 use super::{Options, clients};
+use crate::Fallible;
 use crate::chaos::is_ready;
 use crate::connections::{Connections, Target};
 use crate::disk::place_program;
 use crate::ports::{Ports, node_name};
 use crate::stream::Layers;
 use crate::wire::Version;
-use crate::{Fallible, guard};
 
 const READY_LIMIT: Duration = Duration::from_secs(20);
 
@@ -174,7 +174,7 @@ impl Node {
         let mut files = fs::read_dir(&self.home)?.flatten();
         let dump = files.find(|file| file.file_name().to_string_lossy().starts_with("callgrind."));
         let dump = dump.ok_or("callgrind has written no profile")?.path();
-        let count = guard::total(&fs::read_to_string(&dump)?).ok_or("callgrind counted nothing")?;
+        let count = guard::instructions::total(&fs::read_to_string(&dump)?).ok_or("callgrind counted nothing")?;
         fs::remove_file(dump)?;
         Ok(count)
     }

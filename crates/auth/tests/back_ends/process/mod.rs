@@ -38,6 +38,8 @@ impl Process {
 
     /// The same for a command, which may have environment variables.
     pub fn spawn(mut command: Command, dir: &Path, name: &str) -> Process {
+        let is_first_tier = std::env::var_os("NO_SERVERS").is_some();
+        assert!(!is_first_tier, "`make test` starts no server: add this test to tests/second-tier.txt");
         let log = dir.join(format!("{name}.log"));
         let output = File::create(&log).expect("creates the log");
         command
@@ -46,7 +48,7 @@ impl Process {
             .stdout(output.try_clone().expect("one more handle"))
             .stderr(output);
         let child = command.spawn().unwrap_or_else(|why| {
-            panic!("{} does not start ({why}); `make test` installs it", command.get_program().display())
+            panic!("{} does not start ({why}); `make test-all` installs it", command.get_program().display())
         });
         Process { command, child, log }
     }

@@ -48,7 +48,7 @@ impl Server {
             // A server deletes the temporary tables of others at its start.
             .env("TMPDIR", dir.path())
             .output()
-            .expect("mariadb-install-db runs; `make test` installs it");
+            .expect("mariadb-install-db runs; `make test-all` installs it");
         assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
         let path = |name: &str| dir.path().join(name).display().to_string();
         let options = format!(

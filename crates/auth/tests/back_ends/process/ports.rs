@@ -1,7 +1,8 @@
 //! Ports for the servers and nodes of tests.
 
-use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Mutex;
 
 /// Returns a port that no other test uses. It is reserved until this process ends, also while its server is stopped.
@@ -17,24 +18,20 @@ pub fn free_port() -> u16 {
     all[all.len() - 1].base + *used - 1
 }
 
-/// Ten consecutive free ports. They are below the range of the kernel, so that no outgoing connection uses one. A locked file
-/// reserves them against other test processes.
+/// Ten consecutive free ports. They are below the range of the kernel, so that no outgoing connection uses one. An abstract
+/// Unix socket reserves them against other test processes, also those of other users.
 pub struct Ports {
     pub base: u16,
-    _lock: File,
+    _lock: UnixDatagram,
 }
 
 impl Ports {
     pub fn take() -> Self {
-        let folder = std::env::temp_dir().join("flockmq-test-ports");
-        fs::create_dir_all(&folder).expect("the temporary directory can be written");
         let start = std::process::id() % 2000;
         for i in 0..2000 {
             let base = 10_000 + ((start + i) % 2000) as u16 * 10;
-            let lock = File::create(folder.join(base.to_string())).expect("a lock file can be made");
-            if lock.try_lock().is_err() {
-                continue;
-            }
+            let name = SocketAddr::from_abstract_name(format!("flockmq-test-ports-{base}")).expect("the name is short");
+            let Ok(lock) = UnixDatagram::bind_addr(&name) else { continue };
             let free = |p| TcpListener::bind((Ipv4Addr::UNSPECIFIED, p)).is_ok();
             if (base..base + 10).all(free) {
                 return Self { base, _lock: lock };

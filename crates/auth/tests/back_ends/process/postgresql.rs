@@ -137,6 +137,6 @@ impl Drop for Server {
 
 /// Returns the directory of the newest installed version.
 fn programs() -> PathBuf {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").expect("`make test` installs PostgreSQL");
+    let versions = std::fs::read_dir("/usr/lib/postgresql").expect("`make test-all` installs PostgreSQL");
     versions.map(|version| version.expect("a version").path().join("bin")).max().expect("a version")
 }

@@ -17,6 +17,6 @@ pub fn server(dir: &Path, port: u16, options: &str) -> Process {
 /// Runs a command, given as words, and returns its answer.
 pub fn run(port: u16, words: &[&str]) -> String {
     let output = Command::new("redis-cli").args(["-h", "127.0.0.1", "-p", &port.to_string()]).args(words).output();
-    let output = output.expect("redis-cli runs; `make test` installs it");
+    let output = output.expect("redis-cli runs; `make test-all` installs it");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -36,7 +36,7 @@ pub fn fill(dir: &Path, more_configuration: &str, clients: &str) {
     std::fs::write(dir.join("clients.ldif"), format!("{tree}{clients}")).expect("writes a file");
     let mut slapadd = Command::new("/usr/sbin/slapadd");
     slapadd.args(["-f", "slapd.conf", "-l", "clients.ldif"]).current_dir(dir);
-    let output = slapadd.output().expect("slapadd runs; `make test` installs it");
+    let output = slapadd.output().expect("slapadd runs; `make test-all` installs it");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

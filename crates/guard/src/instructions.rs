@@ -6,15 +6,15 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::Fallible;
 use crate::hot::{CASES, Case, Cluster};
-use crate::{Fallible, transports};
 
 /// Largest accepted growth.
 const GROWTH_MAX: f64 = 0.05;
 /// Messages of each case. There are so many that the first ones, which fill caches and buffers, do not matter.
 const MESSAGES: usize = 20_000;
 /// Functions that callgrind counts, with everything that they call.
-const MEASURED: &str = "*bench::hot::process_*";
+const MEASURED: &str = "*guard::hot::process_*";
 
 /// Runs a case and prints the number of deliveries. callgrind counts this process.
 pub fn work(name: &str) -> Fallible<()> {
@@ -45,7 +45,7 @@ fn count(case: &Case) -> Fallible<f64> {
 }
 
 /// Returns the total of a callgrind profile.
-pub(crate) fn total(profile: &str) -> Option<f64> {
+pub fn total(profile: &str) -> Option<f64> {
     let line = profile.lines().rev().find_map(|line| line.strip_prefix("totals:"))?;
     line.trim().parse().ok().filter(|sum| *sum > 0.0)
 }
@@ -59,13 +59,15 @@ fn read(table: &str) -> Vec<(String, f64)> {
     table.lines().filter(|line| !line.starts_with('#')).filter_map(row).collect()
 }
 
-/// Counts all cases and compares them with the table in `file`. With `write` the counts replace the table. The cases of a
-/// whole node need a `release`.
+/// Counts the cases of a whole node, and reports each with its name.
+pub type NodeCases<'a> = &'a dyn Fn(&mut dyn FnMut(&str, f64)) -> Fallible<()>;
+
+/// Counts all cases and compares them with the table in `file`. With `write` the counts replace the table.
 ///
 /// # Errors
 /// A case has grown by more than 5 %, or is not in the table.
-pub fn run(file: &Path, release: Option<&Path>, write: bool) -> Fallible<()> {
-    if write && release.is_none() {
+pub fn run(file: &Path, node_cases: Option<NodeCases<'_>>, write: bool) -> Fallible<()> {
+    if write && node_cases.is_none() {
         return Err("--write needs --ours, as the table also has the cases of a whole node".into());
     }
     let before = match fs::read_to_string(file) {
@@ -88,9 +90,11 @@ pub fn run(file: &Path, release: Option<&Path>, write: bool) -> Fallible<()> {
         }
         let _ = writeln!(table, "{name}\t{count:.1}");
     };
-    match release {
-        Some(release) => transports::count(&release.join("bin/emqx"), &mut compare)?,
-        None => println!("The cases of a whole node are left out, as they need --ours."),
+    match node_cases {
+        Some(count) => count(&mut compare)?,
+        None => {
+            println!("The cases of a whole node are left out, as they need a release: make bench-guard-all, or --ours.")
+        }
     }
     for case in CASES {
         compare(case.name, count(case)?);
