@@ -33,7 +33,10 @@ done
 # A crate has its targets in the test `fuzz`, or among its unit tests in modules of that name if they need private items.
 tests=() units=()
 for crate in $(cut -d ' ' -f 1 <<<"$chosen" | sort -u); do
-	if [[ -f crates/$crate/tests/fuzz.rs || -f crates/$crate/tests/fuzz/main.rs ]]; then tests+=(-p "flockmq-$crate"); else units+=(-p "flockmq-$crate"); fi
+	package=(-p "flockmq-$crate")
+	# The targets of TLS and DTLS have to meet the OpenSSL of the release.
+	! grep -q '^vendored-openssl' "crates/$crate/Cargo.toml" || package+=(--features vendored-openssl)
+	if [[ -f crates/$crate/tests/fuzz.rs || -f crates/$crate/tests/fuzz/main.rs ]]; then tests+=("${package[@]}"); else units+=("${package[@]}"); fi
 done
 run() { env SECONDS="$seconds" TARGETS="$(cut -d ' ' -f 2 <<<"$chosen")" $CARGO test "${options[@]}" "$@" -- --nocapture --test-threads=1; }
 ((${#tests[@]} == 0)) || run "${tests[@]}" --test fuzz

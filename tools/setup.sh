@@ -298,9 +298,9 @@ stop_service() {
 
 build
 case ${1:-} in
-build | fuzz) ;;
+build) ;;
 unsafe | guard) command -v valgrind >/dev/null || apt valgrind ;;
-trial) system_openssl ;;
+trial | fuzz) system_openssl ;;
 first)
 	system_openssl
 	for c in openssl:openssl pkill:procps xz:xz-utils; do command -v "${c%%:*}" >/dev/null || apt "${c#*:}"; done

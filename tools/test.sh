@@ -76,7 +76,8 @@ first)
 	pick rust
 	export NO_SERVERS=1
 	filter=(--) closing_note=$(left_out)
-	for name in "${second_tier[@]}"; do filter+=(--skip "$name"); done
+	# Without nextest, a test with a harness of its own would take a separate word for the name of the one test to run.
+	for name in "${second_tier[@]}"; do if $has_nextest; then filter+=(--skip "$name"); else filter+=("--skip=$name"); fi; done
 	;;
 sample)
 	pick clients/{mosquitto,paho_python,dashboard_access} lab/{page,partition,discover-dns} stored/cluster stories/{rolling-restart,restore-backup}
