@@ -232,7 +232,12 @@ fn pressure_level(used: u64, limit: u64, before: Pressure) -> Pressure {
 }
 
 /// Monitors memory use until the future is dropped: evicts clients, and returns freed memory to the system.
-pub async fn monitor_memory(gauge: Arc<MemoryGauge>, shards: Vec<ShardHandle>, control: ControlHandle) {
+pub async fn monitor_memory(
+    gauge: Arc<MemoryGauge>,
+    shards: Vec<ShardHandle>,
+    control: ControlHandle,
+    is_starting: impl Fn() -> bool,
+) {
     if let Some((used, limit)) = gauge.used_and_limit().filter(|_| gauge.pressure() > Pressure::None) {
         tracing::error!(limit, used, "node.max_memory, or the limit of the container, is less than an idle node needs");
         control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
@@ -252,7 +257,8 @@ pub async fn monitor_memory(gauge: Arc<MemoryGauge>, shards: Vec<ShardHandle>, c
         }
         let is_arriving = || gauge.arrival_at.lock().is_some_and(|at| at.elapsed() < ARRIVAL_PAUSE);
         held_least = match held_least {
-            _ if now < Pressure::Refuse => None,
+            // The sessions that a start restores are no growth.
+            _ if now < Pressure::Refuse || is_starting() => None,
             None => Some(largest_clients(&shards).await.1),
             known => known,
         };

@@ -7,6 +7,7 @@ use broker::StoredSession;
 use tokio::task::{JoinHandle, spawn_local};
 
 use super::Node;
+use crate::availability::LifecyclePhase;
 use crate::control::message::{CatchUpProgress, ControlCommand};
 use crate::listeners::crl;
 use crate::ready::StartupReporter;
@@ -21,10 +22,12 @@ impl Node {
     /// Starts the tasks that remove expired records, and that watch the memory, the dropped messages and the edited ACL file.
     pub fn spawn_monitors(self: &Arc<Self>) -> Vec<JoinHandle<()>> {
         let Node { shared, shards, control, drops, .. } = &**self;
+        let node = self.clone();
+        let is_starting = move || node.phase() == LifecyclePhase::Starting;
         vec![
             spawn_local(self.clone().follow_acl_file()),
             spawn_local(expiry::sweep_expired_records(control.clone())),
-            spawn_local(pressure::monitor_memory(shared.memory.clone(), shards.clone(), control.clone())),
+            spawn_local(pressure::monitor_memory(shared.memory.clone(), shards.clone(), control.clone(), is_starting)),
             spawn_local(drop_alarms::run_drop_alarms(drops.clone(), shards.clone(), control.clone())),
         ]
     }
