@@ -27,9 +27,10 @@ packages: ## the packages for Debian and Red Hat, in _rel/packages
 	@tools/release.sh
 	@INSTALLATION=_rel/emqx tools/packages.sh
 
-dist: ## all files of a release, in _rel/dist; a tag v1.2.3 has to match the version in Cargo.toml
+dist: ## all files of a release, in _rel/dist; a tag v1.2.3 has to match the version in Cargo.toml. Options: SIGNING_KEY, MAINTAINER
 	@tools/setup.sh image
 	@tools/setup.sh packages
+	@tools/sign.sh --check
 	@tools/release.sh
 	@INSTALLATION=_rel/emqx tools/dist.sh
 

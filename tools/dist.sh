@@ -2,6 +2,8 @@
 # Makes all files of a release from $INSTALLATION: archive, packages, container images, Helm chart and checksums.
 #
 # Usage: tools/dist.sh [FOLDER]     FOLDER is _rel/dist by default
+#
+# SIGNING_KEY names a key of GnuPG that signs the files, and MAINTAINER='Name <user@host>' the maintainer of the packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -10,6 +12,7 @@ tag=$(git describe --exact-match --tags --match 'v*' 2>/dev/null || true)
 [[ -z $tag || $tag == "v$version" ]] || die "the tag is $tag, but Cargo.toml has version $version"
 [[ -z $tag || $built == *development* || $built == "(commit $(git rev-parse --short=12 HEAD))" ]] ||
 	die "the program is not from $tag but from $built: make release"
+tools/sign.sh --check
 out=$(realpath -m "${1:-_rel/dist}")
 rm -rf "$out"
 mkdir -p "$out"
@@ -29,5 +32,5 @@ tools/packages.sh "$out" >/dev/null
 tools/image.sh "$out" >/dev/null
 tools/image.sh --emqx5 "$out" >/dev/null
 gzip -$level -f "$out"/flockmq-*.tar
-(cd "$out" && sha256sum -- * >SHA256SUMS)
+tools/sign.sh "$out"
 ls -lh "$out"

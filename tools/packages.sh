@@ -3,6 +3,8 @@
 # paths of a package.
 #
 # Usage: tools/packages.sh [DIR]     The packages go to DIR, otherwise to _rel/packages.
+#
+# MAINTAINER='Name <user@host>' names their maintainer. Without it they have no address.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -14,10 +16,12 @@ umask 022
 # A development build is large, and only tests install it.
 deb_options=() rpm_options=()
 [[ $built != *development* ]] || deb_options=(-Zgzip -z1) rpm_options=(--define "_binary_payload w1.gzdio")
+SIGNING_KEY='' tools/sign.sh --check
+[[ -z ${MAINTAINER:-} ]] || rpm_options+=(--define "packager $MAINTAINER")
 out=$(realpath -m "${1:-_rel/packages}")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-tree=$work/tree doc=$work/tree/usr/share/doc/emqx maintainer='FlockMQ <flockmq@flockmq.invalid>'
+tree=$work/tree doc=$work/tree/usr/share/doc/emqx maintainer=${MAINTAINER:-FlockMQ <>}
 mkdir -p "$out" "$tree"/usr/{bin,lib/emqx/bin,lib/systemd/system} "$tree/usr/share/emqx" "$doc"
 
 # The program finds its files from its own path, so their places are links there.
@@ -70,7 +74,7 @@ deb() {
 	Package: emqx
 	Version: 1:$version
 	Architecture: $arch
-	Maintainer: $maintainer
+	Maintainer: ${maintainer% <>}
 	Installed-Size: $(du -sk --exclude=DEBIAN "$tree" | cut -f1)
 	Depends: adduser, $depends
 	Conflicts: emqx-edge, emqx-ee, emqx-enterprise

@@ -255,7 +255,7 @@ packages() { apt dpkg-dev rpm; }
 # Tools that build and try packages, images and charts.
 install() {
 	packages
-	apt lintian mmdebstrap systemd-container
+	apt gnupg gpgv lintian mmdebstrap systemd-container
 	command -v buildah >/dev/null || apt buildah
 	[[ -x /usr/bin/curl ]] || apt curl
 	command -v docker-compose >/dev/null || apt docker-compose python3-yaml

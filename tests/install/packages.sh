@@ -131,7 +131,7 @@ is_gone() {
 
 make_debian
 mkdir -p "$DIR"/{packages,s1}
-tools/packages.sh "$DIR/packages"
+MAINTAINER='Test Builder <builder@flockmq.invalid>' tools/packages.sh "$DIR/packages"
 cd "$DIR/packages"
 mv *.deb new.deb; mv *.rpm new.rpm
 cd "$OLDPWD"
