@@ -138,7 +138,7 @@ const STEPS: [&str; 8] = ["node", "tls", "certificate", "version", "cookie", "na
 async fn examine_own_name(own: &LocalNode) -> Vec<Finding> {
     let mut report = Report::new(&own.name);
     let host = host_of(&own.name);
-    match resolve(host, own.ipv6).await {
+    match resolve(host, own).await {
         Err(error) => report.add_failed(
             "own name",
             format!("{host} cannot be resolved on this machine: {error}"),
@@ -176,7 +176,7 @@ async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report
         return report.add_passed("name", "that is this node");
     }
     let host = host_of(target);
-    let addresses = match resolve(host, own.ipv6).await {
+    let addresses = match resolve(host, own).await {
         Ok(addresses) => addresses,
         Err(error) => {
             report.add_failed(
@@ -401,12 +401,13 @@ fn format_addresses(addresses: &[IpAddr]) -> String {
 }
 
 /// Resolves a host to addresses of the family in use. The list is never empty.
-async fn resolve(host: &str, ipv6: bool) -> Result<Vec<IpAddr>, String> {
+async fn resolve(host: &str, own: &LocalNode) -> Result<Vec<IpAddr>, String> {
     let looked_up = match timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, 0))).await {
         Ok(Ok(addresses)) => addresses.map(|a| a.ip()).collect::<Vec<_>>(),
         Ok(Err(error)) => return Err(error.to_string()),
         Err(_) => return Err("the name servers do not answer".into()),
     };
+    let ipv6 = own.ipv6 || (own.tls && looked_up.iter().all(IpAddr::is_ipv6));
     let mut addresses: Vec<IpAddr> = looked_up.iter().copied().filter(|a| a.is_ipv6() == ipv6).collect();
     addresses.sort_unstable();
     addresses.dedup();

@@ -101,7 +101,7 @@ pub(super) async fn dial(
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
     let mut tcp = Err(Cause::TimedOut);
-    for ip in resolve(name.host(), settings.ipv6).await? {
+    for ip in resolve(name.host(), settings).await? {
         tcp = match lookup_peer_port(settings, ip, &name).await {
             Ok(port) => connect(SocketAddr::new(ip, port)).await,
             Err(cause) => Err(cause),
@@ -142,12 +142,15 @@ async fn lookup_peer_port(settings: &BusSettings, host: IpAddr, name: &NodeName)
     }
 }
 
-async fn resolve(host: &str, ipv6: bool) -> Result<Vec<IpAddr>, Cause> {
+async fn resolve(host: &str, settings: &BusSettings) -> Result<Vec<IpAddr>, Cause> {
     let found = tokio::time::timeout(CONNECT_LIMIT, tokio::net::lookup_host((host, 0))).await;
-    let found: Vec<IpAddr> = match found {
-        Ok(Ok(addresses)) => addresses.map(|a| a.ip()).filter(|ip| ip.is_ipv6() == ipv6).collect(),
+    let mut found: Vec<IpAddr> = match found {
+        Ok(Ok(addresses)) => addresses.map(|a| a.ip()).collect(),
         Ok(Err(_)) | Err(_) => Vec::new(),
     };
+    // TLS has no transport of its own for IPv6, so it takes that family for a host without another one.
+    let ipv6 = settings.ipv6 || (settings.tls.is_some() && found.iter().all(IpAddr::is_ipv6));
+    found.retain(|ip| ip.is_ipv6() == ipv6);
     if found.is_empty() { Err(Cause::TimedOut) } else { Ok(found) }
 }
 
