@@ -69,12 +69,20 @@ pub fn tls(mut tcp: TcpStream, config: &Arc<ClientConfig>) -> io::Result<Tls> {
 pub struct Web<S> {
     socket: WebSocket<S>,
     rest: Vec<u8>,
+    /// STOMP also has text messages.
+    is_stomp: bool,
 }
 
 impl<S: Carrier> Web<S> {
     /// Upgrades a connection to a WebSocket.
     pub fn upgrade(stream: S) -> Web<S> {
         Web::upgrade_with(stream, &[]).expect("a WebSocket")
+    }
+
+    /// Upgrades a connection to the STOMP gateway.
+    pub fn for_stomp(stream: S) -> Web<S> {
+        let Ok((socket, _)) = tungstenite::client("ws://localhost/stomp", stream) else { panic!("no WebSocket") };
+        Web { socket, rest: Vec::new(), is_stomp: true }
     }
 
     /// Upgrades a connection with additional headers. Returns the HTTP status if it is refused.
@@ -85,7 +93,7 @@ impl<S: Carrier> Web<S> {
             request.headers_mut().insert(*name, value.parse().expect("a value"));
         }
         match tungstenite::client(request, stream) {
-            Ok((socket, _)) => Ok(Web { socket, rest: Vec::new() }),
+            Ok((socket, _)) => Ok(Web { socket, rest: Vec::new(), is_stomp: false }),
             Err(HandshakeError::Failure(tungstenite::Error::Http(answer))) => Err(answer.status().as_u16()),
             Err(_) => panic!("neither a WebSocket nor a refusal"),
         }
@@ -97,6 +105,7 @@ impl<S: Carrier> Read for Web<S> {
         while self.rest.is_empty() {
             match self.socket.read() {
                 Ok(Message::Binary(bytes)) => self.rest = bytes.to_vec(),
+                Ok(Message::Text(text)) if self.is_stomp => self.rest = text.as_bytes().to_vec(),
                 Ok(Message::Close(_)) => return Ok(0),
                 Ok(_) => {}
                 Err(tungstenite::Error::Io(e)) => return Err(e),

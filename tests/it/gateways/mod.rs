@@ -1,6 +1,6 @@
 //! The gateways for MQTT-SN, STOMP, CoAP and LwM2M. This file has the nodes and sockets of their tests.
 
-mod coap;
+pub mod coap;
 mod features;
 mod lwm2m;
 pub mod lwm2m_api;

@@ -37,8 +37,13 @@ const IMPORT_OPTIONS: [Parameter; 4] = [
 pub(super) const COMMANDS: &[Command] = command_table! {
     "users list" => |call| list(call, USERNAMES), "List username auth rules";
     "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
+    "users add <Username> --generate" => |call| add(call, USERNAMES), "Add a user with a random password, and print that. --generate also works with update and scram";
     "users update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
     "users del <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
+    "users list --group <Group>" => |call| in_group(call, list), "List the users of a zone's user_group. --group also works at the end of add, update and del";
+    "users add <Username> <Password> --group <Group>" => |call| in_group(call, add), "";
+    "users update <Username> <NewPassword> --group <Group>" => |call| in_group(call, update), "";
+    "users del <Username> --group <Group>" => |call| in_group(call, delete), "";
     "users scram <Username> <NewPassword>" => set_scram_password, "Change a password, and allow authentication by SCRAM";
     "users superuser <Username> on" => |call| set_superuser(call, USERNAMES, true), "Let a user do everything, whatever the ACL says";
     "users superuser <Username> off" => |call| set_superuser(call, USERNAMES, false), "Let the ACL apply to a user again";
@@ -57,6 +62,18 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "clientid superuser <ClientId> off" => |call| set_superuser(call, CLIENT_IDS, false), "Let the ACL apply to a client id again";
 };
 
+/// Runs a command for the users of the group that its last argument names.
+fn in_group(call: &mut CommandCall<'_>, run: fn(&mut CommandCall<'_>, &str) -> Outcome) -> Outcome {
+    let group = percent_encode(call.args.pop().unwrap_or_default());
+    run(call, &format!("{USERNAMES}?group={group}"))
+}
+
+/// Returns the path of one user of a list, with the query of that list.
+fn path_of_user(list: &str, name: &str) -> String {
+    let (path, query) = list.split_at(list.find('?').unwrap_or(list.len()));
+    format!("{path}/{}{query}", percent_encode(name))
+}
+
 fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     call.print_list(path, |user: &UserJson| {
         let name = user.username.as_ref().or(user.clientid.as_ref());
@@ -65,19 +82,38 @@ fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
 }
 
 fn add(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let body = json!({"username": call.arg(0), "password": call.arg(1)});
-    send_access_change(call, Method::POST, path, Some(body))
+    set_password(call, Method::POST, path, json!({}))
 }
 
 fn update(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let path = format!("{path}/{}", percent_encode(&call.arg(0)));
-    let body = json!({"password": call.arg(1)});
-    send_access_change(call, Method::PUT, &path, Some(body))
+    set_password(call, Method::PUT, path, json!({}))
 }
 
 fn set_scram_password(call: &mut CommandCall<'_>) -> Outcome {
-    let path = format!("{USERNAMES}/{}", percent_encode(&call.arg(0)));
-    send_access_change(call, Method::PUT, &path, Some(json!({"password": call.arg(1), "scram": true})))
+    set_password(call, Method::PUT, USERNAMES, json!({"password": null, "scram": true}))
+}
+
+/// Adds the name and the password of the command to a request, and sends it. With `--generate` the password has 128 random bits,
+/// and is the only output, so that a script can take it.
+fn set_password(call: &mut CommandCall<'_>, method: Method, list: &str, mut body: Value) -> Outcome {
+    let (name, given) = match call.args[..] {
+        [name] | [name, "--generate"] | ["--generate", name] => (name.to_owned(), None),
+        _ => (call.arg(0), Some(call.arg(1))),
+    };
+    let password = given.clone().unwrap_or_else(|| format!("{:032x}", u128::from_ne_bytes(platform::random::bytes())));
+    let path = if method == Method::POST {
+        body["username"] = name.as_str().into();
+        list.to_owned()
+    } else {
+        path_of_user(list, &name)
+    };
+    body["password"] = password.as_str().into();
+    if given.is_some() {
+        return send_access_change(call, method, &path, Some(body));
+    }
+    let done: Done = call.api.send(method, &path, Some(body)).map_err(with_text_of_4_4)?;
+    let kind = if list == CLIENT_IDS { "clientid" } else { "username" };
+    call.print(&json!({"result": done.result, kind: name, "password": password}), format!("{password}\n"))
 }
 
 fn set_superuser(call: &mut CommandCall<'_>, path: &str, is_superuser: bool) -> Outcome {
@@ -86,7 +122,7 @@ fn set_superuser(call: &mut CommandCall<'_>, path: &str, is_superuser: bool) -> 
 }
 
 fn delete(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    let path = format!("{path}/{}", percent_encode(&call.arg(0)));
+    let path = path_of_user(path, &call.arg(0));
     send_access_change(call, Method::DELETE, &path, None)
 }
 
@@ -97,13 +133,16 @@ pub(super) fn send_access_change(
     path: &str,
     body: Option<Value>,
 ) -> Outcome {
-    match call.api.send::<Done>(method, path, body) {
-        Ok(done) => call.print(&done, "ok\n"),
-        Err(Failure::Refused(refused)) if ["existed", "noexisted"].contains(&refused.error.as_str()) => {
-            let text = format!("Error: {}\n", refused.error);
-            Err(Failure::message(&refused.error, &refused.message, text))
+    let done: Done = call.api.send(method, path, body).map_err(with_text_of_4_4)?;
+    call.print(&done, "ok\n")
+}
+
+fn with_text_of_4_4(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused(refused) if ["existed", "noexisted"].contains(&refused.error.as_str()) => {
+            Failure::message(&refused.error, &refused.message, format!("Error: {}\n", refused.error))
         }
-        Err(failure) => Err(failure.with_short_not_found()),
+        failure => failure.with_short_not_found(),
     }
 }
 

@@ -27,10 +27,13 @@ const ERLANG_FLAGS: [&str; 4] = ["-noshell", "-noinput", "-detached", "--"];
 /// # Errors
 /// The text for standard error. The command must not run.
 pub(super) fn check(command: &str, words: &[String]) -> Result<Option<String>, String> {
+    if command == "init" && is_secure(words) {
+        return Ok(None);
+    }
     // Empty arguments are ignored, because a script may pass a variable that is empty.
     let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     if command == "init" && (words.len() > 1 || words.iter().any(|word| word.starts_with('-'))) {
-        return Err("emqx init takes one directory and no options. Nothing was done.".to_owned());
+        return Err("emqx init takes one directory, and options only with --secure. Nothing was done.".to_owned());
     }
     if words.is_empty() || !PLAIN.contains(&command) {
         return Ok(None);
@@ -44,6 +47,11 @@ pub(super) fn check(command: &str, words: &[String]) -> Result<Option<String>, S
     };
     let name = word.split('=').next().unwrap_or_default();
     Err(format!("emqx {command} takes no arguments, but got `{name}`. Nothing was done.\n{NO_ARGUMENTS}"))
+}
+
+/// Returns whether these arguments of `init` ask for secure installations. That command checks its options itself.
+pub(super) fn is_secure(words: &[String]) -> bool {
+    words.iter().any(|word| word == "--secure")
 }
 
 #[cfg(test)]

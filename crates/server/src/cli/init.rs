@@ -1,12 +1,15 @@
 //! `emqx init`: writes the built-in configuration, or a whole installation.
 
+mod program;
+pub(super) mod secure;
+
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::Installation;
 use config::shipped;
+use program::copy_program;
 
 /// Writes `etc` of this program's node. If `dir` is given, that directory becomes an installation with a copy of the
 /// program. Existing files stay as they are.
@@ -63,21 +66,4 @@ fn write_etc(root: &Path) -> Result<WrittenFiles, String> {
         }
     }
     Ok(files)
-}
-
-/// Copies this program to `bin`. The copy replaces an older program by a rename, so that a running node keeps its program.
-fn copy_program(root: &Path) -> io::Result<()> {
-    let program = std::env::current_exe()?;
-    let (bin, to) = (root.join("bin"), root.join("bin/emqx"));
-    fs::create_dir_all(&bin)?;
-    if program != to {
-        let new: PathBuf = bin.join(".emqx.new");
-        fs::copy(program, &new)?;
-        fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
-        fs::rename(new, &to)?;
-    }
-    match symlink("emqx", bin.join("emqx_ctl")) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => Ok(()),
-    }
 }

@@ -80,15 +80,29 @@ const COMMANDS: &[CommandHelp] = &[
     CommandHelp {
         words: "import-mosquitto",
         about: "report what can be taken over from Mosquitto, and take it over with --yes",
-        more: "Arguments: [--yes] [--json] PATH/mosquitto.conf. Mosquitto and this node must be stopped, and the node must have no \
+        more: "Arguments: [--yes] [--json] [--from-version 1.6|2.0|2.1] PATH/mosquitto.conf. The version is that of the Mosquitto \
+               that ran last. Mosquitto and this node must be stopped, and the node must have no \
                data. The files of Mosquitto are never changed. The exit status is 0 if the import is done, or without --yes if \
                it is possible once Mosquitto has stopped.",
     },
     CommandHelp {
         words: "init [DIR]",
-        about: "write the built-in configuration to etc, or make DIR another installation",
+        about: "write the built-in configuration to etc, or make DIR another installation; with --secure, a closed cluster",
         more: "A program without the directory etc uses the configuration that is built in. With DIR the program is copied too, and \
-               DIR/bin/emqx runs another node. Files that exist are kept.",
+               DIR/bin/emqx runs another node. Files that exist are kept.
+
+emqx init --secure DIR --hosts a,b,c [OPTIONS]
+
+Writes an installation DIR/HOST for each host, with random secrets, TLS, no anonymous clients and an ACL. It prints the secrets once.
+A later run keeps the installations that exist, and adds those of new hosts.
+
+  --hosts a,b,c               host names or IP addresses. 127.0.0.1,127.0.0.2,127.0.0.3 run on one machine
+  --renew                     renew the certificates of these hosts, or of all. The old files stay as NAME.old1 and so on
+  --names a,b                 further names in each new certificate, such as that of a load balancer
+  --ipv6                      listen on IPv6 too; automatic for a host that is an IPv6 address
+  --cert FILE --key FILE      show this certificate to clients. {host} in a path stands for each host
+  --cacert FILE               use it between the nodes too, and trust this CA instead of a new private one
+  --cacert FILE --cakey FILE  sign the certificates with this CA. Its key is not copied",
     },
     CommandHelp { words: "root_dir", about: "print the directory of the installation", more: "" },
     CommandHelp { words: "versions", about: "print the version and the commit", more: "" },
