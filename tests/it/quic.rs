@@ -71,6 +71,11 @@ impl QuicClient {
     }
 }
 
+/// Opens a connection with one stream.
+pub fn stream(authority: &Path, at: SocketAddr) -> Box<dyn Carrier> {
+    Box::new(QuicClient::new(authority, None).open(at).expect("a connection"))
+}
+
 impl Read for Quic {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (recv, read_timeout) = (&mut self.recv, self.read_timeout);
@@ -112,6 +117,11 @@ impl Drop for Quic {
         let endpoint = &self.endpoint;
         let _ = self.runtime.block_on(async { tokio::time::timeout(LIMIT, endpoint.wait_idle()).await });
     }
+}
+
+/// Opens a stream to a QUIC listener.
+pub fn stream_to(at: SocketAddr, authority: &Path) -> Wire {
+    Wire::on(QuicClient::new(authority, None).open(at).expect("a connection"))
 }
 
 const ID: &str = "mqtt:quic:external";
@@ -579,5 +589,27 @@ fn a_refused_client_that_reads_nothing_is_released() {
     for Quic { runtime, connection, .. } in &all {
         let closed = runtime.block_on(async { tokio::time::timeout(LIMIT, connection.closed()).await });
         assert!(matches!(closed, Ok(ConnectionError::ApplicationClosed(_))), "{closed:?}");
+    }
+}
+
+#[test]
+fn where_partial_chains_are_denied_partial_chain_only_narrows_the_authorities() {
+    let (mut node, root, at) = node(&[]);
+    node.stop();
+    let (own, foreign) = (root.intermediate("own"), Authority::new(&node.root, "public").intermediate("foreign"));
+    let all = [&root, &own, &foreign].map(|it| std::fs::read_to_string(&it.file).unwrap());
+    std::fs::write(node.root.join("ca.pem"), all.concat()).unwrap();
+    node.set("node.partial_chains", "deny");
+    for (key, value) in
+        [("cacertfile", "ca.pem"), ("verify", "verify_peer"), ("partial_chain", "two_cacerts_from_cacertfile")]
+    {
+        node.set(&format!("listener.quic.external.{key}"), value);
+    }
+    node.start();
+    let _wire = QuicClient::new(&root.file, Some(&own.issue("pump", &[]))).login(at, "pump");
+    for issuer in [&root, &foreign] {
+        if let Ok(stream) = QuicClient::new(&root.file, Some(&issuer.issue("eve", &[]))).open(at) {
+            Wire::on(stream).send("10 * 'MQTT' 04 02 003c 'eve'").ends();
+        }
     }
 }

@@ -1,13 +1,17 @@
 //! Parser for `acl_file`: access rules as Erlang terms, in the formats of EMQ X 4.4 and EMQX 5.
 
+mod user_index;
+
+use std::borrow::Cow;
 use std::path::Path;
 
 use broker::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, Rules, Topics, unknown_placeholders};
-use broker::access::{QoS, Verdict};
+use broker::access::{AclSubject, Operation, QoS, Verdict};
 use config::erlang_term::{self, Term};
 use config::foreign_file::{self, ExpectedFormat};
 use config::template::is_attribute_name;
 use config::{Pattern, text_file};
+pub use user_index::UserIndex;
 
 /// Maximum number of regular expressions in a file. Each needs time to compile, and memory in each thread.
 const PATTERNS_MAX: usize = 2_000;
@@ -22,6 +26,31 @@ pub struct RuleFile {
     pub warnings: Vec<String>,
     /// The whole text, with its comments.
     pub text: String,
+    /// The index of `rules`, if the file is large and nearly all its rules are for single users.
+    pub index: Option<UserIndex>,
+}
+
+impl RuleFile {
+    /// Returns the first rule that matches, with its zero-based number.
+    #[inline]
+    pub fn first_match(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<(usize, &Rule)> {
+        let Some(index) = &self.index else { return self.rules.first_match(who, operation, topic) };
+        let mut rules = index.numbers_for(who.username).map(|number| (number, &self.rules.0[number]));
+        rules.find(|(_, rule)| rule.matches(who, operation, topic))
+    }
+
+    /// Returns the rules that may apply to a client, in their order.
+    pub(crate) fn rules_for(&self, who: &AclSubject<'_>) -> Cow<'_, Rules> {
+        let Some(index) = &self.index else { return Cow::Borrowed(&self.rules) };
+        Cow::Owned(Rules(index.numbers_for(who.username).map(|number| self.rules.0[number].clone()).collect()))
+    }
+
+    /// Returns a digest of the rules that does not depend on comments and layout.
+    pub fn digest(&self) -> String {
+        use sha2::Digest as _;
+        let rules = self.sources.iter().filter_map(|line| line.split_once(": {"));
+        crate::passwords::hex(&rules.fold(sha2::Sha256::new(), |sum, (_, rule)| sum.chain_update(rule)).finalize())
+    }
 }
 
 /// Reads an `acl_file`.
@@ -33,11 +62,11 @@ pub fn read(path: &Path) -> Result<RuleFile, String> {
     let text = text_file::read(path, Some('%')).map_err(|e| format!("{shown}: {e}"))?;
     let name_file =
         |lines: Vec<String>| -> Vec<String> { lines.into_iter().map(|line| format!("{shown}: {line}")).collect() };
-    let RuleFile { rules, sources, warnings, text } =
+    let RuleFile { rules, sources, warnings, text, index } =
         parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
     let file = path.file_name().map_or_else(|| shown.to_string(), |name| name.to_string_lossy().into_owned());
     let sources = sources.into_iter().map(|source| format!("{file} {source}")).collect();
-    Ok(RuleFile { rules, sources, warnings: name_file(warnings), text })
+    Ok(RuleFile { rules, sources, warnings: name_file(warnings), text, index })
 }
 
 /// Parses the text of an ACL file that is not on the disk.
@@ -79,7 +108,7 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
     if !wrong.is_empty() {
         return Err(wrong);
     }
-    Ok(RuleFile { rules: Rules(rules.into()), sources, warnings, text: text.to_owned() })
+    Ok(RuleFile { index: UserIndex::new(&rules), rules: Rules(rules.into()), sources, warnings, text: text.to_owned() })
 }
 
 fn count_patterns(term: &Term) -> usize {
@@ -157,7 +186,7 @@ fn parse_operations(term: &Term) -> Result<Operations, String> {
 }
 
 fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
-    let known = "WHO is all, anonymous, {user, \"name\"}, {client, \"id\"}, {zone, \"name\"}, {client_attr, \"name\", \"value\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'and', [WHO]} or {'or', [WHO]}";
+    let known = "WHO is all, anonymous, {user, \"name\"}, {client, \"id\"}, {zone, \"name\"}, {client_attr, \"name\", \"value\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'not', WHO}, {'and', [WHO]} or {'or', [WHO]}";
     let parts = match term {
         Term::Atom(all) if all == "all" => return Ok(ClientMatcher::All),
         Term::Atom(word) if word == "anonymous" => return Ok(ClientMatcher::Anonymous),
@@ -188,6 +217,7 @@ fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
         Some("ipaddrs") => ClientMatcher::Or(list(parse_network)?),
         Some("and") => ClientMatcher::And(list(parse_client_matcher)?),
         Some("or") => ClientMatcher::Or(list(parse_client_matcher)?),
+        Some("not") => ClientMatcher::Not(Box::new(parse_client_matcher(value)?)),
         _ => return Err(format!("{term} names nobody: {known}")),
     })
 }
@@ -304,6 +334,7 @@ fn name_placeholder_warning(clients: &ClientMatcher) -> Option<String> {
                 .then(|| format!("\"{name}\" means the text itself: placeholders work only in topics"))
         }
         ClientMatcher::And(all) | ClientMatcher::Or(all) => all.iter().find_map(name_placeholder_warning),
+        ClientMatcher::Not(others) => name_placeholder_warning(others),
         ClientMatcher::All
         | ClientMatcher::Anonymous
         | ClientMatcher::Zone(_)

@@ -46,6 +46,8 @@ pub struct Sources {
     pub(crate) hook: Option<Arc<dyn AccessHook>>,
     pub(crate) auth_order: Vec<String>,
     pub(crate) acl_order: Vec<String>,
+    /// The gateways that ask the named sources for MQTT, unless they have their own.
+    pub(crate) auth_gateways: Vec<String>,
     pub(crate) methods: Vec<Arc<dyn Method>>,
     /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
@@ -126,6 +128,7 @@ impl Sources {
             named,
             auth_order: settings.back_ends.auth_order.clone(),
             acl_order: settings.back_ends.acl_order.clone(),
+            auth_gateways: settings.access.auth_gateways.clone(),
             rules,
             back_ends,
             methods,
@@ -198,7 +201,14 @@ impl Sources {
         [&*self.rules].into_iter().chain(named).flat_map(|file| &file.sources).map(String::as_str).collect()
     }
 
-    /// Replaces these rules with those in `other`, which comes from the same settings.
+    /// Like [`Sources::file_rules`], with the stored rules in place of the file that they replace.
+    pub fn rules_in_force(&self) -> Vec<&String> {
+        let is_file = |source: &AclSource| matches!(source, AclSource::File | AclSource::NamedFile(_));
+        let files = self.acl_sources.iter().map(|(_, source)| *source).filter(is_file);
+        files.flat_map(|file| &self.rules_of(file).sources).collect()
+    }
+
+    /// Replaces the rules of the files with those in `other`, which comes from the same settings.
     pub fn take_file_rules(&mut self, other: Sources) {
         self.rules = other.rules;
         for (own, read) in self.named.iter_mut().zip(other.named).filter(|(_, read)| read.rules().is_some()) {
@@ -312,7 +322,7 @@ impl Sources {
             }
             AclSource::File | AclSource::NamedFile(_) => {
                 let file = self.rules_of(source);
-                let Some((number, rule)) = file.rules.first_match(who, operation, topic) else {
+                let Some((number, rule)) = file.first_match(who, operation, topic) else {
                     trail.record_step(DecisionSource::AclFile, None, || "No rule of acl.conf applies.".into());
                     return None;
                 };
@@ -347,7 +357,9 @@ impl Sources {
             match source {
                 _ if rules.has_default() => break,
                 AclSource::BuiltIn => self.lists.read().add_read_rules(who, &mut rules)?,
-                AclSource::File | AclSource::NamedFile(_) => rules.add_rules(who, &self.rules_of(source).rules)?,
+                AclSource::File | AclSource::NamedFile(_) => {
+                    rules.add_rules(who, &self.rules_of(source).rules_for(who))?
+                }
                 AclSource::BackEnd(_) | AclSource::Hook => {
                     if !self.has_warned_of_deliveries.swap(true, Ordering::Relaxed) {
                         tracing::warn!(
@@ -409,7 +421,7 @@ impl Access for Authorizer {
         let mut files = self.sources.sources_for(who).filter(|source| *source != AclSource::BuiltIn);
         match (files.next(), files.next()) {
             (None, _) => Some(who.no_match),
-            (Some(only), None) => self.sources.rules_of(only).rules.verdict_for_all_topics(who, operation),
+            (Some(only), None) => self.sources.rules_of(only).rules_for(who).verdict_for_all_topics(who, operation),
             (Some(_), Some(_)) => None,
         }
     }

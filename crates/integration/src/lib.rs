@@ -7,6 +7,7 @@ pub mod rewriting;
 pub mod bridge;
 pub mod catalog;
 pub mod component;
+pub mod control_topics;
 pub mod definition;
 pub mod delivery;
 pub mod engine;

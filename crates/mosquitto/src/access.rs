@@ -1,6 +1,6 @@
 //! Logins and the ACL: password files, ACL files, dynamic security, and names from certificates and pre-shared keys.
 //!
-//! A configuration does not tell its version. Where the versions differ, the stricter one counts, and a note says so.
+//! A configuration does not tell its version. Unless the operator names it, the stricter one counts, and the report says so.
 
 mod acl_file;
 mod check;
@@ -20,7 +20,20 @@ use crate::conversion::Conversion;
 pub(crate) use check::ConvertedAcl;
 use providers::Providers;
 
+/// The settings of every import. They also hold for the listeners and gateways that are added later.
+const FIXED: [(&str, &str); 8] = [
+    ("enable_acl", "on"),
+    ("enable_ban", "on"),
+    ("uniform_login_refusal", "on"),
+    ("acl_percent_placeholders", "off"),
+    ("stomp.allow_anonymous", "auto"),
+    ("broker.refuse_control_topics", "on"),
+    ("node.partial_chains", "deny"),
+    ("node.client_cert_purpose", "strict"),
+];
+
 pub(crate) fn convert(conf: &Conf, now: Epoch, out: &mut Conversion) {
+    FIXED.into_iter().for_each(|(key, value)| out.set(key, value, None));
     let providers = Providers::read(conf, now, out);
     logins::convert(conf, &providers, out);
     permissions::convert(conf, &providers, now, out);

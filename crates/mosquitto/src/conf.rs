@@ -11,6 +11,7 @@ mod tests;
 use std::cell::Cell;
 
 use crate::conversion::{Conversion, Place};
+use crate::version::Version;
 
 pub(crate) struct Conf {
     /// The main file.
@@ -22,6 +23,7 @@ pub(crate) struct Conf {
     pub bridges: Vec<Block>,
     pub plugins: Vec<Plugin>,
     pub has_per_listener_settings: bool,
+    pub version: Version,
 }
 
 pub(crate) struct Listener {

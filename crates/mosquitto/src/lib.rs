@@ -9,18 +9,21 @@ mod database;
 mod leftovers;
 mod limits;
 mod listeners;
+mod node_wide;
 mod sys_topics;
+mod version;
 
 use std::path::Path;
 
 use conf::Conf;
 pub use conversion::{Conversion, Finding, NewFile, Place, Setting};
 use mqtt::Epoch;
+pub use version::Version;
 
 /// Converts the installation that a `mosquitto.conf` describes. The result may be used only if it has no [`Conversion::faults`].
-pub fn convert(path: &Path, now: Epoch) -> Conversion {
+pub fn convert(path: &Path, version: Version, now: Epoch) -> Conversion {
     let mut out = Conversion::default();
-    let conf = Conf::read(path, &mut out);
+    let conf = Conf { version, ..Conf::read(path, &mut out) };
     if out.faults.is_empty() {
         listeners::convert(&conf, &mut out);
         limits::convert(&conf, &mut out);
@@ -29,6 +32,7 @@ pub fn convert(path: &Path, now: Epoch) -> Conversion {
         database::convert(&conf, now, &mut out);
         sys_topics::convert(&conf, &mut out);
         listeners::add_ipv6_loopback(&conf, &mut out);
+        node_wide::gather(&conf, &mut out);
         leftovers::report(&conf, &mut out);
     }
     out

@@ -41,11 +41,8 @@ impl Zones<'_> {
 
     fn convert_fixed_behavior(&mut self) {
         self.set("idle_timeout", "90s", None);
-        self.set("max_topic_levels", 201, None);
-        self.set("ignore_loop_deliver", false, None);
-        // Rules and bans that the operator adds later must take effect.
-        self.set("enable_acl", "on", None);
-        self.set("enable_ban", "on", None);
+        self.out.set("mqtt.max_topic_levels", 201, None);
+        self.out.set("mqtt.ignore_loop_deliver", false, None);
         self.out.set("broker.shared_subscription_strategy", "round_robin", None);
         self.out.set("retainer.max_payload_size", 0, None);
         // The module would show the names and addresses of all clients to each reader of `$SYS/#`.
@@ -65,7 +62,7 @@ impl Zones<'_> {
         let limit = packet.into_iter().chain(payload).min();
         self.set("max_packet_size", limit.map_or(0, |(bytes, _)| bytes), limit.map(|(_, place)| place));
         if limit.is_none() {
-            let text = "packets may have any size, as in Mosquitto 1.6 and 2.0. For the limit of 2.1, set max_packet_size = 2000000 in each zone";
+            let text = "packets may have any size, as in Mosquitto 1.6 and 2.0. For the limit of 2.1, set mqtt.max_packet_size = 2000000";
             self.out.note(&self.conf.place, text);
         }
     }

@@ -269,6 +269,7 @@ fn convert_mount_point(listener: &Listener, out: &mut Conversion) {
             &line.place,
             format!("a mount_point cannot have {special}, which is a wildcard or placeholder here"),
         ),
+        None if line.value == "none" => out.refuse(&line.place, "the mount_point none means no prefix here"),
         None => out.set(format!("zone.{}.mountpoint", listener.zone), &line.value, Some(&line.place)),
     }
 }

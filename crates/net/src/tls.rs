@@ -31,5 +31,7 @@ mod suites;
 pub mod watch;
 pub mod weak;
 
-pub use endpoint::{TlsFiles, client_config, crypto_provider, install_provider, server_config};
+pub use endpoint::{
+    TlsFiles, client_config, crypto_provider, install_provider, server_config, server_config_for_full_chains,
+};
 pub use error::TlsError;

@@ -147,6 +147,7 @@ impl RunningNode {
         background.extend([
             spawn_local(observe::alarms::watch(node.clone(), store, disk.disk())),
             spawn_local(observe::sys::start(&node, metrics.clone())),
+            spawn_local(integration::control_topics::refuse_commands(node.clone())),
             spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
             spawn_local(observe::opentelemetry::export(node.clone(), metrics, admin.traced_messages())),
         ]);
@@ -223,6 +224,7 @@ impl RunningNode {
         if self.admin.resume_evacuation().await {
             ready.warn("The node is evacuated, and refuses clients until `emqx_ctl rebalance stop`.");
         }
+        self.admin.security_warnings().await.iter().for_each(|line| ready.warn(&format!("WARNING: {line}")));
         let status = self.node.cluster_status().await;
         self.background.extend(self.node.start_serving(ready, has_all_crls).await);
         self.admin.create_configured_applications();

@@ -1,5 +1,6 @@
 //! Passwords of users and client ids, including the users of the configuration.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::passwords::{self, LegacyHash};
@@ -10,6 +11,7 @@ use platform::Clock;
 use serde_json::json;
 use tokio::sync::Mutex;
 
+use super::configured_passwords::{Line, LineState, SeenPasswords};
 use super::{bans, records, user_import};
 use crate::rest::refusal::{Refusal, Result, run_blocking};
 
@@ -54,6 +56,7 @@ impl UserStore {
         let settings = node.settings();
         let is_known = group.is_empty()
             || settings.back_ends.built_in(SourcePurpose::Login).any(|(_, source)| source.group == group)
+            || node.settings().zones.values().any(|zone| zone.user_group == group)
             || node.access_control().lists().user_groups().any(|known| known == group);
         let unknown = || Refusal::bad_parameter(format!("no source of authentication has the group {group}"));
         is_known.then(|| UserStore::of_group(&settings, group, kind)).ok_or_else(unknown)
@@ -160,10 +163,10 @@ pub async fn change_kind(node: &Arc<Node>, group: &str, from: Kind, to: Kind) ->
 }
 
 /// Creates the users and bans of the configuration and of its bootstrap files that do not exist yet. If the cluster already has
-/// a user of the same name, even one that this node does not know yet, the cluster's user is kept.
+/// a user of the same name, even one that this node does not know yet, the cluster's user is kept. Also applies changed passwords.
 pub async fn create_configured(node: &Arc<Node>) {
     let settings = node.settings();
-    create_users_of_plugin(node, &settings).await;
+    apply_users_of_plugin(node, &settings).await;
     for (_, source) in settings.back_ends.built_in(SourcePurpose::Login) {
         user_import::bootstrap(node, source).await;
     }
@@ -175,8 +178,7 @@ pub async fn create_configured(node: &Arc<Node>) {
 pub async fn update_configured(node: &Arc<Node>, before: &Settings) {
     let settings = node.settings();
     if settings.modules.plugins.is_on(PLUGIN) {
-        update_users_of_plugin(node, &settings, &before.access.users).await;
-        create_users_of_plugin(node, &settings).await;
+        apply_users_of_plugin(node, &settings).await;
     }
     let origin = |it: &BuiltInSource| (it.group.clone(), it.bootstrap_file.clone(), it.bootstrap_has_hashes);
     for (_, source) in settings.back_ends.built_in(SourcePurpose::Login) {
@@ -193,32 +195,72 @@ fn store_of_configured(settings: &Settings, user: &BuiltInUser) -> UserStore {
     UserStore::of_group(settings, "", if user.is_client { Kind::ClientId } else { Kind::Username })
 }
 
-async fn create_users_of_plugin(node: &Node, settings: &Settings) {
-    for configured @ BuiltInUser { name, password, .. } in &settings.access.users {
-        let store = store_of_configured(settings, configured);
-        if store.find(node, name).is_some() {
-            continue;
-        }
-        let Ok(user) = store.hash_secret(node, Secret::Password(password.reveal().to_owned())).await else {
-            tracing::error!(name, "cannot create a user of the configuration: the password is too long");
-            continue;
-        };
-        if node.create_records(vec![(store.key(name), json!(user).to_string().into_bytes())]).await > 0 {
-            tracing::info!(name, "created a user of the configuration");
+/// Creates the missing users of `auth.user.*` and `auth.client.*`, and sets the passwords whose lines have changed.
+async fn apply_users_of_plugin(node: &Node, settings: &Settings) {
+    let (mut seen, mut names) = (SeenPasswords::load(node).await, BTreeSet::new());
+    for configured @ BuiltInUser { is_client, name, .. } in &settings.access.users {
+        if names.insert((is_client, name))
+            && let Err(why) = apply_user(node, &store_of_configured(settings, configured), configured, &mut seen).await
+        {
+            tracing::error!(name, why = why.message, "the password of a user of the configuration cannot be stored");
         }
     }
+    seen.save().await;
 }
 
-/// Sets the passwords whose lines in the configuration have changed.
-async fn update_users_of_plugin(node: &Node, settings: &Settings, before: &[BuiltInUser]) {
-    for configured @ BuiltInUser { is_client, name, password } in &settings.access.users {
-        let old = before.iter().find(|old| old.is_client == *is_client && old.name == *name);
-        if old.is_none_or(|old| old.password.reveal() == password.reveal()) {
+async fn apply_user(node: &Node, store: &UserStore, configured: &BuiltInUser, seen: &mut SeenPasswords) -> Result<()> {
+    let (name, password) = (&configured.name, configured.password.reveal());
+    // A history is written before its new user, and read after it. So no node takes that user for one of the API.
+    let known = store.find(node, name);
+    let line = Line::new(node, store.kind.as_str(), name, password);
+    let (state, secret) = (seen.see(&line), Secret::Password(password.to_owned()));
+    let Some(known) = known else {
+        let user = store.hash_secret(node, secret).await?;
+        if store.find(node, name).is_none() {
+            line.record_creation(&user.hash).await;
+            node.create_records(vec![(store.key(name), json!(user).to_string().into_bytes())]).await;
+            tracing::info!(name, "created a user of the configuration");
+        }
+        return Ok(());
+    };
+    if line.matches(&known.hash).await {
+        line.record(&known.hash).await;
+    } else if line.replaces(state, &known.hash) {
+        if let Some(user) = store.update(node, name, Some(secret), None).await? {
+            line.record(&user.hash).await;
+            tracing::info!(name, "a user has got the changed password of the configuration");
+        }
+    } else if state != LineState::Unchanged {
+        tracing::warn!(name, "a user keeps its stored password until its line in the configuration changes");
+    }
+    Ok(())
+}
+
+/// True if a value of the cluster has named a user, and neither such a value nor a file does so any longer.
+pub fn is_withdrawn(user: &BuiltInUser, before: &Settings, after: &Settings) -> bool {
+    let (start, end) = if user.is_client { ("auth.client.", ".clientid") } else { ("auth.user.", ".username") };
+    let names_it = |key: &str, name: &str| key.starts_with(start) && key.ends_with(end) && name == user.name;
+    let is_in_cluster = |it: &Settings| it.layers.cluster.iter().any(|(key, name)| names_it(key, name));
+    is_in_cluster(before) && !is_in_cluster(after) && !after.values.iter().any(|(key, name)| names_it(key, name))
+}
+
+/// Deletes the users that withdrawn values of the cluster have created, unless they have got another password.
+pub async fn delete_withdrawn(node: &Node, before: &Settings) {
+    let after = node.settings();
+    for configured @ BuiltInUser { name, password, .. } in &before.access.users {
+        if !is_withdrawn(configured, before, &after) {
             continue;
         }
-        let secret = Secret::Password(password.reveal().to_owned());
-        if let Err(why) = store_of_configured(settings, configured).update(node, name, Some(secret), None).await {
-            tracing::error!(name, why = why.message, "a user of the configuration keeps the old password");
+        let store = store_of_configured(before, configured);
+        let line = Line::new(node, store.kind.as_str(), name, password.reveal());
+        if let Some(user) = store.find(node, name)
+            && line.has_created_user()
+            && line.matches(&user.hash).await
+        {
+            match store.delete(node, name).await {
+                Ok(_) => line.delete_record().await,
+                Err(why) => tracing::error!(name, why = why.message, "a user of withdrawn settings may remain"),
+            }
         }
     }
 }

@@ -125,8 +125,9 @@ impl ApiClient {
         path: &str,
         visit: &mut dyn FnMut(Value) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        let separator = if path.contains('?') { '&' } else { '?' };
         for page in 1_usize.. {
-            let path = format!("{path}?_page={page}&_limit={PAGE_ITEMS}");
+            let path = format!("{path}{separator}_page={page}&_limit={PAGE_ITEMS}");
             let answer: Envelope<Vec<Value>> = self.request(&Method::GET, &path, None)?;
             answer.data.into_iter().try_for_each(&mut *visit)?;
             if !answer.meta.hasnext {

@@ -241,5 +241,6 @@ fn server_tls(tls: &HttpTls) -> io::Result<Arc<rustls::ServerConfig>> {
         peer_required: tls.fail_if_no_peer_cert,
         versions: tls.tls_versions.clone(),
     };
-    tls::server_config(&files).map_err(io::Error::other)
+    let config = if tls.needs_root { tls::server_config_for_full_chains(&files) } else { tls::server_config(&files) };
+    config.map_err(io::Error::other)
 }

@@ -30,6 +30,8 @@ pub enum ClientMatcher {
     And(Vec<ClientMatcher>),
     /// Clients that match any of these.
     Or(Vec<ClientMatcher>),
+    /// All other clients.
+    Not(Box<ClientMatcher>),
 }
 
 /// A text of a client that a regular expression can test.
@@ -121,6 +123,14 @@ impl Conditions {
 }
 
 impl Rule {
+    /// True if the rule decides about this operation.
+    #[inline]
+    pub fn matches(&self, client: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
+        self.applies_to(client, operation)
+            && self.conditions.are_met_by(operation)
+            && self.topics.iter().any(|topics| topics.matches_topic(client, topic, self.verdict))
+    }
+
     /// True if the rule applies to the client and the operation for some topic, QoS and retain flag.
     pub(super) fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
         self.operations.applies_to(operation) && self.clients.matches(client)
@@ -130,12 +140,7 @@ impl Rule {
 impl Rules {
     /// Returns the first rule that matches, with its zero-based index.
     pub fn first_match(&self, client: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<(usize, &Rule)> {
-        let matches = |(_, rule): &(usize, &Rule)| {
-            rule.applies_to(client, operation)
-                && rule.conditions.are_met_by(operation)
-                && rule.topics.iter().any(|topics| topics.matches_topic(client, topic, rule.verdict))
-        };
-        self.0.iter().enumerate().find(matches)
+        self.0.iter().enumerate().find(|(_, rule)| rule.matches(client, operation, topic))
     }
 }
 
@@ -192,6 +197,7 @@ impl ClientMatcher {
             ClientMatcher::Network(address, bits) => is_in_network(client.peer.ip(), *address, *bits),
             ClientMatcher::And(all) => all.iter().all(|matcher| matcher.matches(client)),
             ClientMatcher::Or(some) => some.iter().any(|matcher| matcher.matches(client)),
+            ClientMatcher::Not(others) => !others.matches(client),
         }
     }
 }

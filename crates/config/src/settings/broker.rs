@@ -20,6 +20,9 @@ settings! {
         /// monitoring tools read them; 0 is off.
         sys_summary_interval: Duration = |it| if it.has_value("0s") { Duration::ZERO } else { duration(it) },
             ["broker.sys_summary_interval": DurationOr["0s"] = "0s"];
+        /// Answers each message to `$CONTROL/…` with an error for `mosquitto_ctrl`, and delivers it to nobody. Without this line it is
+        /// on if `acl_file` is the `imported_acl.conf` of an import.
+        refuses_control_topics: bool = read_control_refusal, ["broker.refuse_control_topics": Flag];
         /// The events of clients that `emqx_mod_presence` publishes under `$SYS`: `connected`, `disconnected`, `subscribed` and
         /// `unsubscribed`, or `none`.
         sys_client_events: Vec<String> = read_client_events, ["broker.sys_client_events": Text = "connected, disconnected"];
@@ -71,6 +74,14 @@ fn read_client_events(setting: &Setting) -> Vec<String> {
         |event: &String| ["connected", "disconnected", "subscribed", "unsubscribed"].contains(&event.as_str());
     setting.require(events.iter().all(is_known), "the events are connected, disconnected, subscribed and unsubscribed");
     events
+}
+
+/// An import by release 0.4 has no such line. Its ACL file shows it, also on the nodes that have joined with a copy of `etc/`.
+fn read_control_refusal(setting: &Setting) -> bool {
+    match setting.text() {
+        Some(_) => flag(setting),
+        None => setting.reader.values.text("acl_file").is_some_and(|path| path.ends_with("/imported_acl.conf")),
+    }
 }
 
 pub(crate) fn rows() -> Vec<Row> {

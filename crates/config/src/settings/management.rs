@@ -97,6 +97,8 @@ settings! {
         fail_if_no_peer_cert: bool = flag, ["{management,dashboard}.listener.https.fail_if_no_peer_cert": Boolean];
         /// Versions of TLS: `tlsv1.3`, `tlsv1.2`. Without it both.
         tls_versions: Vec<String> = list, ["{management,dashboard}.listener.https.tls_versions": Text];
+        /// True if the chain of a client must end at a root of `cacertfile`.
+        needs_root: bool = super::tls::ListenerTls::with_defaults(reader).needs_root;
     }
 }
 

@@ -19,7 +19,7 @@ settings! {
         /// File of the CA certificates that verify client certificates.
         cacertfile: Option<PathBuf> = optional(path), ["listener.{ssl,wss,quic}.$name.cacertfile": Text];
         /// Trusted certificates of `cacertfile`: the last one (`true`, `cacert_from_cacertfile`) or the last two
-        /// (`two_cacerts_from_cacertfile`). Without this line all of them are trusted, roots or not.
+        /// (`two_cacerts_from_cacertfile`). Without this line `node.partial_chains` decides.
         partial_chain: Option<usize> = |it| optional(choice_converter([Some(1), None, Some(2), Some(1)]))(it)?,
             ["listener.{ssl,quic}.$name.partial_chain": OneOf["true", "false", "two_cacerts_from_cacertfile", "cacert_from_cacertfile"]];
         /// Extended key usages that a client certificate must have, separated by commas: `clientAuth`, `serverAuth`, … or
@@ -94,6 +94,12 @@ settings! {
         /// Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a
         /// warning for each kind once a day and names a client.
         refuse_weak: bool = |it| it.has_value("deny"), ["node.weak_tls": OneOf["allow", "deny"] = "allow"];
+        /// `allow` trusts every certificate of a `cacertfile`. With `deny` the chain of a client must end at a root of that file, on
+        /// all listeners, gateways and HTTPS ports. Only an `ssl` listener with `partial_chain` is exempt.
+        needs_root: bool = |it| it.has_value("deny"), ["node.partial_chains": OneOf["allow", "deny"] = "allow"];
+        /// `strict` lets listeners and gateways refuse a client if `nsCertType` or an extended key usage anywhere in its chain is not
+        /// for clients. `basic` checks only the usages of the client's own certificate.
+        has_strict_purpose: bool = |it| it.has_value("strict"), ["node.client_cert_purpose": OneOf["basic", "strict"] = "basic"];
     }
 
     /// Settings of pre-shared keys.

@@ -19,10 +19,10 @@ settings! {
     pub struct Zone(reader, name: &str) @ AtOnce {
         /// Name of the zone; empty for listeners without a zone.
         name: String = name.to_owned();
-        /// Checks the access rules for the clients of this zone.
-        enable_acl: bool = flag, ["zone.$name.enable_acl": Flag = "off"];
+        /// Checks the access rules for each publish and subscribe.
+        enable_acl: bool = flag, ["zone.$name.enable_acl": Flag else "enable_acl" = "off"];
         /// Refuses banned clients.
-        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag = "off" @ UnlessReplicated];
+        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag else "enable_ban" = "off" @ UnlessReplicated];
         /// Bans clients that connect too often (`flapping_detect_policy`).
         enable_flapping_detect: bool = flag, ["zone.$name.enable_flapping_detect": Flag = "off" @ NewConnections];
         /// Ignores user names and passwords: `allow_anonymous` alone accepts or refuses all clients of this zone.
@@ -35,7 +35,7 @@ settings! {
         /// Group of built-in users whose passwords `emqx_auth_mnesia` accepts in this zone. Without a line: the default group.
         user_group: String = string, ["zone.$name.user_group": Text @ NewConnections];
         /// Answers a wrong user name or password with "not authorized", not with "bad user name or password".
-        uniform_login_refusal: bool = flag, ["zone.$name.uniform_login_refusal": Flag = "off" @ NewConnections];
+        uniform_login_refusal: bool = flag, ["zone.$name.uniform_login_refusal": Flag else "uniform_login_refusal" = "off" @ NewConnections];
         /// Refuses clients without a user name, or with an empty one: see `enable_authn` of a listener.
         needs_username: bool = false;
         /// Uses the user name as client id.
@@ -89,8 +89,9 @@ settings! {
         /// it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.
         force_shutdown_policy: QueueLimit = read_with_parser(queue_limit), ["zone.$name.force_shutdown_policy": Text = "default"];
         /// Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name. It may also have the `${…}`
-        /// placeholders of ACL rules, such as `${client_attrs.tenant}/`.
-        mountpoint: Option<String> = optional(string), ["zone.$name.mountpoint": Text @ NewConnections];
+        /// placeholders of ACL rules, such as `${client_attrs.tenant}/`. `none` is no prefix.
+        mountpoint: Option<String> = |it| optional(string)(it).filter(|text| text != "none"),
+            ["zone.$name.mountpoint": Text else "mqtt.mountpoint" @ NewConnections];
         /// Maximum number of messages that a client may publish in a time, such as `10,1m`.
         publish_limit: Option<Rate> = rate, ["zone.$name.publish_limit": Text];
         /// Maximum number of messages that a connection may send in a time, such as `100,10s`.
@@ -150,7 +151,7 @@ settings! {
         /// Accepts clients without a client id, and assigns them one.
         allow_empty_clientid: bool = flag, ["zone.$name.allow_empty_clientid": Boolean = "true" @ NewConnections];
         /// Text with which the client id in a CONNECT must begin. Other clients are refused.
-        clientid_prefix: Option<String> = optional(string), ["zone.$name.clientid_prefix": Text @ NewConnections];
+        clientid_prefix: Option<String> = optional(string), ["zone.$name.clientid_prefix": Text else "mqtt.clientid_prefix" @ NewConnections];
         /// Versions of MQTT that are refused, separated by commas: `3.1`, `3.1.1`, `5.0`. Clients of gateways count as 5.0.
         refused_protocol_levels: Vec<u8> = read_with_parser(parse_protocol_levels), ["zone.$name.refused_mqtt_versions": Text = "none" @ NewConnections];
         /// Maximum number of levels in a topic or filter; 0 is no limit.
@@ -206,6 +207,11 @@ pub(super) fn read_zones<'a>(reader: &Reader, of_listeners: impl Iterator<Item =
 }
 
 impl Zone {
+    /// Returns the key of one of its settings, such as `zone.external.enable_acl`.
+    pub fn key(&self, setting: &str) -> String {
+        format!("zone.{}.{setting}", self.name.replace('.', "\\."))
+    }
+
     pub(super) fn read_by_name(reader: &Reader, name: &str) -> Zone {
         // The unnamed zone has no settings of its own, so it is read under the name ".", which matches no key.
         let word = if name.is_empty() { ".".to_owned() } else { name.replace('.', "\\.") };

@@ -228,8 +228,12 @@ export const descriptions = {
   "File of the CA certificates that verify client certificates.": "用于验证客户端证书的 CA 证书文件。",
   "`verify_peer` asks clients for a certificate and verifies it, `verify_none` does not.":
     "`verify_peer` 请求并验证客户端证书，`verify_none` 不请求。",
-  "Trusted certificates of `cacertfile`: the last one (`true`, `cacert_from_cacertfile`) or the last two (`two_cacerts_from_cacertfile`). Without this line all of them are trusted, roots or not.":
-    "`cacertfile` 中受信任的证书：最后一张（`true`、`cacert_from_cacertfile`）或最后两张（`two_cacerts_from_cacertfile`）。未设置时全部信任，无论是否为根证书。",
+  "Trusted certificates of `cacertfile`: the last one (`true`, `cacert_from_cacertfile`) or the last two (`two_cacerts_from_cacertfile`). Without this line `node.partial_chains` decides.":
+    "`cacertfile` 中受信任的证书：最后一张（`true`、`cacert_from_cacertfile`）或最后两张（`two_cacerts_from_cacertfile`）。未设置时由 `node.partial_chains` 决定。",
+  "`allow` trusts every certificate of a `cacertfile`. With `deny` the chain of a client must end at a root of that file, on all listeners, gateways and HTTPS ports. Only an `ssl` listener with `partial_chain` is exempt.":
+    "`allow` 信任 `cacertfile` 中的每张证书。设为 `deny` 时，在所有监听器、网关和 HTTPS 端口上，客户端的证书链都必须止于该文件中的根证书。只有设置了 `partial_chain` 的 `ssl` 监听器例外。",
+  "`strict` lets listeners and gateways refuse a client if `nsCertType` or an extended key usage anywhere in its chain is not for clients. `basic` checks only the usages of the client's own certificate.":
+    "设为 `strict` 时，若证书链中任何一处的 `nsCertType` 或扩展密钥用途不适用于客户端，监听器和网关将拒绝该客户端。`basic` 只检查客户端自身证书的用途。",
   "Extended key usages that a client certificate must have, separated by commas: `clientAuth`, `serverAuth`, … or `OID:1.2.3`.":
     "客户端证书必须具有的扩展密钥用途，以逗号分隔：`clientAuth`、`serverAuth` 等，或 `OID:1.2.3`。",
   "Refuses clients without a certificate, if `verify` is `verify_peer`.": "`verify` 为 `verify_peer` 时，拒绝没有证书的客户端。",
@@ -757,6 +761,8 @@ export const descriptions = {
   "That key, in hexadecimal digits.": "该密钥，以十六进制数字表示。",
   "Outgoing messages that are queued while the other broker is away: `all`, those with QoS 1 and 2, or `none`.":
     "对端不可用期间进入队列的出站消息：`all`（全部）、QoS 1 和 2 的消息，或 `none`（不排队）。",
+  "Answers each message to `$CONTROL/…` with an error for `mosquitto_ctrl`, and delivers it to nobody. Without this line it is on if `acl_file` is the `imported_acl.conf` of an import.":
+    "对发往 `$CONTROL/…` 的每条消息返回 `mosquitto_ctrl` 可识别的错误，且不投递给任何人。未设置时，若 `acl_file` 是导入生成的 `imported_acl.conf` 则开启。",
   "Interval at which totals of the whole cluster are published as retained messages under `$SYS/broker/`, where many monitoring tools read them; 0 is off.":
     "在 `$SYS/broker/` 下以保留消息发布整个集群汇总值的间隔，许多监控工具读取这些主题；0 表示关闭。",
   "Keep-alive of the connection.": "连接的保活时间。",
@@ -1138,6 +1144,8 @@ export const descriptions = {
   "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them.":
     "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash、is_superuser；也可以是它们的列表。",
   "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
+  "Withholds the will and the queued and retained messages of a banned client, and asks ACL back ends again when a will is due.":
+    "不投递被封禁客户端的遗嘱、排队消息和保留消息，并在遗嘱到期时再次询问 ACL 后端。",
   "CSV file with bans that the node creates when it starts, unless they exist.":
     "包含封禁的 CSV 文件。节点启动时创建其中尚不存在的封禁。",
   "Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no opinion, as in 4.4, and `allow_anonymous` may let everybody in, except on listeners with a named source.":

@@ -38,6 +38,11 @@ const CHECKS: &[Key] = &[
     key("enable_crl_check", "enable_crl_check", Form::Boolean),
 ];
 
+/// EMQX 5 trusts only the roots of a `cacertfile`, unless a listener has `partial_chain`. That holds for later listeners too.
+pub(super) fn set_node_defaults(out: &mut Translation) {
+    out.set_default("node.partial_chains", "deny");
+}
+
 pub(super) fn translate(listener: &Entry, protocol: Protocol, prefix: &str, out: &mut Translation) {
     let options = listener.get("ssl_options");
     if protocol == Protocol::Quic {

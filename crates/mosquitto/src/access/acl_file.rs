@@ -5,6 +5,7 @@ use auth::Action;
 use super::password_file::{is_blank, trim_blanks};
 use super::rule::{Acl, Placeholders, Rule, is_valid_filter};
 use crate::conversion::{Conversion, Place};
+use crate::version::Version;
 
 enum Statement<'a> {
     User(&'a str),
@@ -12,7 +13,7 @@ enum Statement<'a> {
     Pattern(Rule),
 }
 
-pub(super) fn read(file: &Place, bytes: &[u8], placeholders: Placeholders, out: &mut Conversion) -> Acl {
+pub(super) fn read(file: &Place, bytes: &[u8], version: Version, out: &mut Conversion) -> Acl {
     let mut acl = Acl { checks_subscriptions: false, has_shared_subscriptions: true, ..Acl::default() };
     if bytes.contains(&0) {
         out.refuse(file, "this is no ACL file: it is binary, or is saved as UTF-16");
@@ -32,13 +33,21 @@ pub(super) fn read(file: &Place, bytes: &[u8], placeholders: Placeholders, out: 
                 rules.extend(rule.without_reserved_topics());
             }
             Ok(Statement::Pattern(rule)) => {
-                let filter = placeholders.mark(&rule.filter);
-                if rule.allow && filter != Placeholders::WholeLevels.mark(&rule.filter) {
-                    let text =
-                        "%c or %u is filled in within a level, as in Mosquitto 1.6 and 2.0; in 2.1 it was only text";
-                    out.note(&place(), text);
-                }
-                acl.patterns.extend(Rule { filter, ..rule }.without_reserved_topics());
+                let [old, new] = [Placeholders::Anywhere, Placeholders::WholeLevels].map(|it| it.mark(&rule.filter));
+                let filters = match version {
+                    Version::Before2_1 => vec![old],
+                    _ if version == Version::Since2_1 || old == new => vec![new],
+                    _ if !rule.allow => vec![old, new],
+                    _ => {
+                        // The versions grant different topics, so neither is the stricter one.
+                        let text = "%c or %u within a level is a name in Mosquitto 1.6 and 2.0, and only text in 2.1. \
+                                    Name the version that ran last, such as --from-version 2.0";
+                        out.refuse(&place(), text);
+                        continue;
+                    }
+                };
+                let rules = filters.into_iter().map(|filter| Rule { filter, ..rule.clone() });
+                acl.patterns.extend(rules.flat_map(Rule::without_reserved_topics));
             }
         }
     }
@@ -46,7 +55,7 @@ pub(super) fn read(file: &Place, bytes: &[u8], placeholders: Placeholders, out: 
     for rules in acl.users.values_mut().chain([&mut acl.anonymous, &mut acl.patterns]) {
         rules.sort_by_key(|rule| rule.allow);
     }
-    if placeholders == Placeholders::Anywhere && acl.patterns.iter().any(|rule| rule.allow && rule.has_placeholder()) {
+    if version != Version::Since2_1 && acl.patterns.iter().any(|rule| rule.allow && rule.has_placeholder()) {
         let text = "a client id or user name with / gets no topics by %c or %u, as in Mosquitto 2.1; \
                     acl_placeholder_slashes = on grants them, as 1.6 and 2.0 did";
         out.note(file, text);

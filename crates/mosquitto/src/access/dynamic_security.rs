@@ -12,6 +12,7 @@ use mqtt::topic::has_wildcard;
 use super::password_file::{Users, convert_hash};
 use super::rule::{Acl, Placeholders, Rule, is_valid_filter};
 use crate::conversion::{Conversion, Place};
+use crate::version::Version;
 use file::{Client, Defaults, File, Group, Role, RoleUse};
 
 /// Maximum size of the rules of all clients together. Each client gets a copy of the rules of its roles.
@@ -21,10 +22,11 @@ const RULE_OVERHEAD_BYTES: usize = 100;
 /// No default grants the topics that begin with this text.
 const CONTROL: &str = "$CONTROL";
 
-pub(super) fn read(place: &Place, bytes: &[u8], now: Epoch, out: &mut Conversion) -> (Users, Acl) {
+pub(super) fn read(place: &Place, bytes: &[u8], version: Version, now: Epoch, out: &mut Conversion) -> (Users, Acl) {
     let converted = File::parse(bytes).map_err(|(line, cause)| (Place { line: Some(line), ..place.clone() }, cause));
     let converted = converted.and_then(|file| {
-        let both = read_users(&file, place, now, out).and_then(|users| Ok((users, read_acl(&file, place, out)?)));
+        let both =
+            read_users(&file, place, now, out).and_then(|users| Ok((users, read_acl(&file, version, place, out)?)));
         both.map_err(|cause| (place.clone(), cause))
     });
     converted.unwrap_or_else(|(place, cause)| {
@@ -57,8 +59,8 @@ fn encoded_password(client: &Client) -> Option<String> {
     client.encoded_password.clone().or_else(of_parts)
 }
 
-fn read_acl(file: &File, place: &Place, out: &mut Conversion) -> Result<Acl, String> {
-    let roles = Roles::new(file)?;
+fn read_acl(file: &File, version: Version, place: &Place, out: &mut Conversion) -> Result<Acl, String> {
+    let roles = Roles::new(file, version)?;
     check_unsubscribing(file)?;
     let groups = by_name(&file.groups, "group", |group| &group.groupname)?;
     let memberships = memberships(&groups);
@@ -129,6 +131,8 @@ fn note_differences(file: &File, roles: &Roles<'_>, place: &Place, out: &mut Con
     let entries = || file.roles.iter().flat_map(|role| &role.acls);
     let has_shared_rights = entries().any(|it| is_shared(&it.topic) && it.acltype.to_lowercase().starts_with("sub"));
     let has_placeholders = entries().any(|it| Placeholders::WholeLevels.mark(&it.topic) != it.topic);
+    let has_first_wildcard = entries()
+        .any(|it| it.allow && it.acltype.eq_ignore_ascii_case("subscribePattern") && it.topic.starts_with(['#', '+']));
     let notes = [
         (true, "groups and roles become the rules of each user; `emqx_ctl users` and `acl` replace `mosquitto_ctrl`"),
         (roles.allows_sharing, "a shared subscription needs the right to its filter, without $share/GROUP"),
@@ -136,15 +140,21 @@ fn note_differences(file: &File, roles: &Roles<'_>, place: &Place, out: &mut Con
         (
             !roles.allows_sharing,
             "shared subscriptions are off, as the right to them cannot be given to some clients only; with \
-             shared_subscription = true in the zones, each client may share the filters that it may subscribe to",
+             mqtt.shared_subscription = true, each client may share the filters that it may subscribe to",
         ),
         (
             file.defaults.send || file.defaults.subscribe,
             "the defaults cover only the $ topics that a role names, and $SYS",
         ),
         (
-            has_placeholders && !roles.is_of_2_1,
-            "the file is of Mosquitto 2.0, where %c and %u are only text, so they grant nothing here either",
+            has_placeholders && roles.version != Version::Since2_1,
+            "the file is of Mosquitto 2.0, where %c and %u are only text, so they grant nothing here either. If 2.1 \
+             ran last, add --from-version 2.1",
+        ),
+        (
+            has_first_wildcard && roles.version == Version::Unknown,
+            "a subscribePattern that begins with a wildcard grants no $ topics such as $SYS, as in Mosquitto 2.1. If 2.0 \
+             ran last, add --from-version 2.0",
         ),
     ];
     notes.into_iter().filter(|(applies, _)| *applies).for_each(|(_, text)| out.note(place, text));
@@ -158,7 +168,7 @@ struct Roles<'a> {
     roots: BTreeSet<&'a str>,
     /// True if every client may join shared subscriptions. Our rules cannot grant that to some clients only.
     allows_sharing: bool,
-    is_of_2_1: bool,
+    version: Version,
 }
 
 /// The rules of a role, in the order in which they count.
@@ -168,13 +178,13 @@ struct RoleRules {
 }
 
 impl<'a> Roles<'a> {
-    fn new(file: &'a File) -> Result<Roles<'a>, String> {
+    fn new(file: &'a File, version: Version) -> Result<Roles<'a>, String> {
         let topics = file.roles.iter().flat_map(|role| &role.acls).map(|entry| entry.topic.as_str());
         let first_levels = topics.filter(|topic| !is_shared(topic)).filter_map(|topic| topic.split('/').next());
         let roots = first_levels.filter(|level| level.starts_with('$')).chain(["$SYS"]).collect();
-        let (defaults, is_of_2_1) = (&file.defaults, file.is_of_2_1());
+        let (defaults, version) = (&file.defaults, if file.is_of_2_1() { Version::Since2_1 } else { version });
         let mut roles =
-            Roles { by_name: BTreeMap::new(), defaults, roots, allows_sharing: defaults.subscribe, is_of_2_1 };
+            Roles { by_name: BTreeMap::new(), defaults, roots, allows_sharing: defaults.subscribe, version };
         for (name, role) in by_name(&file.roles, "role", |role| &role.rolename)? {
             let rules = roles.convert(role).map_err(|cause| format!("the role {name:?}: {cause}"))?;
             roles.by_name.insert(name, RoleRules { rules, allows_wildcards: role.allowwildcardsubs });
@@ -216,7 +226,10 @@ impl<'a> Roles<'a> {
             let marked = Rule { filter: Placeholders::WholeLevels.mark(&rule.filter), ..rule.clone() };
             match rule {
                 _ if rule.is_literal => rules.push(rule),
-                _ if self.is_of_2_1 => rules.push(marked),
+                _ if self.version == Version::Since2_1 => rules.push(marked),
+                _ if self.version == Version::Unknown && rule.allow => {
+                    rules.extend((!marked.has_placeholder()).then_some(rule));
+                }
                 _ => {
                     // Mosquitto 2.1 may run with a file of 2.0 that it has not saved yet, and then fills in the names.
                     rules.extend((!rule.allow && marked.has_placeholder()).then_some(marked));

@@ -1,6 +1,5 @@
 //! The users, and the settings that decide which clients a listener admits.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use auth::{Kind, User};
@@ -12,7 +11,6 @@ use crate::conf::{Conf, Listener};
 use crate::conversion::Conversion;
 
 pub(super) fn convert(conf: &Conf, providers: &Providers, out: &mut Conversion) {
-    out.set("allow_anonymous", "false", None);
     let groups = add_users(conf, providers, out);
     for (listener, choice) in conf.listeners.iter().zip(&providers.of_listeners) {
         let key = |name: &str| format!("zone.{}.{name}", listener.zone);
@@ -31,11 +29,19 @@ pub(super) fn convert(conf: &Conf, providers: &Providers, out: &mut Conversion) 
             (false, _) => "false",
         };
         out.set(key("allow_anonymous"), policy, line.map(|line| &line.place));
-        out.set(key("uniform_login_refusal"), "on", None);
-        match choice.users.and_then(|index| groups.get(&index)).filter(|_| !has_identity) {
-            None => out.set(key("bypass_auth_plugins"), "true", None),
-            Some(&"") => {}
-            Some(group) => out.set(key("user_group"), group, None),
+        let group = match choice.users.and_then(|index| groups.get(&index)) {
+            Some(group) => *group,
+            None if groups.is_empty() => "",
+            // The passwords of other listeners must neither admit nor refuse a client here.
+            None => listener.zone.as_str(),
+        };
+        if has_identity {
+            // No password replaces a certificate or a key that gives no name.
+            out.set(key("bypass_auth_plugins"), "true", None);
+        } else if !group.is_empty() {
+            out.set(key("user_group"), group, None);
+            let text = format!("the listener has its own users: `emqx_ctl users add NAME PASSWORD --group {group}`");
+            out.note(&listener.place, text);
         }
         if let Some(line) = line.filter(|_| !allows_anonymous && !has_identity && passwords.is_none()) {
             let text =
@@ -58,10 +64,7 @@ fn add_users<'a>(conf: &'a Conf, providers: &Providers, out: &mut Conversion) ->
             groups.entry(index).or_insert(listener.zone.as_str());
         }
     }
-    let count = |index: usize| providers.all[index].users.as_ref().map(BTreeMap::len);
-    if let Some((_, group)) = groups.iter_mut().min_by_key(|(index, _)| Reverse(count(**index))) {
-        *group = "";
-    }
+    groups.extend(providers.main_users().map(|index| (index, "")));
     for (index, group) in &groups {
         let Provider { file, users, .. } = &providers.all[*index];
         if !group.is_empty() {

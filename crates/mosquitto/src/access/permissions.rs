@@ -1,10 +1,9 @@
 //! Our ACL lists and our ACL file.
 //!
-//! A list belongs to a user name in the whole cluster, so only the ACL with the most users becomes lists. All other rules are in
-//! the file, each for the zones of its listeners.
+//! A list belongs to a user name on all listeners, so it has only rules that are right on all of them. The other rules are in the
+//! file, each for the zones of its listeners. No rule there matches everything, so that later rules and back ends count.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use auth::{AclList, AclRule, Action, Kind};
 use config::erlang_term::Term;
@@ -18,7 +17,7 @@ use crate::conversion::{Conversion, NewFile};
 
 /// The path of the ACL file below `etc/`.
 pub(super) const FILE: &str = "imported_acl.conf";
-const HEAD: &str = "%% The access rules that `emqx import-mosquitto` has written. The first rule that matches decides.\n\
+const HEAD: &str = "%% The access rules that `emqx import-mosquitto` has written. The first rule that matches decides, or else acl_nomatch.\n\
                     %% The rules of single users may be in front of these: see `emqx_ctl acl`.\n";
 const HAS_WILDCARD: &str = r#"{'or', [{user, {re, "[+#]"}}, {client, {re, "[+#]"}}]}"#;
 
@@ -27,41 +26,80 @@ type Policy<'a> = (Option<usize>, &'a str);
 
 pub(super) fn convert(conf: &Conf, providers: &Providers, now: Epoch, out: &mut Conversion) {
     let policies = zones_by_policy(conf, providers, out);
-    let acl_of = |(index, _): &Policy<'_>| providers.all[(*index)?].acl.as_ref();
-    let largest = policies.keys().min_by_key(|policy| Reverse(acl_of(policy).map(|acl| acl.users.len())));
+    let of_node = policy_of_node(conf, providers, &policies, out);
+    let acls = policies.keys().filter(|(acl, _)| acl.is_some()).count();
     let mut text = HEAD.to_owned();
     for (policy @ (index, mount), zones) in &policies {
-        let (acl, has_lists) = (acl_of(policy), index.is_some() && Some(policy) == largest);
-        for zone in zones {
-            let mut set = |name: &str, value: &str| out.set(format!("zone.{zone}.{name}"), value, None);
-            set("enable_acl", "on");
-            set("acl_sources", if has_lists { "mnesia, file" } else { "file" });
-            set("acl_percent_placeholders", "off");
-            if let Some(acl) = acl {
-                set("acl_read_check", if acl.checks_subscriptions { "both" } else { "delivery" });
-            }
-            if acl.is_some_and(|acl| !acl.has_shared_subscriptions) {
-                set("shared_subscription", "false");
-            }
-        }
-        let mut section = Section { text: &mut text, zones: zone_matcher(zones, policies.len()), mount };
-        section.text.push_str(&format!("\n%% Zones: {}\n", zones.join(", ")));
+        let acl = index.and_then(|index| providers.all[index].acl.as_ref());
+        zones.iter().for_each(|zone| set_checks(zone, acl, out));
+        let is_of_node = of_node == Some(*policy);
+        let (matcher, further) = if is_of_node {
+            let others = policies.iter().filter(|(other, _)| *other != policy).flat_map(|(_, zones)| zones);
+            (zone_matcher(others).map(|others| format!("{{'not', {others}}}")), ", and all that are added")
+        } else {
+            (zone_matcher(zones.iter()), "")
+        };
+        text.push_str(&format!("\n%% Zones: {}{further}\n", zones.join(", ")));
+        let mut section = Section { text: &mut text, zones: matcher, mount };
         let (Some(index), Some(acl)) = (index, acl) else {
-            section.allow_everything();
+            section.protect_sys_topics();
             continue;
         };
-        let users = if has_lists { add_lists(acl, mount, now, out) } else { section.add_users(acl) };
+        let users = acl.users.iter().try_for_each(|(name, rules)| {
+            // A grant changes nothing on a listener without an ACL.
+            if is_of_node && acls == 1 && (policies.len() == 1 || rules.iter().all(|rule| rule.allow)) {
+                add_list(name, convert_rules(rules, mount)?, now, out)
+            } else {
+                section.add(&format!("{{user, {}}}", quoted(name)), rules)
+            }
+        });
         if let Err(cause) = users.and_then(|()| section.add_general_rules(acl)) {
             out.refuse(&providers.all[*index].file, cause);
         }
     }
-    // A file that ends with `{allow, all}` would get a warning for a further rule.
-    if policies.keys().any(|(acl, _)| acl.is_some()) {
-        text.push_str("\n{deny, all}.\n");
-    }
     out.files.insert(FILE.to_owned(), NewFile { bytes: text.into_bytes(), is_secret: false });
     out.set("acl_file", format!("etc/{FILE}"), None);
-    out.set("acl_nomatch", "deny", None);
+    if acls > 0 {
+        // A back end in front of the file would deny each delivery that the file allows (ADR 0094).
+        out.set("acl_order", "mnesia, file", None);
+    }
+}
+
+fn set_checks(zone: &str, acl: Option<&Acl>, out: &mut Conversion) {
+    let mut set = |name: &str, value: &str| out.set(format!("zone.{zone}.{name}"), value, None);
+    let Some(acl) = acl else { return set("acl_nomatch", "allow") };
+    set("acl_nomatch", "deny");
+    set("acl_read_check", if acl.checks_subscriptions { "both" } else { "delivery" });
+    if !acl.has_shared_subscriptions {
+        set("shared_subscription", "false");
+    }
+}
+
+/// Returns the policy for listeners and gateways that are added later: the ACL of the users who can log in there. `None` if
+/// several ACLs could be meant.
+fn policy_of_node<'a>(
+    conf: &Conf,
+    providers: &Providers,
+    policies: &BTreeMap<Policy<'a>, Vec<&str>>,
+    out: &mut Conversion,
+) -> Option<Policy<'a>> {
+    let mounts = conf.listeners.iter().map(|it| it.options.last("mount_point").map(|line| &line.value));
+    // Rules that have lost a mount point are right only below it. The node has one only if all listeners share it.
+    let has_one_mount = mounts.collect::<BTreeSet<_>>().len() == 1;
+    let main_users = providers.main_users();
+    let of_main_users = providers.of_listeners.iter().filter(|choice| choice.users == main_users);
+    let their_acls: Vec<usize> = of_main_users.filter_map(|choice| choice.acl).collect();
+    let fits = |(acl, mount): &Policy<'_>| match acl {
+        Some(acl) => (their_acls.is_empty() || their_acls.contains(acl)) && (has_one_mount || mount.is_empty()),
+        None => policies.len() == 1,
+    };
+    if let [only] = policies.keys().copied().filter(fits).collect::<Vec<_>>()[..] {
+        return Some(only);
+    }
+    let text = "the listeners have different rules, so a listener or gateway that you add denies all topics until you give it \
+                the zone of an imported listener";
+    out.note(&conf.place, text);
+    None
 }
 
 fn zones_by_policy<'a>(
@@ -80,21 +118,18 @@ fn zones_by_policy<'a>(
     policies
 }
 
-/// Returns the WHO for the clients of some zones; `None` if all listeners have one policy.
-fn zone_matcher(zones: &[&str], policies: usize) -> Option<String> {
-    let each: Vec<String> = zones.iter().map(|zone| format!("{{zone, {}}}", quoted(zone))).collect();
-    (policies > 1).then(|| if let [one] = &each[..] { one.clone() } else { format!("{{'or', [{}]}}", each.join(", ")) })
+/// Returns the WHO for the clients of some zones; `None` if there are none.
+fn zone_matcher<'a>(zones: impl Iterator<Item = &'a &'a str>) -> Option<String> {
+    let mut each: Vec<String> = zones.map(|zone| format!("{{zone, {}}}", quoted(zone))).collect();
+    if each.len() > 1 { Some(format!("{{'or', [{}]}}", each.join(", "))) } else { each.pop() }
 }
 
-fn add_lists(acl: &Acl, mount: &str, now: Epoch, out: &mut Conversion) -> Result<(), String> {
-    for (name, rules) in &acl.users {
-        let rules = convert_rules(rules, mount)?;
-        if !Record::is_acl_list_affordable(name, rules.len()) {
-            return Err(format!("the user {name:?} has too many rules"));
-        }
-        if !rules.is_empty() {
-            out.data.more_records.extend(Record::of_acl_list(Kind::Username, name, &AclList::new(rules, now.0)));
-        }
+fn add_list(name: &str, rules: Vec<AclRule>, now: Epoch, out: &mut Conversion) -> Result<(), String> {
+    if !Record::is_acl_list_affordable(name, rules.len()) {
+        return Err(format!("the user {name:?} has too many rules"));
+    }
+    if !rules.is_empty() {
+        out.data.more_records.extend(Record::of_acl_list(Kind::Username, name, &AclList::new(rules, now.0)));
     }
     Ok(())
 }
@@ -112,16 +147,11 @@ struct Section<'a> {
 
 impl Section<'_> {
     /// Writes the rules of a listener without an ACL. Mosquitto still protects its own topics there.
-    fn allow_everything(&mut self) {
+    fn protect_sys_topics(&mut self) {
         let who = self.who("all");
         self.text.push_str(&format!(
-            "{{allow, {who}, publish, [\"{BRIDGE_STATE}\"]}}.\n{{deny, {who}, publish, [\"$SYS/#\"]}}.\n\
-             {{allow, {who}}}.\n"
+            "{{allow, {who}, publish, [\"{BRIDGE_STATE}\"]}}.\n{{deny, {who}, publish, [\"$SYS/#\"]}}.\n"
         ));
-    }
-
-    fn add_users(&mut self, acl: &Acl) -> Result<(), String> {
-        acl.users.iter().try_for_each(|(name, rules)| self.add(&format!("{{user, {}}}", quoted(name)), rules))
     }
 
     fn add_general_rules(&mut self, acl: &Acl) -> Result<(), String> {

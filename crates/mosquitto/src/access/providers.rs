@@ -1,26 +1,28 @@
 //! The files that decide about access, and the listeners that use each of them.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use mqtt::Epoch;
 
 use super::password_file::{self, Users};
-use super::rule::{Acl, Placeholders};
+use super::rule::Acl;
 use super::{acl_file, dynamic_security};
 use crate::conf::{Conf, Line, Plugin};
 use crate::conversion::{Conversion, Place};
+use crate::version::Version;
 
 /// The plugins that come with Mosquitto: the name of the library, and the option that names its file.
 const PLUGINS: [(&str, &str, Format); 3] = [
     ("mosquitto_dynamic_security", "plugin_opt_config_file", Format::DynamicSecurity),
     ("mosquitto_password_file", "plugin_opt_password_file", Format::Passwords),
-    ("mosquitto_acl_file", "plugin_opt_acl_file", Format::Acl(Placeholders::WholeLevels)),
+    ("mosquitto_acl_file", "plugin_opt_acl_file", Format::Acl(Version::Since2_1)),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
     Passwords,
-    Acl(Placeholders),
+    Acl(Version),
     DynamicSecurity,
 }
 
@@ -54,9 +56,7 @@ impl Providers {
             }
         }
         for (index, listener) in conf.listeners.iter().enumerate() {
-            for (name, format) in
-                [("password_file", Format::Passwords), ("acl_file", Format::Acl(Placeholders::Anywhere))]
-            {
+            for (name, format) in [("password_file", Format::Passwords), ("acl_file", Format::Acl(conf.version))] {
                 uses.extend(conf.access_options(listener).take(name).map(|line| (index, line, format)));
             }
         }
@@ -74,6 +74,12 @@ impl Providers {
         providers
     }
 
+    /// Returns the index of the largest file of users. They become the default group.
+    pub fn main_users(&self) -> Option<usize> {
+        let used = self.of_listeners.iter().filter_map(|choice| choice.users);
+        used.max_by_key(|index| (self.all[*index].users.as_ref().map(Users::len), Reverse(*index)))
+    }
+
     /// Returns the index of the file that a line names, and reads the file if it is new.
     fn load(&mut self, conf: &Conf, line: &Line, format: Format, now: Epoch, out: &mut Conversion) -> Option<usize> {
         let path: PathBuf = conf.path(line);
@@ -84,9 +90,9 @@ impl Providers {
         let file = Place { file: path, line: None };
         let (users, acl) = match format {
             Format::Passwords => (Some(password_file::read(&file, &bytes, now, out)), None),
-            Format::Acl(placeholders) => (None, Some(acl_file::read(&file, &bytes, placeholders, out))),
+            Format::Acl(version) => (None, Some(acl_file::read(&file, &bytes, version, out))),
             Format::DynamicSecurity => {
-                let (users, acl) = dynamic_security::read(&file, &bytes, now, out);
+                let (users, acl) = dynamic_security::read(&file, &bytes, conf.version, now, out);
                 (Some(users), Some(acl))
             }
         };

@@ -9,6 +9,7 @@ use config::text_file;
 use super::options::{self, Scope};
 use super::{Block, Conf, Line, Listener, Plugin, Section, files};
 use crate::conversion::{Conversion, Place};
+use crate::version::Version;
 
 /// The number of faults after which reading ends. A file with more is no configuration.
 const FAULTS_MAX: usize = 20;
@@ -24,6 +25,7 @@ impl Conf {
             bridges: Vec::new(),
             plugins: Vec::new(),
             has_per_listener_settings: false,
+            version: Version::Unknown,
         };
         let mut parser = Parser {
             conf,

@@ -5,7 +5,7 @@ use std::fs;
 use mqtt::Epoch;
 use tempfile::TempDir;
 
-use crate::{Conversion, Finding};
+use crate::{Conversion, Finding, Version};
 
 pub(crate) const NOW: Epoch = Epoch(1_800_000_000_000);
 /// Text in the form of a certificate. The conversion does not decode certificates.
@@ -24,9 +24,13 @@ pub(crate) fn install(files: &[(&str, &str)]) -> TempDir {
 
 /// Converts an installation. Its main file is the one named `mosquitto.conf`.
 pub(crate) fn convert(files: &[(&str, &str)]) -> Conversion {
+    convert_from(Version::Unknown, files)
+}
+
+pub(crate) fn convert_from(version: Version, files: &[(&str, &str)]) -> Conversion {
     let (main, _) = files.iter().find(|(path, _)| path.ends_with("mosquitto.conf")).unwrap();
     let dir = install(files);
-    crate::convert(&dir.path().join(main), NOW)
+    crate::convert(&dir.path().join(main), version, NOW)
 }
 
 pub(crate) fn convert_conf(text: &str) -> Conversion {

@@ -26,7 +26,7 @@ fn a_file_means_the_same_however_it_was_saved() {
         "  listener\t1884 # plain\n  # note\n \t\nmaximum_qos   1 # at least once\n",
     ];
     for text in forms {
-        assert_settings(&convert_conf(text), "zone.port1884.max_qos_allowed = 1");
+        assert_settings(&convert_conf(text), "listener.tcp.port1884.zone = port1884\nmqtt.max_qos_allowed = 1");
     }
 }
 
@@ -139,7 +139,7 @@ fn each_line_without_an_effect_is_reported() {
     let lines: Vec<_> = out.without_effect.iter().filter_map(|finding| finding.place.line).collect();
     assert_eq!(lines, [1, 2, 3, 5, 7]);
     assert_finding(&out.without_effect, "mosquitto.conf:6 replaces it");
-    assert_settings(&out, "zone.port1.max_qos_allowed = 1");
+    assert_settings(&out, "mqtt.max_qos_allowed = 1");
 }
 
 #[test]

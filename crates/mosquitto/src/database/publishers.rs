@@ -19,7 +19,7 @@ pub(super) fn remove_hidden(conf: &Conf, contents: &mut Contents<'_>, place: &Pl
         return;
     }
     let acl = ConvertedAcl::new(out);
-    let denied = contents.messages.iter().filter(|message| message.retain && !may_write(conf, &acl, message, out));
+    let denied = contents.messages.iter().filter(|message| message.retain && !may_write(conf, &acl, message));
     let (hidden, before): (HashSet<_>, _) = (denied.map(|message| message.key).collect(), contents.retained.len());
     contents.retained.retain(|key| !hidden.contains(key));
     let count = before - contents.retained.len();
@@ -34,15 +34,13 @@ pub(super) fn remove_hidden(conf: &Conf, contents: &mut Contents<'_>, place: &Pl
     }
 }
 
-fn may_write(conf: &Conf, acl: &ConvertedAcl, message: &StoredMessage<'_>, out: &Conversion) -> bool {
+fn may_write(conf: &Conf, acl: &ConvertedAcl, message: &StoredMessage<'_>) -> bool {
     // The broker itself has no client id.
     let Some(client_id) = utf8(message.publisher).filter(|id| !id.is_empty()) else { return true };
     let username = utf8(message.username).filter(|name| !name.is_empty());
     let allows = |listener: &Listener| {
-        let has_acl =
-            out.settings.get(&format!("zone.{}.enable_acl", listener.zone)).is_some_and(|it| it.value == "on");
         let is_granted = |topic| acl.allows(&listener.zone, (client_id, username), Operation::PUBLISH, topic);
-        !has_acl || message.topic.strip_prefix(mountpoint(listener)).is_some_and(is_granted)
+        message.topic.strip_prefix(mountpoint(listener)).is_some_and(is_granted)
     };
     let is_port_known = conf.listeners.iter().any(|listener| listener.port == message.port);
     conf.listeners.iter().filter(|listener| !is_port_known || listener.port == message.port).any(allows)

@@ -297,7 +297,7 @@ fn a_retained_message_is_left_out_if_its_publisher_may_not_write_its_topic() {
         let conf = format!("allow_anonymous true\npersistence true\n{lines}\nlistener 1883\n");
         let dir = install(&[("mosquitto.conf", &conf), ("acl", "topic read #\ntopic write a/1\ntopic write a/4\n")]);
         fs::write(dir.path().join("mosquitto.db"), SAMPLES[1]).unwrap();
-        let out = crate::convert(&dir.path().join("mosquitto.conf"), NOW);
+        let out = crate::convert(&dir.path().join("mosquitto.conf"), crate::Version::Unknown, NOW);
         assert_eq!((&*texts(&out.faults), &*retained(&out), queue(&out, "plain").len()), ("", expected, 5));
         assert_eq!(texts(&out.notes).contains("may not write their topics: 1"), expected.len() == 2);
     }

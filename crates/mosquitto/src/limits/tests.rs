@@ -5,13 +5,13 @@ fn the_defaults_of_mosquitto_replace_ours() {
     let out = convert_conf("listener 1\nlistener 2");
     assert_settings(
         &out,
-        "zone.port1.max_packet_size = 0
-         zone.port2.max_packet_size = 0
+        "mqtt.max_packet_size = 0
+         zone.port2.max_packet_size = -
          zone.port1.session_expiry_interval = 4294967295s
          zone.port1.max_session_expiry_interval = -
          zone.port1.max_inflight = 20
-         zone.port1.max_topic_levels = 201
-         zone.port1.max_topic_alias = 10
+         mqtt.max_topic_levels = 201
+         mqtt.max_topic_alias = 10
          zone.port1.mqueue_store_qos0 = false
          retainer.max_payload_size = 0",
     );
@@ -19,12 +19,12 @@ fn the_defaults_of_mosquitto_replace_ours() {
 }
 
 #[test]
-fn each_limit_becomes_a_setting_of_the_zones() {
+fn each_limit_becomes_a_setting_of_the_node_or_the_zones() {
     let cases = [
-        ("max_packet_size 500", "max_packet_size = 500"),
-        ("message_size_limit 1000", "max_packet_size = 5096"),
-        ("message_size_limit 1000\nmax_packet_size 2000", "max_packet_size = 2000"),
-        ("message_size_limit 0", "max_packet_size = 0"),
+        ("max_packet_size 500", "mqtt.max_packet_size = 500"),
+        ("message_size_limit 1000", "mqtt.max_packet_size = 5096"),
+        ("message_size_limit 1000\nmax_packet_size 2000", "mqtt.max_packet_size = 2000"),
+        ("message_size_limit 0", "mqtt.max_packet_size = 0"),
         ("persistent_client_expiration 2m", "session_expiry_interval = 5184000s"),
         ("persistent_client_expiration 1h", "max_session_expiry_interval = 3600s"),
         ("persistent_client_expiration 999y", "session_expiry_interval = 4294967295s"),
@@ -33,11 +33,12 @@ fn each_limit_becomes_a_setting_of_the_zones() {
         ("max_inflight_messages 0", "max_awaiting_rel = 0"),
         ("queue_qos0_messages true", "mqueue_store_qos0 = true"),
         ("upgrade_outgoing_qos true", "upgrade_qos = on"),
-        ("retain_available false", "retain_available = false"),
-        ("clientid_prefixes plant-", "clientid_prefix = plant-"),
+        ("retain_available false", "mqtt.retain_available = false"),
+        ("clientid_prefixes plant-", "mqtt.clientid_prefix = plant-"),
     ];
     for (text, expected) in cases {
-        assert_settings(&convert_conf(text), &format!("zone.port1883.{expected}"));
+        let zone = if expected.starts_with("mqtt.") { "" } else { "zone.port1883." };
+        assert_settings(&convert_conf(text), &format!("{zone}{expected}"));
     }
     assert_finding(&convert_conf("persistent_client_expiration 14").faults, "with one of the units");
 }

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use openssl::error::ErrorStack;
-use openssl::nid::Nid;
 use openssl::stack::Stack;
 use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
@@ -22,7 +21,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::certificates::{add_intermediates, openssl_error_text, read_chain};
 use super::error::TlsError;
 use super::ffi;
-use super::weak::TlsWeaknesses;
+use super::weak::{TlsWeaknesses, has_forgeable_signature};
 
 /// Rules for client certificates.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +30,10 @@ pub struct ClientAuth {
     pub cacertfile: PathBuf,
     /// Number of CA certificates that are trusted, counted from the end of the file; `None`: all.
     pub last: Option<usize>,
+    /// Whether a chain must also lead to a root of the file.
+    pub needs_root: bool,
+    /// Whether the whole chain must be meant for clients, by the rules of OpenSSL.
+    pub has_strict_purpose: bool,
     /// Whether clients without a certificate are refused.
     pub required: bool,
     /// Maximum number of intermediate certificates.
@@ -86,13 +89,14 @@ pub struct Verifier {
 impl ClientAuth {
     pub fn build_verifier(&self) -> Result<Verifier, TlsError> {
         let broken = |why: ErrorStack| TlsError::Config(openssl_error_text(&why));
-        let authorities = self.read_trusted_cas()?;
+        let all = read_chain(&self.cacertfile)?;
+        let authorities = self.select_trusted(all.clone())?;
         let mut store = X509StoreBuilder::new().map_err(broken)?;
-        for authority in &authorities {
+        for authority in if self.needs_root { &all } else { &authorities } {
             store.add_cert(authority.clone()).map_err(broken)?;
         }
-        // Every certificate of the file is trusted, not only roots. `Verifier::check_listener_rules` checks the purpose.
-        let mut flags = X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::TRUSTED_FIRST;
+        let mut flags = X509VerifyFlags::TRUSTED_FIRST;
+        flags.set(X509VerifyFlags::PARTIAL_CHAIN, !self.needs_root);
         // With CRL checks, a client certificate is refused if its issuer has no current CRL.
         flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some());
         let lists = self.revoked.as_ref().map(RevocationLists::load_crls).transpose()?.unwrap_or_default();
@@ -101,14 +105,15 @@ impl ClientAuth {
         }
         let mut param = X509VerifyParam::new().map_err(broken)?;
         param.set_flags(flags).map_err(broken)?;
-        param.set_purpose(X509PurposeId::ANY).map_err(broken)?;
+        // `Verifier::check_listener_rules` checks the purpose of the client's own certificate in any case.
+        let purpose = if self.has_strict_purpose { X509PurposeId::SSL_CLIENT } else { X509PurposeId::ANY };
+        param.set_purpose(purpose).map_err(broken)?;
         param.set_depth(i32::try_from(self.depth).unwrap_or(i32::MAX));
         store.set_param(&param).map_err(broken)?;
         Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists })
     }
 
-    fn read_trusted_cas(&self) -> Result<Vec<X509>, TlsError> {
-        let mut all = read_chain(&self.cacertfile)?;
+    fn select_trusted(&self, mut all: Vec<X509>) -> Result<Vec<X509>, TlsError> {
         if let Some(last) = self.last {
             let skip = all.len().checked_sub(last).ok_or_else(|| TlsError::File {
                 path: self.cacertfile.clone(),
@@ -143,13 +148,15 @@ impl Verifier {
         let (Some(own), Some((_, signed))) = (path.first(), path.split_last()) else {
             return verify_error(sys::X509_V_ERR_UNSPECIFIED);
         };
+        if self.rules.needs_root && !path.iter().any(|it| self.authorities.contains(it)) {
+            return verify_error(sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);
+        }
         // A client proves possession of its key by a signature (RFC 8446 §4.4.2.2).
         let may_sign = own.key_usage().is_none_or(|usage| usage.contains(X509KeyUsage::DIGITAL_SIGNATURE));
         if !may_sign || !self.has_required_usages(own) {
             return verify_error(sys::X509_V_ERR_INVALID_PURPOSE);
         }
-        let hash = |it: &X509| it.signature_algorithm().object().nid().signature_algorithms().map(|it| it.digest);
-        if signed.iter().any(|it| matches!(hash(it), Some(Nid::MD2 | Nid::MD4 | Nid::MD5))) {
+        if has_forgeable_signature(verified) {
             return verify_error(sys::X509_V_ERR_CA_MD_TOO_WEAK);
         }
         for der in signed.iter().filter(|_| self.rules.refuse_weak).filter_map(|it| it.to_der().ok()) {

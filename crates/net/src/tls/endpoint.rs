@@ -4,11 +4,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
+use super::client_auth::ClientAuth;
 use super::error::TlsError;
 use super::pem::{read_chain, read_private_key, read_root_store};
+use super::rustls_verifier::ClientVerifier;
 use super::server_auth::Verifier;
+
+/// Maximum number of intermediate certificates in the chain of a client.
+const INTERMEDIATES_MAX: usize = 10;
 
 /// Files and options of a TLS endpoint, as in the settings.
 #[derive(Clone, Debug, Default)]
@@ -39,20 +45,37 @@ pub fn install_provider() {
 
 /// Returns the TLS configuration of a server.
 pub fn server_config(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
+    let Some(roots) = read_trusted_roots(files)? else {
+        return build_server_config(files, WebPkiClientVerifier::no_client_auth());
+    };
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
+    let verifier = if files.peer_required { verifier } else { verifier.allow_unauthenticated() };
+    build_server_config(files, verifier.build().map_err(TlsError::config)?)
+}
+
+/// Like [`server_config`], but the chain of a client must end at a root. OpenSSL checks it, as `webpki` trusts every certificate
+/// of the file.
+pub fn server_config_for_full_chains(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
+    let Some(cacertfile) = files.cacertfile.clone().filter(|_| files.verify_peer) else { return server_config(files) };
+    let rules = ClientAuth {
+        cacertfile,
+        needs_root: true,
+        has_strict_purpose: true,
+        required: files.peer_required,
+        depth: INTERMEDIATES_MAX,
+        refuse_weak: true,
+        ..ClientAuth::default()
+    };
+    build_server_config(files, Arc::new(ClientVerifier::new(Arc::new(rules.build_verifier()?))))
+}
+
+fn build_server_config(files: &TlsFiles, clients: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, TlsError> {
     let chain = read_chain(&files.certfile)?;
     let key = read_private_key(&files.keyfile)?;
     let builder = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&parse_tls_versions(&files.versions)?)
         .map_err(TlsError::config)?;
-    let builder = match read_trusted_roots(files)? {
-        Some(roots) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
-            let verifier = if files.peer_required { verifier } else { verifier.allow_unauthenticated() };
-            builder.with_client_cert_verifier(verifier.build().map_err(TlsError::config)?)
-        }
-        None => builder.with_no_client_auth(),
-    };
-    let config = builder.with_single_cert(chain, key).map_err(TlsError::config)?;
+    let config = builder.with_client_cert_verifier(clients).with_single_cert(chain, key).map_err(TlsError::config)?;
     Ok(Arc::new(config))
 }
 

@@ -93,6 +93,7 @@ impl ClientCertVerifier for ClientVerifier {
             openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED => CertificateError::Expired,
             openssl_sys::X509_V_ERR_CERT_REVOKED => CertificateError::Revoked,
             openssl_sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+            | openssl_sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT
             | openssl_sys::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
             | openssl_sys::X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN => CertificateError::UnknownIssuer,
             _ => CertificateError::Other(OtherError(Arc::new(refusal))),

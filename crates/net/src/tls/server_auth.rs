@@ -23,6 +23,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::error::TlsError;
 use super::pem;
+use super::weak::has_forgeable_signature;
 
 /// Checks of a server's certificate.
 pub(super) struct ServerCertChecks {
@@ -64,7 +65,11 @@ impl ServerCertChecks {
         }
         let mut context = X509StoreContext::new().map_err(reason)?;
         let outcome = context.init(&self.authorities, own, &chain, |context| {
-            Ok(if context.verify_cert()? { Ok(()) } else { Err(context.error().error_string().to_owned()) })
+            Ok(match context.verify_cert()? {
+                true if has_forgeable_signature(context) => Err("it is signed with MD5 or an older hash".to_owned()),
+                true => Ok(()),
+                false => Err(context.error().error_string().to_owned()),
+            })
         });
         outcome.map_err(reason)?
     }
@@ -156,4 +161,44 @@ impl ServerCertVerifier for Verifier {
 
 fn parse_certificate<'a>(der: &'a CertificateDer<'_>) -> Result<(&'a [u8], X509Certificate<'a>), Error> {
     X509Certificate::from_der(der).map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))
+}
+
+#[cfg(test)]
+mod tests {
+    use openssl::asn1::Asn1Time;
+    use openssl::hash::MessageDigest;
+    use openssl::pkey::PKey;
+    use openssl::rsa::Rsa;
+    use openssl::x509::X509Name;
+    use openssl::x509::extension::BasicConstraints;
+
+    use super::*;
+
+    #[test]
+    fn md5_is_refused_everywhere_but_on_the_trusted_certificate() {
+        let key = PKey::from_rsa(Rsa::generate(2048).unwrap()).unwrap();
+        let name = |text: &str| {
+            let mut name = X509Name::builder().unwrap();
+            name.append_entry_by_nid(Nid::COMMONNAME, text).unwrap();
+            name.build()
+        };
+        for (weak, is_accepted) in [("root", true), ("middle", false), ("server", false)] {
+            let issue = |subject: &str, issuer: &str| {
+                let mut new = X509::builder().unwrap();
+                new.set_version(2).unwrap();
+                new.set_subject_name(&name(subject)).unwrap();
+                new.set_issuer_name(&name(issuer)).unwrap();
+                new.set_not_before(&Asn1Time::from_unix(0).unwrap()).unwrap();
+                new.set_not_after(&Asn1Time::days_from_now(1).unwrap()).unwrap();
+                new.set_pubkey(&key).unwrap();
+                new.append_extension(BasicConstraints::new().ca().build().unwrap()).unwrap();
+                new.sign(&key, if subject == weak { MessageDigest::md5() } else { MessageDigest::sha256() }).unwrap();
+                new.build()
+            };
+            let authorities = build_trust_store(vec![issue("root", "root")]).unwrap();
+            let checks = ServerCertChecks { authorities, name: false };
+            let outcome = checks.verify_chain(&issue("server", "middle"), vec![issue("middle", "root")]);
+            assert_eq!(outcome.is_ok(), is_accepted, "{weak}: {outcome:?}");
+        }
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use openssl::nid::Nid;
+use openssl::x509::X509StoreContextRef;
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA, OID_SIG_DSA_WITH_SHA1, Oid};
 use x509_parser::public_key::PublicKey;
 
@@ -43,6 +45,14 @@ impl TlsWeaknesses {
             (self.key, "an RSA key below 2,048 bits"),
         ]
     }
+}
+
+/// Returns whether a verified chain relies on MD5 or an older hash, which no setting allows. The signature on the trust anchor
+/// itself does not count.
+pub(super) fn has_forgeable_signature(verified: &X509StoreContextRef) -> bool {
+    let signed = verified.chain().into_iter().flat_map(|chain| chain.iter().rev().skip(1));
+    let mut algorithms = signed.filter_map(|it| it.signature_algorithm().object().nid().signature_algorithms());
+    algorithms.any(|it| matches!(it.digest, Nid::MD2 | Nid::MD4 | Nid::MD5))
 }
 
 /// Time of the last warning for each kind of TLS weakness, in milliseconds since 1970.

@@ -188,6 +188,9 @@ pub(super) fn tls_settings(from: &config::ListenerTls, protocol: Protocol) -> Re
         (Some(cacertfile), true) => Some(ClientAuth {
             cacertfile: cacertfile.clone(),
             last: from.partial_chain,
+            // The QUIC of EMQX 5 accepts no partial chain, whatever `partial_chain` is.
+            needs_root: from.needs_root && (from.partial_chain.is_none() || protocol == Protocol::Quic),
+            has_strict_purpose: from.has_strict_purpose,
             required: from.fail_if_no_peer_cert,
             depth: usize::from(from.depth),
             usages: from.ext_key_usage.clone(),

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use mosquitto::Conversion;
+use mosquitto::{Conversion, Version};
 use platform::Clock;
 
 use super::installation::Installation;
@@ -25,7 +25,7 @@ use etc::EtcFiles;
 use report::{Outcome, Report};
 use trial::Trial;
 
-const USAGE: &str = "Usage: emqx import-mosquitto [--yes] [--json] PATH/mosquitto.conf";
+const USAGE: &str = "Usage: emqx import-mosquitto [--yes] [--json] [--from-version 1.6|2.0|2.1] PATH/mosquitto.conf";
 /// Interval of the lines that show that a long step still runs.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -33,6 +33,9 @@ struct Arguments {
     conf: PathBuf,
     is_wanted: bool,
     json: bool,
+    version: Version,
+    /// The command that repeats this import from any directory.
+    command: String,
 }
 
 impl Arguments {
@@ -40,23 +43,33 @@ impl Arguments {
         let has = |option: &str| words.iter().any(|word| word == option);
         let is_option = |word: &str| ["--yes", "--json"].contains(&word);
         let others: Vec<&str> = words.iter().map(String::as_str).filter(|word| !is_option(word)).collect();
-        let conf = match others[..] {
-            [path] if !path.is_empty() && !path.starts_with('-') => Path::new(path),
+        let (path, version) = match others[..] {
+            [path] => (path, None),
+            ["--from-version", version, path] | [path, "--from-version", version] => (path, Some(version)),
             _ => return Err(USAGE.to_owned()),
         };
+        if path.is_empty() || path.starts_with('-') {
+            return Err(USAGE.to_owned());
+        }
+        let option = version.map(|version| format!(" --from-version {version}")).unwrap_or_default();
+        let version = version.map_or(Some(Version::Unknown), Version::parse).ok_or(USAGE)?;
+        let conf = Path::new(path);
         let conf = if conf.is_dir() { conf.join("mosquitto.conf") } else { conf.to_owned() };
-        Ok(Arguments { conf, is_wanted: has("--yes"), json: has("--json") })
+        let source = std::path::absolute(&conf).unwrap_or_else(|_| conf.clone());
+        let command = format!("emqx import-mosquitto --yes{option} {}", source.display());
+        Ok(Arguments { conf, version, command, is_wanted: has("--yes"), json: has("--json") })
     }
 }
 
 /// Executes `emqx import-mosquitto` with these arguments.
 pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
-    let Arguments { conf, is_wanted, json } = match Arguments::parse(words) {
+    let Arguments { conf, is_wanted, json, version, command } = match Arguments::parse(words) {
         Ok(arguments) => arguments,
         Err(why) => return fail(&why),
     };
     // Root reads as root, because the files of Mosquitto belong to another user than the node.
-    let mut conversion = with_progress("Reading the files of Mosquitto", || mosquitto::convert(&conf, Clock::epoch()));
+    let mut conversion =
+        with_progress("Reading the files of Mosquitto", || mosquitto::convert(&conf, version, Clock::epoch()));
     let mut report = Report::new(&install.root, &conf, &mut conversion);
     report.obstacles.extend(write::check_node(install).err());
     let mut files = None;
@@ -71,7 +84,7 @@ pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
         report.outcome = match report.running {
             _ if !is_wanted => Outcome::Ready,
             Some(_) => Outcome::Refused,
-            None => write_all(install, &files, &conversion, &mut report),
+            None => write_all(install, &files, &conversion, &command, &mut report),
         };
     }
     print(&if json { report.json() } else { report.text() });
@@ -92,8 +105,14 @@ fn plan_files(install: &Installation, conversion: &Conversion, report: &mut Repo
     Ok(files)
 }
 
-fn write_all(install: &Installation, files: &EtcFiles, conversion: &Conversion, report: &mut Report) -> Outcome {
-    let staged = match write::stage(install, files, &report.source) {
+fn write_all(
+    install: &Installation,
+    files: &EtcFiles,
+    conversion: &Conversion,
+    command: &str,
+    report: &mut Report,
+) -> Outcome {
+    let staged = match write::stage(install, files, command) {
         Ok(staged) => staged,
         Err(why) => {
             report.obstacles.push(why);

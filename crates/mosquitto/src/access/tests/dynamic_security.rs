@@ -2,12 +2,16 @@ use auth::passwords::verify;
 use serde_json::{Value, json};
 
 use super::{OPEN, assert_verdicts, hash_of, user};
-use crate::Conversion;
-use crate::conf::testing::{assert_finding, assert_settings, convert, texts};
+use crate::conf::testing::{assert_finding, assert_settings, convert_from, texts};
+use crate::{Conversion, Version};
 
 pub(super) fn with_json(text: &str) -> Conversion {
+    from_version(Version::Unknown, text)
+}
+
+fn from_version(version: Version, text: &str) -> Conversion {
     let conf = format!("{OPEN}plugin /usr/lib/mosquitto_dynamic_security.so\nplugin_opt_config_file d.json");
-    convert(&[("mosquitto.conf", &conf), ("d.json", text)])
+    convert_from(version, &[("mosquitto.conf", &conf), ("d.json", text)])
 }
 
 /// Returns a file of 2.0 whose user `u` has one role.
@@ -33,7 +37,7 @@ fn clients_keep_their_passwords_and_ids_unless_they_are_disabled() {
     let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| user(&out, "", name));
     assert!(a.is_some_and(|a| verify(&a.hash, b"pw-mid") && a.client_id.as_deref() == Some("only")));
     assert!(b.is_some_and(|b| verify(&b.hash, b"pw-new")) && c.is_none() && d.is_none());
-    assert_settings(&out, "zone.port1883.acl_read_check = both\nzone.port1883.shared_subscription = false");
+    assert_settings(&out, "acl_read_check = both\nmqtt.shared_subscription = false");
 }
 
 #[test]
@@ -41,7 +45,11 @@ fn the_version_of_the_file_decides_about_placeholders_and_dollar_topics() {
     let mut file = with_role(&[("subscribePattern", "#", true), ("publishClientSend", "%u/#", true)]);
     let verdicts =
         "1883 c u subscribe OLD $SYS/#\n1883 c u write OLD %u/a\n1883 c u write NEW u/a\n1883 c u read no $SYS/a";
-    assert_verdicts(&with_json(&file.to_string()), &verdicts.replace("OLD", "yes").replace("NEW", "no"));
+    for (version, old, new) in
+        [(Version::Before2_1, "yes", "no"), (Version::Since2_1, "no", "yes"), (Version::Unknown, "no", "no")]
+    {
+        assert_verdicts(&from_version(version, &file.to_string()), &verdicts.replace("OLD", old).replace("NEW", new));
+    }
     file["changeIndex"] = json!(1);
     assert_verdicts(&with_json(&file.to_string()), &verdicts.replace("OLD", "no").replace("NEW", "yes"));
 }
@@ -53,10 +61,10 @@ fn shared_subscriptions_are_on_only_if_every_client_had_the_right() {
         file["defaultACLAccess"]["subscribe"] = json!(true);
         with_json(&file.to_string())
     };
-    assert_settings(&with_default(&[]), "zone.port1883.shared_subscription = -");
-    assert_settings(&with_default(&[("subscribePattern", "#", false)]), "zone.port1883.shared_subscription = false");
+    assert_settings(&with_default(&[]), "mqtt.shared_subscription = -");
+    assert_settings(&with_default(&[("subscribePattern", "#", false)]), "mqtt.shared_subscription = false");
     let out = with_json(&with_role(&[("subscribePattern", "$share/g/jobs/#", true)]).to_string());
-    assert_settings(&out, "zone.port1883.shared_subscription = false");
+    assert_settings(&out, "mqtt.shared_subscription = false");
     assert_verdicts(&out, "1883 c u subscribe no jobs/+\n1883 c u subscribe no #");
     assert_finding(&out.notes, "the rights to $share/… are left out");
 }

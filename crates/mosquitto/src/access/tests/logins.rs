@@ -40,18 +40,18 @@ fn a_damaged_password_stops_the_import_and_is_not_shown() {
 
 #[test]
 fn anonymous_clients_get_in_only_where_every_version_admits_them() {
-    for (conf, policy, bypass) in [
-        ("", "true", "true"),
-        ("password_file p", "false", "-"),
-        ("listener 1883", "false", "true"),
-        (OPEN, "true", "true"),
-        ("listener 1883\nallow_anonymous true\npassword_file p", "without_username", "-"),
-        ("allow_anonymous true\nlistener 1883\nlistener_allow_anonymous false", "false", "true"),
+    for (conf, policy) in [
+        ("", "true"),
+        ("password_file p", "false"),
+        ("listener 1883", "false"),
+        (OPEN, "true"),
+        ("listener 1883\nallow_anonymous true\npassword_file p", "without_username"),
+        ("allow_anonymous true\nlistener 1883\nlistener_allow_anonymous false", "false"),
     ] {
         let expected = format!(
-            "allow_anonymous = false
-            zone.port1883.allow_anonymous = {policy}
-            zone.port1883.bypass_auth_plugins = {bypass}"
+            "allow_anonymous = {policy}
+            zone.port1883.allow_anonymous = -
+            zone.port1883.bypass_auth_plugins = -"
         );
         assert_settings(&convert(&[("mosquitto.conf", conf), ("p", PASSWORDS)]), &expected);
     }
@@ -68,12 +68,14 @@ fn a_name_in_the_files_of_two_listeners_is_two_users() {
         ("a", "user mid\ntopic a\npattern pa"),
         ("b", "topic guest\nuser mid\ntopic b\nuser new\ntopic b"),
     ]);
-    assert_settings(&out, "zone.port1.user_group = port1\nzone.port2.user_group = -\nzone.port3.acl_read_check = -");
+    assert_settings(&out, "zone.port1.user_group = port1\nzone.port2.user_group = -\nzone.port3.user_group = port3");
+    assert_settings(&out, "acl_read_check = delivery\nzone.port3.acl_read_check = subscribe");
+    assert_settings(&out, "allow_anonymous = false\nzone.port2.allow_anonymous = -\nzone.port3.allow_anonymous = true");
     assert!(verify(&user(&out, "port1", "mid").unwrap().hash, b"pw-old") && user(&out, "port1", "new").is_none());
     assert!(verify(&user(&out, "", "mid").unwrap().hash, b"pw-mid"));
     let verdicts = "1 c mid write yes a\n1 c mid write no b\n1 c new read yes pa\n1 c - read no guest
         2 c mid write no a\n2 c mid write yes b\n2 c mid read no pa\n2 c - read yes guest
-        3 c mid write yes x\n3 c - read yes $SYS/x\n3 c - write no $SYS/x\n4 c mid write no b";
+        3 c mid write yes x\n3 c - read yes $SYS/x\n3 c - write no $SYS/x\n4 c mid write yes b\n4 c mid write no a";
     assert_verdicts(&out, verdicts);
 }
 
@@ -85,7 +87,7 @@ fn certificates_and_keys_replace_passwords() {
         let expected = format!(
             "listener.ssl.port1.peer_cert_as_username = {part}
             listener.ssl.port1.certificate_is_login = true
-            zone.port1.allow_anonymous = false
+            allow_anonymous = false
             zone.port1.bypass_auth_plugins = true"
         );
         assert_settings(&with(&format!("{tls}require_certificate true\n{option} true")), &expected);

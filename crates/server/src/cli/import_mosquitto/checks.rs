@@ -29,6 +29,9 @@ const SHIPPED_SECRETS: [(&str, &str); 3] = [
     ("management.default_application.secret", "public"),
 ];
 
+/// A line that releases up to 0.4 have shipped. It is not the choice of the operator.
+const FORMERLY_SHIPPED: (&str, &str) = ("stomp.allow_anonymous", "true");
+
 /// Returns the settings of the conversion, and those that make this node as closed as Mosquitto was.
 pub(super) fn wanted_settings(
     install: &Installation,
@@ -92,7 +95,8 @@ pub(super) fn report_lost_settings(before: &Settings, wanted: &WantedSettings, r
     let files = &before.layers.files;
     for (key, value) in files.iter().filter(|(key, _)| etc::is_replaced(key, wanted) && !files.is_as_shipped(key)) {
         let is_wanted = wanted.get(key).is_some_and(|setting| setting.value == value);
-        if let Some((_, origin)) = files.entry(key).filter(|_| !is_wanted && !SHIPPED_SECRETS.contains(&(key, value))) {
+        let is_shipped = SHIPPED_SECRETS.contains(&(key, value)) || (key, value) == FORMERLY_SHIPPED;
+        if let Some((_, origin)) = files.entry(key).filter(|_| !is_wanted && !is_shipped) {
             report.obstacles.push(format!("{origin}: your value of {key} would be lost. {}", remedy(origin)));
         }
     }
@@ -140,7 +144,7 @@ pub(super) fn try_start(trial: &Trial, wanted: &WantedSettings, conversion: &Con
         Err(why) => faults.extend(why.lines().map(str::to_owned)),
     }
     faults.iter().for_each(|why| report.refuse(None, shown(why)));
-    notes.extend(settings.exposures().into_iter().map(|exposure| exposure.text));
+    notes.extend(security::examine_files(&settings).iter().flat_map(security::Report::warnings));
     notes.extend(settings.session_risks());
     report.node_notes.extend(notes.iter().map(|note| shown(note)));
     let describe = |it: &config::Listener| format!("{} on {}", it.full_name(), it.address);

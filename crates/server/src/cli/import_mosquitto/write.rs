@@ -57,7 +57,7 @@ pub(super) struct StagedImport {
 type Owner = Option<(u32, u32)>;
 
 /// Locks the data directory, and writes the new files and the marker. After an error the node is as it was.
-pub(super) fn stage(install: &Installation, files: &EtcFiles, source: &Path) -> Result<StagedImport, String> {
+pub(super) fn stage(install: &Installation, files: &EtcFiles, command: &str) -> Result<StagedImport, String> {
     let (root, data_dir) = (&install.root, &install.data_dir);
     let (lock, mut owner) = lock_data_dir(data_dir)?;
     check_no_data(data_dir)?;
@@ -66,8 +66,6 @@ pub(super) fn stage(install: &Installation, files: &EtcFiles, source: &Path) -> 
         user::become_previous_user(data_dir);
         owner = owner.filter(|_| rustix::process::geteuid().is_root());
     }
-    let source = std::path::absolute(source).unwrap_or_else(|_| source.to_owned());
-    let command = format!("emqx import-mosquitto --yes {}", source.display());
     let mut staged =
         StagedImport { renames: Vec::new(), new_dirs: Vec::new(), data_dir: data_dir.clone(), _lock: lock };
     for (path, bytes, is_secret) in files.contents() {
