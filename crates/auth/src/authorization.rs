@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::access::{AclAnswer, AclSubject, Grant, Operation, Verdict};
+use broker::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, Verdict};
 use config::{HOOK_SOURCE, Zone};
-use connectors::Fault;
 use platform::background::with_cpu_yields;
 
 use crate::access_control::AccessControl;
@@ -47,17 +46,13 @@ impl AccessControl {
             let mut answers = Vec::with_capacity(request.wanted.len());
             for (operation, topic) in &request.wanted {
                 let (who, trail) = (request.subject(None), &mut DecisionTrace::default());
-                let (verdict, has_failed, source) =
-                    access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await;
-                let (operation, topic, source) = (*operation, topic.clone(), source.map(Arc::from));
-                answers.push(AclAnswer { operation, topic, verdict, may_be_cached: !has_failed, source });
+                answers.push(access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await);
             }
             done(answers);
         }));
     }
 
-    /// Asks all ACL sources in their order, back ends too. Returns the verdict, whether it comes from the failure of a
-    /// back end, and the source that has decided.
+    /// Asks all ACL sources in their order, back ends too.
     async fn authorize_with_all_sources(
         &self,
         client: &ClientProfile,
@@ -65,10 +60,18 @@ impl AccessControl {
         operation: Operation,
         topic: &str,
         trail: &mut DecisionTrace<'_>,
-    ) -> (Verdict, bool, Option<&'static str>) {
+    ) -> AclAnswer {
+        let decided = |verdict, failure, source: Option<&str>| AclAnswer {
+            operation,
+            topic: topic.to_owned(),
+            verdict,
+            failure,
+            source: source.map(Arc::from),
+        };
+        let mut failure = None;
         if let Some(verdict) = login_grant_verdict(who, operation, topic) {
             trail.record_step(DecisionSource::Login, Some(verdict), || explain::describe_grant(who));
-            return (verdict, false, None);
+            return decided(verdict, failure, None);
         }
         let sources = self.sources();
         let mut fallback = who.no_match;
@@ -77,7 +80,7 @@ impl AccessControl {
             let (began, decider) = (Instant::now(), Some(sources.name_in_events(source)));
             if matches!(operation, Operation::Receive { .. }) {
                 let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) else { continue };
-                return (verdict, false, decider);
+                return decided(verdict, failure, decider);
             }
             let count = |name: &str, outcome: Outcome<'_>| {
                 if let Some(usage) = sources.acl_usage.get(name).filter(|_| is_real) {
@@ -92,8 +95,8 @@ impl AccessControl {
                 count(HOOK_SOURCE, outcome_of_hook_answer(&ruling));
                 match ruling {
                     HookAnswer::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
-                    HookAnswer::Final(is_allowed) => return (verdict_of(is_allowed), false, decider),
-                    HookAnswer::Failed(_) => return (Verdict::Deny, true, decider),
+                    HookAnswer::Final(is_allowed) => return decided(verdict_of(is_allowed), failure, decider),
+                    HookAnswer::Failed(_) => return decided(Verdict::Deny, Some(AclFailure::Final), decider),
                 }
             }
             let AclSource::BackEnd(number) = source else {
@@ -102,7 +105,7 @@ impl AccessControl {
                     usage.count_outcome(Ok(verdict));
                 }
                 if let Some(verdict) = verdict {
-                    return (verdict, false, decider);
+                    return decided(verdict, failure, decider);
                 }
                 continue;
             };
@@ -120,18 +123,19 @@ impl AccessControl {
                         },
                     });
                     if let Some(verdict) = verdict {
-                        return (verdict, false, decider);
+                        return decided(verdict, failure, decider);
                     }
                 }
                 Err(fault) => {
-                    let is_final = back_end.refuses_bad_answers && matches!(fault, Fault::BadAnswer(_));
+                    let is_final = back_end.is_final(&fault);
                     let verdict = (sources.refuses_on_error || is_final).then_some(Verdict::Deny);
                     trail.record_step(DecisionSource::BackEnd(name), verdict, || {
                         format!("{name} has failed: {}.", fault.reason())
                     });
                     if let Some(verdict) = verdict {
-                        return (verdict, true, decider);
+                        return decided(verdict, Some(AclFailure::Final), decider);
                     }
+                    failure = Some(AclFailure::Skipped);
                 }
             }
         }
@@ -142,7 +146,7 @@ impl AccessControl {
                 describe_verdict(HOOK_SOURCE, fallback)
             });
         }
-        (fallback, false, (fallback != who.no_match).then_some(HOOK_SOURCE))
+        decided(fallback, failure, (fallback != who.no_match).then_some(HOOK_SOURCE))
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
@@ -233,6 +237,7 @@ mod tests {
 
     use broker::access::Access;
     use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+    use connectors::Fault;
     use tokio::runtime::Builder;
 
     use super::*;
@@ -310,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_back_end_decides_about_acl_entries_and_its_failure_denies_them_for_once() {
-        for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, true))] {
+        for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, false))] {
             let access = access(table(), refuses);
             let who = AclSubject { no_match: Verdict::Allow, ..AclSubject::new("c", None, client().peer) };
             assert!(Authorizer::new(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
@@ -323,7 +328,7 @@ mod tests {
             let (sender, answers) = mpsc::channel();
             access.request_acl(request, move |answers| sender.send(answers).expect("the test waits"));
             let answers = answers.recv_timeout(Duration::from_secs(30)).expect("answers");
-            let answers: Vec<_> = answers.into_iter().map(|a| (a.verdict, a.may_be_cached)).collect();
+            let answers: Vec<_> = answers.into_iter().map(|a| (a.verdict, a.failure.is_none())).collect();
             assert_eq!(answers, [(Verdict::Allow, true), (Verdict::Deny, true), (Verdict::Allow, true), failed]);
             assert_eq!(access.back_end_metrics()[0].errors, 1);
         }
@@ -421,10 +426,15 @@ mod tests {
                 assert_eq!(login.await.expect("no panic"), Ok(LoginAnswer::Unknown));
             }
             assert_eq!(table.asked.load(Ordering::Relaxed), 1);
-            for _ in 0..20 {
-                assert!(limiter.authorize(&client(), Operation::PUBLISH, "missing").await.is_err());
+            for host in 0..20 {
+                let client = ClientProfile { peer: ([10, 0, 0, host], 1).into(), ..client() };
+                assert!(limiter.authorize(&client, Operation::PUBLISH, "missing").await.is_err());
             }
             assert_eq!(table.asked.load(Ordering::Relaxed), 1 + 5, "then it has a pause");
+            limiter.set_refuses_on_error(false);
+            assert!(limiter.authorize(&client(), Operation::PUBLISH, "missing").await.is_err());
+            assert_eq!(table.asked.load(Ordering::Relaxed), 1 + 6, "no pause skips a source");
+            limiter.set_refuses_on_error(true);
             assert_eq!(limiter.metrics().down.as_deref(), Some("no such row"));
             let began = tokio::time::Instant::now();
             while limiter.authorize(&client(), Operation::PUBLISH, "yes").await.is_err() {

@@ -87,6 +87,8 @@ reasons! {
     Rejected [delivery_dropped, delivery_dropped_rejected] = "" as "rejected", "dropped, as a gateway or its client has rejected them";
     DeliveryNotAuthorized [delivery_dropped, delivery_dropped_not_authorized] = "" as "delivery_not_authorized",
         "dropped, as the ACL denies them to a subscriber (acl_read_check)";
+    PublisherBanned [delivery_dropped, delivery_dropped_banned] = "" as "publisher_banned",
+        "dropped, as their publisher is banned (recheck_publishers)";
     // A node stands for the client, see `DropReason::is_counted_by_node`.
     NodeQueueFull [] = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
     NodeGone [] = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";

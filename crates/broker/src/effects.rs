@@ -8,6 +8,7 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
+use crate::access::{Operation, WillDropCause, WillQuery};
 use crate::clients::client::ConnId;
 use crate::drops::DropReason;
 use crate::observers::event::{ConnectionEndCause, Event, Profile};
@@ -106,6 +107,28 @@ pub trait NodeEffects {
 
     /// True if this node accepts an offline session or a will of this size that another node wants to hand over.
     fn accepts_offer(&self, bytes: u64) -> bool;
+
+    /// False while the node starts or joins a cluster, and so may lack ACL rules.
+    fn has_complete_acl(&self) -> bool {
+        true
+    }
+
+    /// True if a name or the address of a client is banned.
+    fn is_banned(&self, _client: Profile<'_>) -> bool {
+        false
+    }
+
+    /// True if the client id of a message's publisher is banned.
+    fn is_publisher_banned(&self, _message: &MessageRef<'_>) -> bool {
+        false
+    }
+
+    /// Asks the ACL sources about a will. The driver always answers, later, with [`crate::Shard::will_answered`]. Only a driver
+    /// whose rules have back ends gets this call.
+    fn ask_about_will(&mut self, _query: WillQuery, _client: Profile<'_>, _wanted: Vec<(Operation, String)>) {}
+
+    /// Tells the operator that a will is not published.
+    fn log_dropped_will(&mut self, _will: &MessageRef<'_>, _cause: WillDropCause) {}
 }
 
 /// The sockets of the clients.

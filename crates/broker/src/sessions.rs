@@ -10,7 +10,7 @@
 //! | `connect` | a CONNECT needs its session | `find_session` |
 //! | `connection` | a connection begins or ends; a session ends | `session_opened`, `session_disconnected`, `forget_waiting_conn`, `end_session` |
 //! | `timers`, `steps` | a wait ends | `expire_session`, `expire_session_waits`, `continue_session_step` |
-//! | `changes`, `wills` | a session changes | `session_changed`, `session_subscribed`, `hold_answer`, `set_expiry`, `will_replaced`, `will_rules_changed` |
+//! | `changes`, `wills` | a session changes | `session_changed`, `session_subscribed`, `hold_answer`, `set_expiry`, `will_replaced`, `will_rules_changed`, `will_sources_changed` |
 //! | `packets` | a client acknowledges or pings | `session_acknowledged`, `hold_pingresp` |
 //! | `publish`, `delayed` | a message comes in | `answer_dispatched`, `answer_when_kept`, and the steps for its part in the Raft log |
 //! | `delivery` | a message goes out | `queue_for_later`, `refill_mailbox`, and the steps for its way to a session |
@@ -20,7 +20,7 @@
 //! |---|---|
 //! | `state`, `durability`, `transit`, `step` | the state of a shard, of a client, and of a session that moves |
 //! | `takeover`, `claims`, `ownership`, `owner_checks` | the right of a connection to its client id |
-//! | `queue`, `wills` | the mailbox and the will of a session |
+//! | `queue`, `wills`, `will_rights` | the mailbox and the will of a session; the right to publish that will |
 //! | `bulk`, `evict`, `shortage`, `allowance` | inputs of the driver for many sessions: a stop, an evacuation, a shortage of memory |
 
 mod allowance;
@@ -40,6 +40,7 @@ mod state;
 mod step;
 mod takeover;
 mod transit;
+mod will_rights;
 mod wills;
 
 pub(crate) use calls::changes::{Changed, HeldAnswer};

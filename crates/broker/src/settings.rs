@@ -27,6 +27,8 @@ pub struct Settings {
     pub clears_unseen: bool,
     /// Cache of access decisions; `None`: off (`enable_acl_cache`, `acl_cache_max_size`, `acl_cache_ttl`).
     pub acl_cache: Option<AclCacheRules>,
+    /// True if waiting messages and wills need the present rights of their publisher (`recheck_publishers`).
+    pub rechecks_publishers: bool,
     /// The zones by name, for sessions that are restored from disk or arrive from another node without a connection.
     pub zones: Zones,
 }
@@ -45,6 +47,7 @@ impl Settings {
             retains: retainer.enabled,
             clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
             acl_cache: access.acl_cache,
+            rechecks_publishers: access.rechecks_publishers,
             zones: Zones::new(),
         }
     }

@@ -45,6 +45,7 @@ pub(crate) mod retained_wills;
 mod review;
 mod reviewed;
 mod rewrite;
+mod screening;
 mod send_frames;
 mod subscribe;
 #[cfg(test)]
@@ -102,7 +103,7 @@ pub struct ShardConfig {
 /// The clients of one data thread.
 pub struct Shard {
     pub(crate) settings: Settings,
-    permissions: Permissions,
+    pub(crate) permissions: Permissions,
     pub(crate) rng: Rng,
     pub(crate) clients: Directory,
     pub(crate) subscriptions: Subscriptions,

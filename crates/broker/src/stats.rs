@@ -143,9 +143,11 @@ counters! {
         delivery_dropped_rejected = "delivery.dropped.rejected",
         /// Messages dropped because the ACL denies them to a subscriber.
         delivery_dropped_not_authorized = "delivery.dropped.not_authorized",
+        /// Queued and retained messages withheld because their publisher is banned.
+        delivery_dropped_banned = "delivery.dropped.banned",
         /// Messages that a hook server has refused.
         messages_dropped_intercepted = "messages.dropped.intercepted",
-        /// Wills that the ACL has denied.
+        /// Wills dropped because of the ACL, a failing ACL back end or a ban.
         messages_dropped_will_denied = "messages.dropped.will_denied",
         /// PUBACK packets from clients.
         packets_puback_received = "packets.puback.received",

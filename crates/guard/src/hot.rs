@@ -313,7 +313,6 @@ impl Node {
             zone: Arc::new(zone),
             grant: None,
             proof: None,
-            will_verdict: None,
         };
         self.shard.connect(conn, &connect, info, Now(0), &mut self.effects);
     }

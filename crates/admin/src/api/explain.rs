@@ -223,7 +223,6 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         zone: zone.clone(),
         grant: None,
         proof: None,
-        will_verdict: None,
     };
     steps.push(zone_limits_step(broker::validate_connect(&connect, &info), zone));
     steps

@@ -19,6 +19,7 @@ pub(crate) struct AclCache {
     entries: VecDeque<AclCacheEntry>,
     /// ACL answers of back ends for the current packet. They are used even if the cache is disabled or full.
     awaited: Box<[AclAnswer]>,
+    pub(crate) local: Box<[LocalAnswer]>,
     packet: AuthorizationStage,
     /// Set from the first delivery on, in zones that check deliveries.
     pub(crate) reading: Option<Box<ReadCache>>,
@@ -75,10 +76,27 @@ pub struct AclAnswer {
     pub operation: Operation,
     pub topic: String,
     pub verdict: Verdict,
-    /// False if a back end has failed: the verdict is then used only for the current packet.
-    pub may_be_cached: bool,
+    /// Set if a back end has failed: the verdict is then used only for the current packet.
+    pub failure: Option<AclFailure>,
     /// The name of the source that has decided; `None` if no rule matches.
     pub source: Option<Arc<str>>,
+}
+
+/// The effect of a back end's failure on an [`AclAnswer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AclFailure {
+    /// The later sources have decided.
+    Skipped,
+    /// The failure itself denies the operation.
+    Final,
+}
+
+/// The result of the sources that come before a back end. It holds for one packet, even if its rule is deleted meanwhile.
+#[derive(Debug)]
+pub(crate) struct LocalAnswer {
+    pub(crate) operation: Operation,
+    pub(crate) topic: String,
+    pub(crate) matched: Option<Verdict>,
 }
 
 #[derive(Debug)]
@@ -113,6 +131,7 @@ impl AclCache {
 
     /// Discards the back-end answers for the previous packet, if that packet has been handled.
     pub(crate) fn begin_packet(&mut self) {
+        self.local = Box::default();
         if std::mem::take(&mut self.packet) != AuthorizationStage::Waiting {
             self.awaited = Box::default();
         }
@@ -126,6 +145,11 @@ impl AclCache {
             self.entries.retain(|entry| !is_filter(entry));
             self.entries.shrink_to_fit();
         }
+    }
+
+    /// True if a back end has failed for the current packet.
+    pub(crate) fn has_failure(&self) -> bool {
+        self.awaited.iter().any(|answer| answer.failure.is_some())
     }
 
     pub(crate) fn has_verdicts_for_packet(&self) -> bool {
@@ -143,6 +167,10 @@ impl AclCache {
 
     pub(crate) fn back_end_answer(&self, operation: Operation, topic: &str) -> Option<&AclAnswer> {
         self.awaited.iter().find(|answer| answer.operation == operation && answer.topic == topic)
+    }
+
+    pub(crate) fn local_answer(&self, operation: Operation, topic: &str) -> Option<&LocalAnswer> {
+        self.local.iter().find(|answer| answer.operation == operation && answer.topic == topic)
     }
 
     pub(crate) fn find(&self, operation: Operation, topic: &str, now: Now) -> Option<Verdict> {

@@ -25,6 +25,8 @@ pub struct Grant {
     pub has_own_key: bool,
     /// Common name and subject of the client's certificate. A missing one is empty.
     pub certificate: Option<Box<[String; 2]>>,
+    /// The certificate in base64, if the client has a will and an ACL back end wants it.
+    pub cert_pem: Option<Box<str>>,
     /// The client id that the ACL, bans, messages and events use instead of the real one. Many sessions may share this id.
     pub acts_as: Option<Arc<str>>,
     pub attributes: Attributes,
@@ -68,17 +70,4 @@ impl TokenAcl {
         let matched = self.rules.first_match(who, operation, topic).map(|(_, rule)| rule.verdict);
         matched.or((!self.falls_through).then_some(Verdict::Deny))
     }
-}
-
-/// Returns the ACL checks of a will that the client's login leaves to the sources. There are none if the login denies it.
-pub fn open_will_checks(who: &AclSubject<'_>, operation: Operation, topic: &str) -> Vec<(Operation, String)> {
-    let of_login = |topic: &str| match who.grant? {
-        grant if grant.is_superuser => Some(Verdict::Allow),
-        grant => grant.acl.as_ref()?.verdict_of_rules(who, operation, topic),
-    };
-    let topics = [Some(topic), crate::delayed::target_topic(topic)].into_iter().flatten();
-    if topics.clone().any(|topic| of_login(topic) == Some(Verdict::Deny)) {
-        return Vec::new();
-    }
-    topics.filter(|topic| of_login(topic).is_none()).map(|topic| (operation, topic.to_owned())).collect()
 }

@@ -9,18 +9,21 @@ pub(crate) mod mountpoint;
 pub(crate) mod permissions;
 mod read_rules;
 pub mod rules;
+mod will_query;
 
 use config::PlaceholderRules;
 use config::template::Placeholder;
 use mqtt::topic::ParsedFilter;
 
 pub use attributes::{AttributeError, Attributes};
-pub use cache::{AclAnswer, CachedAnswer};
+pub use cache::{AclAnswer, AclFailure, CachedAnswer};
 pub(crate) use cache::{AclCache, AuthorizationStage};
 pub use config::{ReadCheck, Verdict};
-pub use grant::{Grant, TokenAcl, open_will_checks};
+pub use grant::{Grant, TokenAcl};
 pub use mqtt::QoS;
 pub use read_rules::ReadRules;
+pub(crate) use will_query::WillQueryKind;
+pub use will_query::{WillDropCause, WillQuery};
 
 /// An operation that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -137,6 +140,13 @@ impl<'a> AclSubject<'a> {
         !(value.is_empty() || value.contains(['+', '#']) || selects_system_topics)
             && (self.placeholders.allows_slashes || !has_client_slash())
     }
+}
+
+/// Says whether the ACL has ended subscriptions of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SessionRights {
+    Kept,
+    Reduced,
 }
 
 /// The origin of an ACL verdict.

@@ -3,12 +3,14 @@
 
 use std::ops::Range;
 
-use config::AclCacheRules;
+use config::{AclCacheRules, ReadCheck};
 use mqtt::{Epoch, Now, QoS};
 
-use crate::access::cache::{KnownReads, ReadCache};
+use crate::access::cache::{KnownReads, LocalAnswer, ReadCache};
 use crate::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, ReadRules, Verdict};
 use crate::clients::client::Client;
+use crate::clients::will::{Will, WillPermission};
+use crate::settings::Settings;
 use crate::stats::Stats;
 
 /// Maximum number of clients whose subscriptions are checked again in one turn of the event loop.
@@ -109,10 +111,13 @@ impl Permissions {
         let (verdict, may_be_cached) = match awaited {
             Some(answer) => {
                 count_match(answer.source.is_some().then_some(answer.verdict), stats);
-                (answer.verdict, answer.may_be_cached)
+                (answer.verdict, answer.failure.is_none())
             }
             None => {
-                let matched = self.rules.check_and_count(&client.acl_subject(), operation, topic);
+                let matched = match client.acl_cache.as_ref().and_then(|cache| cache.local_answer(operation, topic)) {
+                    Some(answer) => answer.matched,
+                    None => self.rules.check_and_count(&client.acl_subject(), operation, topic),
+                };
                 count_match(matched, stats);
                 // Cache no subscribe verdict for a gateway's device: it subscribes once, and the entry takes 1/6 of its memory.
                 let may_be_cached = client.info.listener.gateway.is_none() || operation.is_publish();
@@ -229,15 +234,124 @@ impl Permissions {
         }
     }
 
-    /// True if [`Permissions::check`] has to wait for a back end. Call [`Permissions::refresh_verdicts`] first.
-    pub(crate) fn needs_back_end(&self, client: &Client, operation: Operation, topic: &str, now: Now) -> bool {
+    /// True if [`Permissions::check`] need not read the rules. Call [`Permissions::refresh_verdicts`] first.
+    pub(crate) fn is_known(&self, client: &Client, operation: Operation, topic: &str, now: Now) -> bool {
         let is_known = |cache: &AclCache| {
             cache.back_end_answer(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
         };
+        !client.zone.enable_acl
+            || client.verdicts.for_operation(operation).is_some()
+            || client.acl_cache.as_deref().is_some_and(is_known)
+    }
+
+    /// Makes the checks of a packet that need no back end, and keeps their results for [`Permissions::check`]. Returns the
+    /// checks if another thread has changed the rules meanwhile, so that all sources have to be asked.
+    pub(crate) fn answer_locally(
+        &self,
+        client: &mut Client,
+        checks: Vec<(Operation, String)>,
+    ) -> Vec<(Operation, String)> {
+        let answer = |(operation, topic): (Operation, String)| {
+            let matched = self.rules.check_and_count(&client.acl_subject(), operation, &topic);
+            LocalAnswer { operation, topic, matched }
+        };
+        let answers: Vec<_> = checks.into_iter().map(answer).collect();
+        if !answers.iter().all(|it| self.is_still_local(client, it.operation, &it.topic)) {
+            return answers.into_iter().map(|it| (it.operation, it.topic)).collect();
+        }
+        client.acl_cache.get_or_insert_default().local = answers.into();
+        Vec::new()
+    }
+
+    /// Checks an operation outside a packet. Returns `None` if a back end would have to be asked.
+    pub(crate) fn check_locally(
+        &self,
+        client: &mut Client,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+        stats: &mut Stats,
+    ) -> Option<Verdict> {
+        loop {
+            self.refresh_verdicts(client);
+            let answer = client.acl_cache.as_ref().and_then(|cache| cache.back_end_answer(operation, topic));
+            let has_failed = answer.is_some_and(|answer| answer.failure.is_some());
+            let (version, is_known) = (client.verdicts.version, self.is_known(client, operation, topic, now));
+            if (has_failed || !is_known) && self.depends_on_back_end(client, operation, topic) {
+                return None;
+            }
+            let verdict = self.check(client, operation, topic, now, stats);
+            if client.verdicts.version == version && (is_known || self.is_still_local(client, operation, topic)) {
+                return Some(verdict);
+            }
+            client.acl_cache = None;
+        }
+    }
+
+    /// False if the deciding rule may have been missing during a check. The version alone cannot tell, as it changes a
+    /// moment after the rules.
+    fn is_still_local(&self, client: &Client, operation: Operation, topic: &str) -> bool {
+        !self.depends_on_back_end(client, operation, topic) && client.verdicts.is_for_version(self.rules.version())
+    }
+
+    /// True if the rules of this node deny a subscription to exactly this topic, which is named with the mountpoint.
+    pub(crate) fn denies_subscription(&self, client: &Client, topic: &str, qos: QoS) -> bool {
+        let (operation, topic) = (Operation::Subscribe { qos }, client.strip_mountpoint(topic));
         client.zone.enable_acl
-            && client.verdicts.for_operation(operation).is_none()
-            && !client.acl_cache.as_deref().is_some_and(is_known)
-            && self.rules.needs_back_end(&client.acl_subject(), operation, topic)
+            && client.zone.acl_read_check == ReadCheck::Subscribe
+            && self.rules.check_permission(&client.acl_subject(), operation, topic) == Verdict::Deny
+            && !self.depends_on_back_end(client, operation, topic)
+    }
+
+    /// Returns the checks of a will that back ends decide.
+    pub(crate) fn remote_checks_of(
+        &self,
+        will: &Will,
+        client: &Client,
+        settings: &Settings,
+    ) -> Vec<(Operation, String)> {
+        let checks = will.acl_checks(client.mountpoint(), settings.delayed);
+        let remote = checks.filter(|(operation, topic)| self.depends_on_back_end(client, *operation, topic));
+        remote.map(|(operation, topic)| (operation, topic.to_owned())).collect()
+    }
+
+    /// The verdict on a will by the present rules; `None` if back ends decide.
+    pub(crate) fn judge_will(
+        &self,
+        will: &Will,
+        client: &mut Client,
+        settings: &Settings,
+        now: Now,
+        stats: &mut Stats,
+    ) -> Option<Verdict> {
+        let mut result = Some(Verdict::Allow);
+        for (operation, topic) in will.acl_checks(client.mountpoint(), settings.delayed) {
+            let is_local = !self.depends_on_back_end(client, operation, topic);
+            match is_local.then(|| self.check_locally(client, operation, topic, now, stats)).flatten() {
+                Some(Verdict::Deny) => return Some(Verdict::Deny),
+                Some(Verdict::Allow) => {}
+                None => result = None,
+            }
+        }
+        result
+    }
+
+    /// Like [`Permissions::judge_will`], but an earlier answer counts.
+    pub(crate) fn last_will_verdict(
+        &self,
+        will: &Will,
+        client: &mut Client,
+        settings: &Settings,
+        now: Now,
+        stats: &mut Stats,
+    ) -> Option<Verdict> {
+        let mut by_rules = || self.judge_will(will, client, settings, now, stats);
+        match will.permission {
+            WillPermission::Granted => Some(Verdict::Allow),
+            WillPermission::Answered(Verdict::Deny) => Some(Verdict::Deny),
+            WillPermission::Answered(Verdict::Allow) | WillPermission::Restored => by_rules().or(Some(Verdict::Allow)),
+            WillPermission::Unasked | WillPermission::Open => by_rules(),
+        }
     }
 
     /// True if a back end decides about the operation, even if its answer is cached now.

@@ -78,6 +78,8 @@ pub(crate) struct LoginAttributes {
     pub(crate) username: Option<Box<str>>,
     /// The mountpoint for this client.
     pub(crate) mount: Option<Box<str>>,
+    /// True if the mountpoint came from the login, and not from the zone alone.
+    pub(crate) is_mount_granted: bool,
     /// Permissions and attributes from the client's authentication.
     pub(crate) grant: Option<Arc<Grant>>,
 }
@@ -244,6 +246,15 @@ impl Client {
     #[inline]
     pub(crate) fn grant(&self) -> Option<&Grant> {
         self.names.as_ref()?.grant.as_deref()
+    }
+
+    pub(crate) fn is_mount_granted(&self) -> bool {
+        self.names.as_ref().is_some_and(|names| names.is_mount_granted)
+    }
+
+    /// False for a restored or moved session whose login had more than the names that a session stores.
+    pub(crate) fn has_known_login(&self) -> bool {
+        self.serial > 0 || self.grant().is_some()
     }
 
     /// The time at which the client's login expires.

@@ -15,7 +15,7 @@ pub(crate) struct OwnerIdentity<'a> {
     listener: &'a str,
     username: Option<&'a str>,
     mount: &'a str,
-    /// True if the mountpoint came from authentication, not from the zone. A stored session does not record this.
+    /// True if the mountpoint came from authentication, not from the zone. The Raft log has it in `listener` instead.
     is_mount_granted: bool,
     /// True if the client has proved its user name: by a password of its own, if it is the client of a gateway.
     is_authenticated: bool,
@@ -103,7 +103,7 @@ impl<'a> OwnerIdentity<'a> {
             listener: &listener.id,
             username: names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty()),
             mount: names.and_then(|names| names.mount.as_deref()).unwrap_or_default(),
-            is_mount_granted: grant.is_some_and(|grant| grant.mountpoint.is_some()),
+            is_mount_granted: names.is_some_and(|names| names.is_mount_granted),
             is_authenticated: if listener.gateway.is_some() { has_password } else { is_verified },
             is_anonymous_device: listener.gateway.is_some_and(is_anonymous),
         }
@@ -162,7 +162,10 @@ impl<'a> Claimant<'a> {
             || names.username == owner.username || (names.protocol() == owner.protocol() && names.has_shared_login());
         // The same user name on the same listener counts as the same tenant, even if the zone's mountpoint has changed.
         let is_same_tenant = names.mount == owner.mount
-            || (!names.is_mount_granted && names.listener == owner.listener && has_same_name());
+            || (!names.is_mount_granted
+                && !owner.is_mount_granted
+                && names.listener == owner.listener
+                && has_same_name());
         let is_same_user = || is_same_tenant && has_same_name();
         match restriction {
             TakeoverRestriction::None if is_same_tenant => TakeoverDecision::Admit,

@@ -1,7 +1,7 @@
 //! The data of a CONNECT. It is copied from the packet, as the session may have to come from another node before the client
 //! is answered.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
@@ -11,7 +11,7 @@ use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, Now, Reason};
 
 use crate::access::mountpoint::fill_percent_forms;
-use crate::access::{AclSubject, Grant, Verdict};
+use crate::access::{AclSubject, Grant};
 use crate::clients::client::{ConnId, LatestConnection, LoginAttributes, NEVER};
 use crate::clients::counts::Counts;
 use crate::clients::endpoint::Endpoint;
@@ -35,8 +35,6 @@ pub struct ConnInfo {
     pub grant: Option<Arc<Grant>>,
     /// The final authentication data for the CONNACK, if the client has authenticated with AUTH packets.
     pub proof: Option<Box<[u8]>>,
-    /// The ACL verdict for the will, if back ends decide it. The cell is filled when they answer.
-    pub will_verdict: Option<Arc<OnceLock<Verdict>>>,
 }
 
 /// A connection with a valid CONNECT, and everything that its shard needs of the packet.
@@ -159,8 +157,9 @@ impl PendingConn {
             Some(fill_percent_forms(mount, &client).into())
         });
         let grant = self.info.grant.clone();
+        let is_mount_granted = grant.as_ref().is_some_and(|grant| grant.mountpoint.is_some());
         let is_some = mount.is_some() || self.username().is_some() || grant.is_some();
-        is_some.then(|| LoginAttributes { username: self.username().map(Into::into), mount, grant })
+        is_some.then(|| LoginAttributes { username: self.username().map(Into::into), mount, is_mount_granted, grant })
     }
 
     /// The connection details that operators see, for a session that begins at `epoch`.
@@ -188,6 +187,6 @@ impl PendingConn {
     /// The will as a message, with the client's mountpoint before its topic.
     pub(crate) fn will(&self, mount: &str, created: Epoch) -> Option<Will> {
         let will = self.connect.as_connect().will?;
-        Some(Will { verdict: self.info.will_verdict.clone(), ..Will::new(&will, mount, &self.info.client_id, created) })
+        Some(Will::new(&will, mount, &self.info.client_id, created))
     }
 }

@@ -1,13 +1,11 @@
 //! A will and its timestamp, which is always the time at which its connection has ended (ADR 0062).
 
-use std::sync::{Arc, OnceLock};
-
 use cluster::Stamp;
 use consensus::{Blob, NodeKey};
 use mqtt::message::is_forwarded;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 
-use crate::access::Verdict;
+use crate::access::{Operation, Verdict};
 
 /// Flags for the kind of [`ConnectionEnd`], in the upper bits of the 48-bit time field of a message.
 const SEEN: u64 = 1 << 47;
@@ -27,8 +25,25 @@ pub(crate) struct Will {
     pub(crate) message: Message,
     /// The will delay in seconds.
     pub(crate) delay: u32,
-    /// The ACL verdict for the will topic, if back ends are asked. The will must not be published before the verdict is set.
-    pub(crate) verdict: Option<Arc<OnceLock<Verdict>>>,
+    pub(crate) permission: WillPermission,
+    /// True if a change of the rules has taken the will out of its replicated session.
+    pub(crate) is_withdrawn: bool,
+    /// The number of the only question to back ends whose answer counts; 0 if there is none.
+    pub(crate) query: u64,
+}
+
+/// The known part of a will's right to be published (ADR 0102).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WillPermission {
+    /// No back end had to be asked so far.
+    Unasked,
+    /// Back ends decide, and have not answered yet. A failure is no answer.
+    Open,
+    Answered(Verdict),
+    /// The will comes from a disk or a peer, where no back end objected.
+    Restored,
+    /// The whole ACL has allowed the will, while the login of its client was known.
+    Granted,
 }
 
 /// The time at which the connection of a will has ended, as far as it is known.
@@ -65,12 +80,28 @@ impl Will {
             expiry,
             publisher: client_id.as_bytes(),
         };
-        Will { message: message.to_message(), delay, verdict: None }
+        Will::from_parts(message.to_message(), delay, WillPermission::Unasked)
     }
 
-    /// True if the ACL back ends have allowed the will. `None` if no back end is asked.
-    pub(crate) fn is_allowed(&self) -> Option<bool> {
-        self.verdict.as_ref().map(|verdict| verdict.get() == Some(&Verdict::Allow))
+    pub(crate) fn from_parts(message: Message, delay: u32, permission: WillPermission) -> Will {
+        Will { message, delay, permission, is_withdrawn: false, query: 0 }
+    }
+
+    /// True if back ends decide about the will, and have not allowed it.
+    pub(crate) fn lacks_consent(&self) -> bool {
+        matches!(self.permission, WillPermission::Open | WillPermission::Answered(Verdict::Deny))
+    }
+
+    /// The operations that the ACL has to allow. Where messages can be delayed, the topic after the delay counts too.
+    pub(crate) fn acl_checks<'a>(
+        &'a self,
+        mount: &str,
+        can_delay: bool,
+    ) -> impl Iterator<Item = (Operation, &'a str)> + use<'a> {
+        let MessageRef { topic, qos, retain, .. } = self.message.view();
+        let topic = topic.strip_prefix(mount).unwrap_or(topic);
+        let target = crate::delayed::target_topic(topic).filter(|_| can_delay);
+        std::iter::once(topic).chain(target).map(move |topic| (Operation::Publish { qos, retain }, topic))
     }
 }
 

@@ -33,6 +33,11 @@ impl<'a> Profile<'a> {
         self.0.zone.enable_acl.then(|| self.0.acl_subject())
     }
 
+    /// The client's zone.
+    pub fn zone(self) -> &'a Arc<Zone> {
+        &self.0.zone
+    }
+
     /// False if the client is disconnected and only its session remains.
     pub fn is_connected(self) -> bool {
         self.0.is_connected()
@@ -104,6 +109,7 @@ impl OwnedProfile {
         let names = LoginAttributes {
             username: identity.username.map(Into::into),
             mount: Some(mountpoint.into()),
+            is_mount_granted: false,
             grant: None,
         };
         OwnedProfile::from_parts(identity.client_id.into(), ZONE.clone(), info, Some(Box::new(names)))

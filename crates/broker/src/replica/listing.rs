@@ -161,6 +161,16 @@ impl Replicas {
         groups.filter_map(|group| Some(self.seat_mut(group)?.end_offline_sessions(ids))).flatten().collect()
     }
 
+    /// Proposes to remove the waiting wills of banned clients, which the end of their sessions would publish. Returns the wills.
+    pub fn withdraw_banned_wills(
+        &mut self,
+        id: Option<&str>,
+        matches: impl Fn(&ClientIdentity<'_>) -> bool,
+    ) -> Vec<mqtt::Message> {
+        let groups = self.groups().iter();
+        groups.filter_map(|group| Some(self.seat_mut(group)?.withdraw_banned_wills(id, &matches))).flatten().collect()
+    }
+
     pub fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
         for group in self.groups().iter() {
             self.seat_mut(group).into_iter().for_each(|seat| seat.end_banned_sessions(id, &matches));
@@ -255,7 +265,7 @@ impl Replica {
             username: facts.username.map(str::to_owned),
             protocol,
             peer: facts.peer,
-            listener: facts.listener.to_owned(),
+            listener: facts.listener_id().to_owned(),
             zone: facts.zone.to_owned(),
             mountpoint: facts.mount.to_owned(),
             grant: None,
@@ -324,20 +334,40 @@ impl Replica {
 
     fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
         let ids: Vec<_> = ids.iter().filter(|id| self.find_listed_session(id).is_some()).cloned().collect();
-        for some in ids.chunks(ENDS_A_PROPOSAL) {
-            let mut requests = Vec::new();
-            some.iter().for_each(|id| codec::put(&mut requests, &Request::Absent(id, SessionUpdate::End)));
-            self.group.propose(ProposalOrigin::Replica, requests);
-        }
+        self.propose_for_each(&ids, || SessionUpdate::End);
         ids
     }
 
+    fn propose_for_each(&mut self, ids: &[Arc<str>], change: impl Fn() -> SessionUpdate<'static>) {
+        for some in ids.chunks(ENDS_A_PROPOSAL) {
+            let mut requests = Vec::new();
+            some.iter().for_each(|id| codec::put(&mut requests, &Request::Absent(id, change())));
+            self.group.propose(ProposalOrigin::Replica, requests);
+        }
+    }
+
+    fn withdraw_banned_wills(
+        &mut self,
+        id: Option<&str>,
+        matches: impl Fn(&ClientIdentity<'_>) -> bool,
+    ) -> Vec<mqtt::Message> {
+        let with_will =
+            |id: Arc<str>| Some((self.find_listed_session(&id)?.session.will.as_ref()?.message.0.clone(), id));
+        let (wills, ids): (Vec<_>, Vec<_>) = self.banned_ids(id, matches).into_iter().filter_map(with_will).unzip();
+        self.propose_for_each(&ids, || SessionUpdate::Will(None));
+        wills
+    }
+
     fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
+        self.end_offline_sessions(&self.banned_ids(id, matches));
+    }
+
+    fn banned_ids(&self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) -> Vec<Arc<str>> {
         let all = id.is_none().then(|| 0..self.sessions().table.pages.slot_end());
         let listed = all.into_iter().flatten().filter_map(|slot| self.listed_session_at(slot));
         let listed = listed.chain(id.and_then(|id| self.find_listed_session(id)));
         let banned = listed.filter(|listed| listed.facts.can_be_banned && matches(&listed.list_fields().identity));
-        self.end_offline_sessions(&banned.map(|listed| listed.into_index_entry().0).collect::<Vec<_>>());
+        banned.map(|listed| listed.into_index_entry().0).collect()
     }
 
     fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {

@@ -413,6 +413,7 @@ pub(crate) struct ConnectionFacts<'a> {
     pub keepalive: u16,
     pub connected_at: u64,
     pub peer: SocketAddr,
+    /// The id of the listener, and [`GRANTED_MOUNT_MARK`] if the mountpoint came from the login.
     pub listener: &'a str,
     pub zone: &'a str,
     pub username: Option<&'a str>,
@@ -440,6 +441,16 @@ pub(crate) struct ConnectionFacts<'a> {
     /// The encoded [`crate::access::ReadRules`] of an absent client, or nothing. Used from state machine version 3 on.
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub read_rules: Raw<'a>,
+}
+
+/// Ends [`ConnectionFacts::listener`]. A session stays with another mountpoint only at the same listener, so replicas of release
+/// 0.4 come to the same decision without knowing this mark (ADR 0103).
+pub(crate) const GRANTED_MOUNT_MARK: char = ' ';
+
+impl<'a> ConnectionFacts<'a> {
+    pub fn listener_id(&self) -> &'a str {
+        self.listener.trim_end_matches(GRANTED_MOUNT_MARK)
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

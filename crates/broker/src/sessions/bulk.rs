@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use mqtt::{Now, Reason};
 
+use crate::access::WillDropCause;
 use crate::clients::client::{Client, ConnId, State};
 use crate::clients::info::ClientIdentity;
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
@@ -18,6 +19,7 @@ impl Shard {
     pub fn drain(&mut self, now: Now, fx: &mut impl Effects) {
         self.is_stopping = true;
         self.refuse_owner_checks(|_| true, Reason::ServerUnavailable, fx);
+        self.settle_due_wills(now, fx);
         let slots = self.clients.slots();
         for slot in &slots {
             self.disconnect_for_shutdown(*slot, ConnectionEndCause::Stopping, now, fx);
@@ -65,6 +67,7 @@ impl Shard {
                 self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Stopping.name()), now, fx);
             }
         }
+        self.settle_due_wills(now, fx);
     }
 
     /// Reports the messages that are lost with a session as dropped. Messages of shared groups go to other members instead.
@@ -125,6 +128,13 @@ impl Shard {
                 let id = client.id.clone();
                 self.kick(&id, now, fx);
             }
+        }
+    }
+
+    /// Drops the wills that wait in the replicated sessions of banned clients, if `recheck_publishers` is on.
+    pub fn drop_banned_wills(&mut self, withdraw: impl FnOnce() -> Vec<mqtt::Message>, fx: &mut impl Effects) {
+        if self.settings.rechecks_publishers {
+            withdraw().iter().for_each(|will| self.drop_will(None, will, WillDropCause::Banned, fx));
         }
     }
 

@@ -8,6 +8,7 @@ use config::Zone;
 use mqtt::Now;
 
 use crate::clients::client::{Client, NEVER, State};
+use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::sessions::local::session_log::{LogEntry, StoredSession};
 use crate::shard::Shard;
@@ -46,6 +47,9 @@ impl Shard {
         let inflight = self.restore_session_snapshot(slot, session, now, fx);
         // No message from before the restart is still in flight, so nothing needs deduplication.
         self.sessions.dedup.forget(slot);
+        if let Some(will) = self.clients[slot].will.as_mut().filter(|_| header.will_lacks_consent) {
+            will.permission = WillPermission::Open;
+        }
         if self.clients[slot].will.is_some() {
             // A crash has ended the connection. Give the will its timestamp now, before this node gets a later retained
             // message for the will's topic.

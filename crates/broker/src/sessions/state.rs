@@ -17,6 +17,7 @@ use crate::sessions::local::session_log::SessionLog;
 use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
+use crate::sessions::will_rights::checks::WillChecks;
 use crate::stats::Gauges;
 
 /// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
@@ -29,6 +30,7 @@ pub(crate) struct ShardSessions {
     pub(super) dedup: MigrationDedup,
     pub(super) pushes: SessionPush,
     pub(super) held_wills: HeldWills,
+    pub(super) will_checks: WillChecks,
     pub(super) owner_checks: OwnerChecks,
     /// Bytes buffered for each unreachable peer that have not been reported to [`super::handoff::holders`] yet.
     pub(super) unreported_bytes: BTreeMap<Destination, usize>,
@@ -50,6 +52,7 @@ impl ShardSessions {
             dedup: MigrationDedup::default(),
             pushes: SessionPush::default(),
             held_wills: HeldWills::default(),
+            will_checks: WillChecks::default(),
             owner_checks: OwnerChecks::default(),
             unreported_bytes: BTreeMap::new(),
             spared: BTreeMap::new(),
@@ -61,7 +64,8 @@ impl ShardSessions {
     #[inline]
     pub(crate) fn wake_at(&self) -> Option<Now> {
         let of_log = earlier(self.outbox.wake_at(), self.relays.wake_at());
-        earlier(of_log, earlier(self.held_wills.wake_at(), self.owner_checks.wake_at()))
+        let of_wills = earlier(self.held_wills.wake_at(), self.will_checks.wake_at());
+        earlier(of_log, earlier(of_wills, self.owner_checks.wake_at()))
     }
 
     /// The gauges of the session log. All others are 0.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 use mqtt::{MessageRef, Now};
 
+use crate::access::WillDropCause;
 use crate::clients::client::Client;
 use crate::clients::will::{ConnectionEnd, Will, writer_node};
 use crate::drops::DropReason;
@@ -169,17 +170,6 @@ impl Shard {
 
 /// Publication of wills.
 impl Shard {
-    /// Publishes the wills of evicted clients that are due at `until`.
-    pub(super) fn publish_held_wills(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
-        while let Some((client, held)) = self.sessions.held_wills.take_due(until) {
-            let Some(mut header) = SessionHeader::decode(&held.header) else { continue };
-            let Some((message, delay)) = header.will.take() else { continue };
-            let owner = Client::from_stored_header(client.to_string(), &header, self.settings.zone(&header.zone));
-            let will = Will { message, delay, verdict: None };
-            self.publish_will(&will, &client, self.will_owner_for_events(&will, &owner), now, fx);
-        }
-    }
-
     /// Publishes a will. Its message is created now, and its expiry counts from here. [MQTT-3.1.3-9]
     pub(super) fn publish_will(
         &mut self,
@@ -241,6 +231,12 @@ impl Shard {
     pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
         let LoggedWill { message: ref whole, is_presumed, is_in_charge, .. } = will;
         let message = whole.view();
+        if self.settings.rechecks_publishers && fx.is_publisher_banned(&message) {
+            if is_in_charge {
+                self.drop_will(None, whole, WillDropCause::Banned, fx);
+            }
+            return;
+        }
         // A peer that this process has never reached does not count as unreachable, so check `is_presumed` too.
         if self.sessions.registry.has_unreachable_peer() || is_presumed {
             // The Raft log closes only the connection that it considers lost. A newer retained message may come from another

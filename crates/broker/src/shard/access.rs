@@ -1,21 +1,18 @@
 //! Checks of permissions: for packets, for wills, and for subscriptions after a change of the rules.
 
-use std::sync::Arc;
-
 use config::ReadCheck;
-use mqtt::{Now, Packet};
+use mqtt::{Message, MessageRef, Now, Packet};
 
 use super::{Shard, check_filter};
 use crate::access::{
-    Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, is_checked_at_subscribe,
-    open_will_checks,
+    Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, WillDropCause,
+    is_checked_at_subscribe,
 };
 use crate::clients::client::{Client, ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
-use crate::sessions::Changed;
 
 impl Shard {
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
@@ -102,11 +99,10 @@ impl Shard {
         now: Now,
         fx: &impl Effects,
     ) -> bool {
-        self.permissions.refresh_verdicts(&mut self.clients[slot]);
-        self.clients[slot].zone.acl_read_check == ReadCheck::Delivery
-            || self.permissions.needs_back_end(&self.clients[slot], operation, filter, now)
-            || fx.is_server_made_filter(filter, Profile(&self.clients[slot]).into())
-            || self.check_acl(slot, operation, filter, now) == Verdict::Allow
+        let client = &mut self.clients[slot];
+        client.zone.acl_read_check == ReadCheck::Delivery
+            || fx.is_server_made_filter(filter, Profile(client).into())
+            || self.permissions.check_locally(client, operation, filter, now, &mut self.stats) != Some(Verdict::Deny)
     }
 
     /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
@@ -144,16 +140,21 @@ impl Shard {
             cache.begin_packet();
         }
         let client = &self.clients[slot];
-        let (mut checks, mut missing) = (0, Vec::new());
+        let (mut checks, mut missing, mut local) = (0, Vec::new(), Vec::new());
         list(client, &mut |operation, topic| {
             let delayed = delayed::target_topic(topic).filter(|_| self.settings.delayed && operation.is_publish());
             for topic in [Some(topic), delayed].into_iter().flatten() {
                 checks += 1;
-                if self.permissions.needs_back_end(client, operation, topic, now) {
-                    missing.push((operation, topic.to_owned()));
+                if !self.permissions.is_known(client, operation, topic, now) {
+                    let is_remote = self.permissions.depends_on_back_end(client, operation, topic);
+                    let list = if is_remote { &mut missing } else { &mut local };
+                    list.push((operation, topic.to_owned()));
                 }
             }
         });
+        if missing.is_empty() && !local.is_empty() {
+            missing = self.permissions.answer_locally(&mut self.clients[slot], local);
+        }
         if let Some(cache) = self.clients[slot].acl_cache.as_mut().filter(|_| missing.is_empty()) {
             cache.set_stage(if checks > 1 { AuthorizationStage::SeveralKnown } else { AuthorizationStage::OneKnown });
         }
@@ -167,41 +168,36 @@ impl Shard {
         }
     }
 
-    /// Whether the will of a client may be published. If not, it counts as dropped.
-    pub(crate) fn may_publish_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
-        let may = self.is_will_allowed(slot, now);
-        if !may && let Some(will) = self.clients[slot].will.clone() {
-            let message = mqtt::MessageRef { created: fx.epoch(), ..will.message.view() };
-            self.record_drop(Some(slot), &message, DropReason::WillNotAuthorized, fx);
-        }
-        may
+    /// Logs and counts a will that is not published.
+    #[cold]
+    pub(crate) fn drop_will(&mut self, slot: Option<u32>, will: &Message, cause: WillDropCause, fx: &mut impl Effects) {
+        let message = MessageRef { created: fx.epoch(), ..will.view() };
+        fx.log_dropped_will(&message, cause);
+        self.record_drop(slot, &message, DropReason::WillNotAuthorized, fx);
     }
 
     /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
     /// a rule about them could not deny the will after a restart.
     pub(super) fn drop_will_denied_by_attributes(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if client.will.as_ref().is_some_and(|will| will.verdict.is_none())
-            && client.grant().is_some_and(|grant| !grant.attributes.is_empty())
-            && !self.may_publish_will(slot, now, fx)
+        if self.clients[slot].grant().is_some_and(|grant| !grant.attributes.is_empty())
+            && self.will_verdict(slot, now) == Some(Verdict::Deny)
+            && let Some(will) = self.clients[slot].will.take()
         {
-            self.clients[slot].will = None;
+            self.drop_will(Some(slot), &will.message, WillDropCause::Denied, fx);
         }
     }
 
     pub(crate) fn is_will_allowed(&mut self, slot: u32, now: Now) -> bool {
-        let client = &self.clients[slot];
-        let Some(will) = &client.will else { return false };
-        let (is_allowed, is_restored) = (will.is_allowed(), client.serial == 0);
-        let message = will.message.view();
-        let topic = client.strip_mountpoint(message.topic).to_owned();
-        let operation = Operation::Publish { qos: message.qos, retain: message.retain };
-        is_allowed.unwrap_or_else(|| {
-            self.permissions.refresh_verdicts(&mut self.clients[slot]);
-            // Allow the will of a restored session without a back end: it was allowed before, and none can be asked now.
-            let needs_back_end = self.permissions.needs_back_end(&self.clients[slot], operation, &topic, now);
-            (is_restored && needs_back_end) || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
-        })
+        self.will_verdict(slot, now) == Some(Verdict::Allow)
+    }
+
+    /// The verdict on the will of a client; `None` if it has no will, or if the answer of a back end is missing.
+    pub(crate) fn will_verdict(&mut self, slot: u32, now: Now) -> Option<Verdict> {
+        let client = &mut self.clients[slot];
+        let will = client.will.take()?;
+        let verdict = self.permissions.last_will_verdict(&will, client, &self.settings, now, &mut self.stats);
+        client.will = Some(will);
+        verdict
     }
 
     /// Replaces the ACL rules, and discards the verdicts that were cached for the old rules.
@@ -209,32 +205,10 @@ impl Shard {
         self.permissions.set_rules(access);
         for client in self.clients.iter_mut() {
             (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
+            client.will.iter_mut().for_each(|will| will.query = 0);
         }
-    }
-
-    /// Returns the ACL checks that the will of a connected client needs. Empty if there is no will, if the ACL is off, or if
-    /// the permissions from its authentication already decide.
-    pub fn operations_of_will(&self, conn: ConnId) -> Vec<(Operation, String)> {
-        let Some(client) = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]) else {
-            return Vec::new();
-        };
-        let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl) else {
-            return Vec::new();
-        };
-        let message = will.message.view();
-        let topic = client.strip_mountpoint(message.topic);
-        let operation = Operation::Publish { qos: message.qos, retain: message.retain };
-        open_will_checks(&client.acl_subject(), operation, topic)
-    }
-
-    /// Replaces the ACL verdict of back ends for a connected client's will. With `None`, the ACL rules decide later.
-    pub fn set_will_verdict(&mut self, conn: ConnId, verdict: Option<Verdict>) {
-        if let Some(slot) = self.clients.slot_of_conn(conn)
-            && let Some(will) = &mut self.clients[slot].will
-        {
-            will.verdict = verdict.map(|verdict| Arc::new(verdict.into()));
-            self.session_changed(slot, Changed::WillVerdict);
-        }
+        let with_will = self.clients.iter().filter(|(_, client)| client.will.is_some());
+        self.sessions.will_sources_changed(with_will.map(|(slot, _)| slot));
     }
 
     /// Empties the ACL cache of one client, or of all clients if `client` is `None`.

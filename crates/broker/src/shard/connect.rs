@@ -7,7 +7,7 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::events::report_connack;
-use crate::access::Attributes;
+use crate::access::{Attributes, SessionRights};
 use crate::clients::client::{LatestConnection, State};
 use crate::clients::pending_conn::PendingConn;
 use crate::collections::timers;
@@ -56,21 +56,24 @@ impl Shard {
         client.verdicts = Default::default();
         client.acl_cache = None;
         client.will = pending.will(client.mountpoint(), epoch).map(Box::new);
-        let has_other_attributes = is_present && {
-            let before = before.as_ref().and_then(|names| names.grant.as_deref());
-            before.map_or(Attributes::NONE, |grant| &grant.attributes) != client.acl_subject().attributes
+        let has_other_login = is_present && {
+            let grant = before.as_ref().and_then(|names| names.grant.as_deref());
+            grant.map_or(Attributes::NONE, |grant| &grant.attributes) != client.acl_subject().attributes
+                || before.as_ref().and_then(|names| names.username.as_deref()) != client.username()
         };
         if client.will.is_some() {
             self.drop_will_denied_by_attributes(slot, now, fx);
         }
         self.set_expiry(slot, pending.expiry_secs(), fx);
-        if (is_present && last_serial == 0) || has_other_attributes {
+        let subscriptions = self.clients[slot].subscriptions().len();
+        if (is_present && last_serial == 0) || has_other_login {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
             // with other permissions.
             self.recheck_client(slot, now, fx);
         }
-        let is_checked = is_present && self.clients[slot].zone.checks_deliveries();
-        let denied = if is_checked { self.withdraw_denied_inflight(slot, fx) } else { Vec::new() };
+        let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
+        let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };
+        let withheld = if is_present { self.screen_resumed_session(slot, rights, fx) } else { Vec::new() };
         let client = &mut self.clients[slot];
         let mount = client.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default();
         let State::Connected { session, .. } = &mut client.state else { return };
@@ -85,7 +88,7 @@ impl Shard {
         self.session_opened(slot, now, fx);
         self.count_accepted(pending);
         self.report_connected(slot, pending, is_present, fx);
-        denied.iter().for_each(|queued| self.pass_on_denied(Some(slot), queued, PassStep::default(), fx));
+        withheld.iter().for_each(|(queued, reason)| self.withhold(slot, queued, *reason, PassStep::default(), fx));
         self.send_queued(slot, fx);
         self.clients[slot].armed = timers::NEVER;
         self.clients.arm_timer(slot);

@@ -1,7 +1,6 @@
 //! Gateway requests that have no MQTT packet (ADR 0055).
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use config::ReadCheck;
 use mqtt::gateway::{Access, Control, EndReason, LossReason};
@@ -14,7 +13,7 @@ use super::{Shard, check_filter};
 use crate::access::{AllTopicsVerdicts, Operation, Verdict};
 use crate::clients::client::{Client, ConnId};
 use crate::clients::pending_conn::zone_expiry_secs;
-use crate::clients::will::Will;
+use crate::clients::will::{Will, WillPermission};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{ConnectionEndCause, Event, Profile};
@@ -103,14 +102,17 @@ impl Shard {
         self.will_replaced(slot, now, fx);
     }
 
-    /// Stores the ACL verdict that back ends have just given for a will. They cannot be asked when the will is due.
+    /// Stores the ACL verdict that back ends have just given for a will. After a failure they are asked again.
     fn keep_will_verdict(&mut self, slot: u32, will: &packet::Will<'_>, now: Now) {
         let operation = Operation::Publish { qos: will.qos, retain: will.retain };
         let mut topics = [Some(will.topic), crate::delayed::target_topic(will.topic)].into_iter().flatten();
-        if topics.any(|topic| self.permissions.depends_on_back_end(&self.clients[slot], operation, topic)) {
+        let has_failed = self.clients[slot].acl_cache.as_ref().is_some_and(|cache| cache.has_failure());
+        if !has_failed
+            && topics.any(|topic| self.permissions.depends_on_back_end(&self.clients[slot], operation, topic))
+        {
             let verdict = self.may_publish(slot, operation, will.topic, now);
             if let Some(will) = &mut self.clients[slot].will {
-                will.verdict = Some(Arc::new(verdict.into()));
+                will.permission = WillPermission::Answered(verdict);
             }
         }
     }

@@ -5,12 +5,10 @@ use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
-use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routing::groups::PassStep;
-use crate::routing::subscription::Options;
 
 impl Shard {
     /// True if the client in `slot` may not receive a message with this QoS. A feature without a session may receive all.
@@ -39,32 +37,24 @@ impl Shard {
         }
     }
 
+    /// Drops a withheld message. If only this client may not get it, another member of its shared group may.
+    pub(crate) fn withhold(
+        &mut self,
+        slot: u32,
+        queued: &QueuedMessage,
+        reason: DropReason,
+        step: PassStep,
+        fx: &mut impl Effects,
+    ) {
+        match reason {
+            DropReason::DeliveryNotAuthorized => self.pass_on_denied(Some(slot), queued, step, fx),
+            _ => self.record_drop(Some(slot), &queued.message.view(), reason, fx),
+        }
+    }
+
     #[inline(always)]
     pub(crate) fn record_denial(&mut self, slot: u32, message: &MessageRef<'_>, fx: &mut impl Effects) {
         self.record_drop(Some(slot), message, DropReason::DeliveryNotAuthorized, fx);
-    }
-
-    /// Takes the messages that a client may no longer receive out of its inflight window, before they are sent again. The
-    /// caller gives them to [`Shard::pass_on_denied`].
-    #[cold]
-    pub(super) fn withdraw_denied_inflight(&mut self, slot: u32, fx: &impl Effects) -> Vec<QueuedMessage> {
-        let State::Connected { session, .. } = &self.clients[slot].state else { return Vec::new() };
-        let entries: Vec<_> = session.inflight_entries().cloned().collect();
-        let mut denied = Vec::new();
-        for entry in entries {
-            let options = entry.options();
-            if let Some(message) = entry.message()
-                && self.denies_delivery(slot, message.view().topic, options.qos as u8, fx)
-                && let State::Connected { session, .. } = &mut self.clients[slot].state
-            {
-                session.withdraw(entry.packet_id());
-                // A QoS 2 message that may have been sent goes to no other member of its group [MQTT-4.8.2-5].
-                let group = if options.qos == QoS::ExactlyOnce { 0 } else { options.tag };
-                let qos = options.qos as u8;
-                denied.push(QueuedMessage::new(message.clone(), Options { qos, ..Options::default() }, group));
-            }
-        }
-        denied
     }
 
     /// True if a client may receive no topic of a shared group. As a member it would only pass messages on.

@@ -61,7 +61,7 @@ impl Shard {
         let limit = client.zone.max_mqueue_len.map_or(REPLAY_BATCH, |max| REPLAY_BATCH.min(max));
         let is_link = linked::is_cluster_link(&client.id);
         let mut batch = std::mem::take(&mut self.buffers.retained);
-        let (mut looks_left, mut found, mut denied) = (LOOKS_MAX, false, 0);
+        let (mut looks_left, mut found, mut denied, mut banned) = (LOOKS_MAX, false, 0, 0);
         while let Some(replay) = client.mailbox.replays_mut().front_mut()
             && looks_left > 0
             && !found
@@ -80,6 +80,10 @@ impl Shard {
                 if options.no_local && linked::is_own_message(&message.view(), &client.id) {
                     continue;
                 }
+                if self.settings.rechecks_publishers && fx.is_publisher_banned(&message.view()) {
+                    banned += 1;
+                    continue;
+                }
                 let message = if is_link { linked::with_retained_at(&message.view()) } else { message };
                 let qos = delivery_qos(options.qos, message.view().qos, &client.zone);
                 if self.permissions.denies_delivery(client, message.view().topic, qos, fx.epoch()) {
@@ -96,6 +100,7 @@ impl Shard {
         }
         self.buffers.retained = batch;
         self.record_drops(Some(slot), denied, DropReason::DeliveryNotAuthorized, fx);
+        self.record_drops(Some(slot), banned, DropReason::PublisherBanned, fx);
         found
     }
 }

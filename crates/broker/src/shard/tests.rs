@@ -2,6 +2,7 @@
 
 mod absent;
 mod bursts;
+mod changed_rights;
 mod delaying;
 mod evacuating;
 mod events;
@@ -19,3 +20,4 @@ mod sharing;
 mod storing;
 mod subscribing;
 mod tickets;
+mod will_rights;

@@ -6,7 +6,7 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::filter_for_event;
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::{Client, ConnId, State};
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
 use crate::routing::routes::Member;
@@ -117,10 +117,12 @@ impl Shard {
     /// part of the clients. Returns true if another call has to follow.
     pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
         let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
+        let is_complete = fx.has_complete_acl();
         for slot in slots {
-            // A session whose client has not connected here yet is checked when it connects, as only then its login is
-            // known.
-            if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && client.serial > 0) {
+            // A restored or moved session whose login is unknown is checked when its client connects.
+            let is_due =
+                |client: &Client| client.serial > 0 || (client.has_known_login() && client.is_here() && is_complete);
+            if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && is_due(client)) {
                 self.will_rules_changed(slot, now);
                 self.recheck_client(slot, now, fx);
             }

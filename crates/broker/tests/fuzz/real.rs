@@ -245,7 +245,6 @@ impl Real {
             zone: self.zones[at].clone(),
             grant: None,
             proof: None,
-            will_verdict: None,
         };
         let bytes = hello(id, options);
         let whole = frame(&bytes, PACKET_BYTES_MAX as usize).unwrap().unwrap();

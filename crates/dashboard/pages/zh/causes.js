@@ -297,6 +297,7 @@ export const causes = {
   "refused, as the ACL denies them": "被拒绝：ACL 不允许",
   "refused by an interceptor": "被拦截器拒绝",
   "dropped, as the ACL denies them to a subscriber (acl_read_check)": "被丢弃：ACL 不允许订阅者接收（acl_read_check）",
+  "dropped, as their publisher is banned (recheck_publishers)": "被丢弃：发布者已被封禁（recheck_publishers）",
   "dropped, as the ACL denies a will": "被丢弃：ACL 不允许该遗嘱",
   "of QoS 2 dropped, as their packet identifier is in use": "（QoS 2）被丢弃：报文标识符已被占用",
   "refused, as a publisher has too many without an answer or a PUBREL (max_awaiting_rel)":
@@ -357,6 +358,8 @@ export const causes = {
   "a value has no effect: {+why}": "某个值不起作用：{+why}",
   "this unloads {name}, as plugins.enabled does not list it": "此更改会卸载 {name}，因为 plugins.enabled 未列出它",
   "{key}: the zone {zone} has no settings of its own": "{key}：Zone {zone} 没有自己的配置",
+  "this deletes the built-in user {name}, unless it existed before or has another password":
+    "这将删除内置用户 {name}，除非该用户此前已存在或已改用其他密码",
   "{name} can still log in until you delete that built-in user": "在删除该内置用户之前，{name} 仍可登录",
   "sessions of MQTT 3.1.1 and of gateways in zone {name} end at once, with their queues, if they are absent for over {secs}s":
     "Zone {name} 中离线超过 {secs} 秒的 MQTT 3.1.1 会话和网关会话将立即终止，其队列也会丢失",
@@ -566,6 +569,8 @@ export const causes = {
   "it is no regular file": "它不是普通文件",
   "it is larger than {n} MB; split it": "文件超过 {n} MB，请拆分",
   "it is {format}; save the table as CSV": "它是 {format}，请把表格另存为 CSV",
+  "Line {line} makes no superuser: is_superuser must be exactly true.":
+    "第 {line} 行不会创建超级用户：is_superuser 必须恰好为 true。",
   "The file is not UTF-8, and was read as Windows-1252.": "文件不是 UTF-8，已按 Windows-1252 读取。",
   "there are two columns {name}": "有两个 {name} 列",
   "a file may have {n} rows; split it": "一个文件最多 {n} 行，请拆分",

@@ -136,5 +136,6 @@ export const metrics = {
   "Messages dropped because a gateway or its client has rejected them.": "因网关或其客户端拒收而丢弃的消息。",
   "QoS 0 messages dropped because the client is not connected.": "因客户端离线而丢弃的 QoS 0 消息。",
   "Messages that a hook server has refused.": "被钩子服务器拒绝的消息。",
-  "Wills that the ACL has denied.": "被 ACL 拒绝的遗嘱消息。",
+  "Wills dropped because of the ACL, a failing ACL back end or a ban.": "因 ACL、ACL 后端故障或封禁而丢弃的遗嘱消息。",
+  "Queued and retained messages withheld because their publisher is banned.": "因发布者被封禁而未投递的排队和保留消息。",
 };

@@ -1,12 +1,12 @@
 //! The first packet of a connection: decodes the CONNECT, finds the client id and its home shard, and decides whether the client
 //! may log in.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
 
-use auth::{AccessControl, AclRequest, ClientProfile, Decision, Denial, LoginRequest, SlowCheck, Sources};
-use broker::access::{AclSubject, Operation, Verdict, open_will_checks};
-use broker::{ConnInfo, Pressure, Zone};
+use auth::{ClientProfile, Decision, Denial, LoginRequest, SlowCheck, Sources};
+use broker::access::AclSubject;
+use broker::{ConnInfo, Pressure};
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
 use mqtt::{Reason, Version, frame_for_version};
@@ -159,10 +159,13 @@ pub fn admit_client(
             ..profile
         })
     });
-    let will_verdict = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|profile| {
-        let who = client.logged_in(&listener.zone, grant.as_deref());
-        request_will_acl(&connect, profile, &who, &listener.zone, &shared.access_control)
-    });
+    if let Some(pem) = profile
+        .as_ref()
+        .and_then(|it| it.cert_pem.as_deref())
+        .filter(|_| connect.will.is_some() || pending.gateway.is_some())
+    {
+        Arc::make_mut(grant.get_or_insert_default()).cert_pem = Some(pem.into());
+    }
     let info = ConnInfo {
         assigned: connect.client_id.is_empty(),
         client_id: std::mem::take(&mut login.client_id),
@@ -171,7 +174,6 @@ pub fn admit_client(
         zone: listener.zone.clone(),
         grant,
         proof: login.proof.take(),
-        will_verdict,
     };
     Ok(Admitted::Now(info, profile))
 }
@@ -184,29 +186,6 @@ fn reason_code(denial: Denial) -> Reason {
         Denial::ServerUnavailable => Reason::ServerUnavailable,
         Denial::ServerBusy => Reason::ServerBusy,
     }
-}
-
-/// Asks the ACL back ends at login whether the will may be published, because a will cannot wait for an answer when it is
-/// due. Returns `None` if the back ends do not decide about this will.
-fn request_will_acl(
-    connect: &Connect<'_>,
-    client: &Arc<ClientProfile>,
-    who: &AclSubject<'_>,
-    zone: &Arc<Zone>,
-    access: &Arc<AccessControl>,
-) -> Option<Arc<OnceLock<Verdict>>> {
-    let will = connect.will.as_ref().filter(|_| zone.enable_acl)?;
-    let wanted = open_will_checks(who, Operation::Publish { qos: will.qos, retain: will.retain }, will.topic);
-    if wanted.is_empty() {
-        return None;
-    }
-    let verdict = Arc::new(OnceLock::new());
-    let answer = verdict.clone();
-    access.request_acl(AclRequest { client: client.clone(), zone: zone.clone(), wanted }, move |answers| {
-        let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
-        let _ = answer.set(if is_allowed { Verdict::Allow } else { Verdict::Deny });
-    });
-    Some(verdict)
 }
 
 /// Decodes a CONNECT and returns it with its length; `None` if it is incomplete. For an invalid CONNECT, the refusal is

@@ -2,11 +2,13 @@
 
 mod outputs;
 mod siblings;
+mod will_requests;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use broker::access::{Operation, WillDropCause, WillQuery};
 use broker::collections::shrink::Shrink;
 use broker::retained::RetainedSearch;
 use broker::routing::routes::{Destination, Interest};
@@ -32,6 +34,7 @@ use super::observers::Observers;
 use super::output::{AwaitedDiskTurn, InputPause, Outputs};
 use super::retaining::RetainedWriteBatch;
 use super::reviews::PendingReviews;
+use crate::availability::LifecyclePhase;
 use crate::shard::traffic::Traffic;
 
 /// Maximum bytes of records that wait for the disk.
@@ -223,6 +226,30 @@ impl NodeEffects for ShardEffects {
 
     fn accepts_offer(&self, bytes: u64) -> bool {
         self.shared.accepts_offered_session(bytes)
+    }
+
+    fn has_complete_acl(&self) -> bool {
+        self.shared.service.read().phase != LifecyclePhase::Starting && !self.shared.is_closed.load(Ordering::Acquire)
+    }
+
+    fn is_banned(&self, client: broker::Profile<'_>) -> bool {
+        self.shared.access_control.sources().is_banned(&client.identity())
+    }
+
+    fn is_publisher_banned(&self, message: &MessageRef<'_>) -> bool {
+        let id = str::from_utf8(message.publisher_id()).unwrap_or_default();
+        !id.is_empty() && self.shared.access_control.lists().is_client_id_banned(id, self.epoch.0 / 1_000)
+    }
+
+    fn ask_about_will(&mut self, query: WillQuery, client: broker::Profile<'_>, wanted: Vec<(Operation, String)>) {
+        let home = self.siblings[usize::from(self.destination.number())].clone();
+        let done = move |answers| home.tell(super::message::ShardCommand::WillAnswered(query, answers));
+        self.shared.access_control.request_acl(will_requests::request_for(client, wanted), done);
+    }
+
+    fn log_dropped_will(&mut self, will: &MessageRef<'_>, cause: WillDropCause) {
+        let clientid = str::from_utf8(will.publisher_id()).unwrap_or_default();
+        tracing::warn!(clientid, topic = will.topic, cause = cause.text(), "a will is dropped");
     }
 }
 

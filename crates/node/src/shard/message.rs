@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
-use broker::access::Grant;
+use broker::access::{Grant, WillQuery};
 use broker::routing::routes::Destination;
 use broker::sessions::handoff::registry::AbsenceReason;
 use broker::stats::{Gauges, Stats};
@@ -240,8 +240,8 @@ pub enum ShardCommand {
     RecheckAcl,
     /// Switches to the current sources of authentication and authorization.
     RenewSources(Reply<()>),
-    /// The answers of newly configured ACL back ends on whether a connected client's will may be published.
-    WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
+    /// The answers of the ACL sources about a will.
+    WillAnswered(WillQuery, Vec<AclAnswer>),
     /// Replaces the settings of the shard's state machine.
     Configure { settings: Box<broker::Settings>, reply: Reply<()> },
     /// Replaces the rules of all listeners. New connections get them at once, existing ones by [`ShardCommand::RenewSome`].

@@ -145,7 +145,6 @@ pub struct Worker {
     sources: Arc<auth::Sources>,
     /// True until [`Worker::give_acl_to_replica`] has passed on the last change of the ACL.
     is_acl_new_for_replica: bool,
-    stale_wills: acl::WillsToReauthorize,
     /// Profiles of the clients whose ACL is checked by back ends, and of clients with certificates.
     asked_clients: HashMap<u32, BackendAclClient>,
     /// Clients that have logged in by AUTH packets.
@@ -198,7 +197,6 @@ impl Worker {
             effects,
             sources: shared.access_control.sources(),
             is_acl_new_for_replica: true,
-            stale_wills: acl::WillsToReauthorize::default(),
             shared,
             read_buffer: vec![0; PREFIX_BYTES_MAX + BULK_READ_BYTES],
             received_frames: ReceivedFrames::default(),

@@ -154,7 +154,6 @@ impl World {
             zone,
             grant: None,
             proof: None,
-            will_verdict: None,
         };
         process.shard_input(shard, now, |shard, now, fx| shard.connect(conn, &connect, info, now, fx));
         if let Some(stream) = self.client_streams.get_mut(&attempt) {

@@ -95,6 +95,6 @@ fn session_profile(session: &Session) -> Option<OwnedProfile> {
     let identity = ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer };
     let version = [Version::V31, Version::V311].into_iter().find(|version| version.level() == facts.level);
     let mut client = OwnedProfile::new(identity, version.unwrap_or(Version::V5), facts.mount);
-    client.0.info.listener = Endpoint::from_listener_id(facts.listener);
+    client.0.info.listener = Endpoint::from_listener_id(facts.listener_id());
     Some(client)
 }

@@ -2,6 +2,7 @@
 
 use mqtt::Now;
 
+use crate::access::SessionRights;
 use crate::clients::client::{NEVER, State};
 use crate::clients::pending_conn::zone_expiry_secs;
 use crate::effects::Effects;
@@ -26,7 +27,7 @@ pub(crate) enum Changed {
     Permission,
     /// The zone or the IP address, by which the ACL may decide.
     Subject,
-    /// The answer of back ends about its will.
+    /// The right to publish its will.
     WillVerdict,
     /// Its expiry is about to become this many seconds, while its connection lasts.
     Expiry(u32),
@@ -60,7 +61,9 @@ impl Shard {
                 }
             }
             Changed::Permission => {
-                outbox.attachment_mut(slot).into_iter().for_each(|own| own.has_lost_permission = true);
+                if let Some(own) = outbox.attachment_mut(slot) {
+                    (own.rights, own.screened_until) = (SessionRights::Reduced, u64::MAX);
+                }
                 session_log.mark_changed(slot, client, false);
             }
             Changed::Subject => {
@@ -68,7 +71,10 @@ impl Shard {
                     outbox.push_extension(group, &Extension::ForgetReader(handle));
                 }
             }
-            Changed::WillVerdict => outbox.schedule_will_copy(slot, client),
+            Changed::WillVerdict => {
+                outbox.renew_will_copy(slot, client);
+                session_log.mark_changed(slot, client, false);
+            }
             // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
             Changed::Expiry(expiry) => {
                 if let Some((group, attached_in)) =

@@ -18,6 +18,13 @@ impl Shard {
     /// The CONNACK of a session is in the output of its new connection.
     #[inline]
     pub(crate) fn session_opened(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.sessions.will_checks.has_due_wills() {
+            let (id, stamp) = (Arc::clone(&self.clients[slot].id), self.clients[slot].stamp);
+            self.hurry_due_wills(&id, stamp, now, fx);
+        }
+        if self.clients[slot].will.is_some() {
+            self.ask_about_new_will(slot, fx);
+        }
         if self.sessions.registry.has_unreachable_peer() {
             self.track_received_messages(slot);
             self.report_client_move(slot, fx);
@@ -113,9 +120,13 @@ impl Shard {
         let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(&client.id)];
         let waited = outbox.outage.1.unwrap_or(now).since(outbox.outage.0);
         let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
-        if is_due && (cause == ConnectionEndCause::NoQuorum || !outbox.is_ready()) {
-            self.retain_published_will(slot, now, fx);
+        if cause == ConnectionEndCause::NoQuorum || !outbox.is_ready() {
+            if is_due {
+                self.retain_published_will(slot, now, fx);
+            }
+            self.leave_will_to_log(slot, now, fx);
         }
+        self.judge_replicated_will(slot, now, fx);
         let client = &self.clients[slot];
         // Report the end of a session without expiry here. The Raft log does not know why the connection ended, so it
         // reports only sessions that have outlived their connections.
@@ -132,7 +143,7 @@ impl Shard {
             return;
         }
         let group_messages = self.clients[slot].group_messages();
-        let may_publish_will = self.may_publish_will(slot, now, fx);
+        let will = self.take_allowed_will(slot, now, now, fx);
         let mut client = self.remove_client(slot, fx);
         if self
             .sessions
@@ -145,7 +156,7 @@ impl Shard {
         if let Some(arriving) = client.arriving.take() {
             arriving.abandon(&client.id, client.stamp, fx);
         }
-        if let Some(will) = client.will.as_ref().filter(|_| may_publish_will) {
+        if let Some(will) = &will {
             self.publish_will(will, &client.id, self.will_owner_for_events(will, &client), now, fx);
         }
         if self.sessions.outbox.releasing.is_empty() || !self.sessions.outbox.releasing.contains_key(&client.id) {
@@ -190,9 +201,7 @@ impl Shard {
         let State::Disconnected(kept) = &mut self.clients[slot].state else { return };
         if kept.will_at.is_some_and(|at| at <= now) {
             kept.will_at = None;
-            let may_publish = self.may_publish_will(slot, now, fx);
-            let will = self.clients[slot].will.take();
-            if let Some(will) = will.filter(|_| may_publish) {
+            if let Some(will) = self.take_allowed_will(slot, now, now, fx) {
                 let client = &self.clients[slot];
                 self.publish_will(&will, &client.id.clone(), self.will_owner_for_events(&will, client), now, fx);
             }

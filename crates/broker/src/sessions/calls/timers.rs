@@ -20,6 +20,8 @@ impl Shard {
         self.advance_relays(now, fx);
         self.expire_owner_checks(now, fx);
         self.publish_held_wills(now, now, fx);
+        self.ask_about_due_wills(now, fx);
+        self.ask_about_stale_wills(now, fx);
     }
 
     /// Runs all timers of a client that are due.

@@ -54,7 +54,7 @@ impl Shard {
 
     fn report_persistent_session_move(&self, client: &Client, key: HolderKey, ends_older: bool, fx: &mut impl Effects) {
         // The older session may belong to another user, and then still needs its messages.
-        if client.takeover_restriction(self.settings.session_owner) == TakeoverRestriction::SameUserAndProtocol {
+        if client.takeover_restriction(self.settings.session_owner) != TakeoverRestriction::None {
             return;
         }
         for destination in self.sessions.registry.unreachable_older_claimants(&client.id, client.stamp) {

@@ -30,6 +30,9 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        if self.defer_for_due_will(client, request, now, fx) {
+            return;
+        }
         let Some(slot) = self.clients.find(client) else { return self.refuse_session(client, request, fx) };
         let known = &mut self.clients[slot];
         if known.stamp >= request.stamp {
@@ -85,10 +88,15 @@ impl Shard {
             now,
             fx,
         );
+        if self.defer_for_due_will(client, request, now, fx) {
+            return;
+        }
         match self.clients.find(client) {
             Some(slot) if request.discard => {
                 self.discard_session(slot, now, fx);
-                request.refuse(client, fx);
+                if !self.defer_for_due_will(client, request, now, fx) {
+                    request.refuse(client, fx);
+                }
             }
             Some(slot) => {
                 let State::Disconnected(kept) = &mut self.clients[slot].state else { return };

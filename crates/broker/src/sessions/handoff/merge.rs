@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
+use crate::access::SessionRights;
 use crate::clients::client::{State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, RouteSyncScope};
@@ -128,7 +129,10 @@ impl Shard {
                 }
             };
             if is_owed {
-                owed.push(queued);
+                match self.withholding_reason(slot, &queued.message, queued.options().qos, SessionRights::Kept, fx) {
+                    Some(reason) => self.record_drop(Some(slot), &queued.message.view(), reason, fx),
+                    None => owed.push(queued),
+                }
             }
         }
         self.sessions.dedup.track_publications(slot, owed.iter().map(|queued| queued.publication));

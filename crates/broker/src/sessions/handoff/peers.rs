@@ -102,6 +102,7 @@ impl Shard {
         self.cancel_held_will(client, stamp, fx);
         self.reconcile_wills(peer, client, stamp, fx);
         self.resolve_claim_conflict(client, stamp, now, fx);
+        self.hurry_due_wills(client, stamp, now, fx);
     }
 
     /// A peer has released a client id.

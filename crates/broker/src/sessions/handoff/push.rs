@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use crate::access::Verdict;
 use crate::clients::client::{Client, DisconnectedSession, State};
+use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::FETCH_LIMIT_MS;
@@ -77,6 +77,7 @@ impl Shard {
     }
 
     fn offer_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        self.keep_open_will(slot, now, fx);
         let is_will_allowed = self.is_will_allowed(slot, now);
         let client = &self.clients[slot];
         let State::Disconnected(kept) = &client.state else { return };
@@ -149,7 +150,7 @@ impl Client {
     pub(super) fn continue_timers(&mut self, timers: DisconnectedSession) {
         self.will.take_if(|_| timers.will_at.is_none());
         if let Some(will) = &mut self.will {
-            will.verdict = Some(Arc::new(Verdict::Allow.into()));
+            will.permission = WillPermission::Granted;
         }
         self.state = State::Disconnected(Box::new(timers));
     }

@@ -5,7 +5,7 @@ use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Now};
 
 use crate::clients::client::{DisconnectedSession, State};
-use crate::clients::will::Will;
+use crate::clients::will::{Will, WillPermission};
 use crate::effects::Effects;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
@@ -18,7 +18,7 @@ impl Shard {
     /// Returns a snapshot of the session of a disconnected client.
     pub(super) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
         let client = &self.clients[slot];
-        let allowed_will = client.will.as_ref().filter(|will| will.is_allowed() != Some(false));
+        let allowed_will = client.will.as_ref().filter(|will| !will.lacks_consent());
         let mut session = MovingSession {
             created_at: client.info.created_at,
             expiry_secs: client.expiry,
@@ -63,7 +63,8 @@ impl Shard {
         let client = &mut self.clients[slot];
         (client.info.created_at, client.info.discards_older) = (session.created_at, session.discards_older);
         client.expiry = session.expiry_secs;
-        client.will = session.will.map(|(message, delay)| Box::new(Will { message, delay, verdict: None }));
+        client.will =
+            session.will.map(|(message, delay)| Box::new(Will::from_parts(message, delay, WillPermission::Restored)));
         let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
         client.store_if_due();

@@ -354,7 +354,7 @@ fn header_hash(client: &Client) -> u64 {
     let info = &client.info;
     (client.stamp.time, client.stamp.node, client.expiry, &*client.zone.name).hash(&mut hasher);
     (info.created_at, info.connected_at, info.disconnected_at, info.discards_older).hash(&mut hasher);
-    client.will.as_ref().map(|will| will.message.as_bytes().as_ptr()).hash(&mut hasher);
+    client.will.as_ref().map(|will| (will.message.as_bytes().as_ptr(), will.lacks_consent())).hash(&mut hasher);
     awaiting_pubrel_ids(client).hash(&mut hasher);
     for replay in client.mailbox.replays() {
         (&replay.filter, replay.options.pack(), &replay.after).hash(&mut hasher);

@@ -14,8 +14,8 @@ use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, Pressure};
 use crate::replica::SessionGroup;
 use crate::replica::request::{
-    AttachRequest, ConnAddress, ConnectionFacts, QueueRules, Request, SessionParameters, SessionProbe, SessionRules,
-    SessionUpdate,
+    AttachRequest, ConnAddress, ConnectionFacts, GRANTED_MOUNT_MARK, QueueRules, Request, SessionParameters,
+    SessionProbe, SessionRules, SessionUpdate,
 };
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::wait::AfterCommit;
@@ -25,6 +25,7 @@ use crate::shard::Shard;
 impl Client {
     pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionParameters<'a> {
         let (info, zone) = (&self.info, &self.zone);
+        let marked = self.is_mount_granted().then(|| format!("{}{GRANTED_MOUNT_MARK}", info.listener.id));
         let mut facts = ConnectionFacts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
@@ -33,7 +34,7 @@ impl Client {
             keepalive: info.keepalive,
             connected_at: info.connected_at,
             peer: info.peer.into(),
-            listener: &info.listener.id,
+            listener: marked.as_deref().unwrap_or(&info.listener.id),
             zone: &zone.name,
             username: self.username(),
             mount: self.mountpoint(),

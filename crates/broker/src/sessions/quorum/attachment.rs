@@ -1,6 +1,7 @@
 //! The part of a replicated session that a shard has while its client is connected.
 
 use super::feed::DeliveryFeed;
+use crate::access::SessionRights;
 use crate::replica::item::Delivery;
 use crate::replica::notice::{AttachedSession, BacklogSummary};
 use crate::replica::request::AttachmentToken;
@@ -23,8 +24,10 @@ pub(crate) struct Attachment {
     pub sent: u64,
     /// Retained messages are in transit through the Raft log.
     pub awaits_retained: bool,
-    /// True if the ACL has ended a subscription for which the Raft log may still have messages.
-    pub has_lost_permission: bool,
+    /// Says whether the ACL has ended a subscription for which the Raft log may still have messages.
+    pub rights: SessionRights,
+    /// Messages before this queue position may have to be withheld, see `shard/screening.rs`.
+    pub screened_until: u64,
     /// Number of messages that the connection was allowed to publish despite a shortage of disk space or memory.
     pub spared: u8,
     pub feed: Option<Box<DeliveryFeed>>,

@@ -3,6 +3,7 @@
 
 use mqtt::session::InflightEntry;
 
+use crate::access::SessionRights;
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
@@ -16,12 +17,14 @@ use crate::replica::queue::{packet_id, position_of};
 use crate::replica::request::{Extension, SessionUpdate};
 use crate::routing::frame::PublicationId;
 use crate::routing::groups::PassStep;
-use crate::routing::subscription::{Options, Subscription};
+use crate::routing::subscription::Options;
 use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
 
+/// Milliseconds by which a message that has waited for a connection may seem younger than it, by the clock of another node.
+const CLOCK_SKEW_MS: u64 = 60_000;
 /// Mailbox size in bytes above which further messages stay on disk.
 const MAILBOX_BYTES: usize = 128 << 10;
 /// Replaces `MAILBOX_BYTES` in zones with `mqueue_priorities`, because priorities reorder only the messages in the mailbox.
@@ -187,14 +190,18 @@ impl Shard {
 
     fn resend_inflight(&mut self, slot: u32, Delivery { item, mut message }: Delivery, fx: &mut impl Effects) {
         let options = Options::unpack(item.options);
-        if let Some(denied) = message.take_if(|it| self.denies_delivery(slot, it.view().topic, options.qos, fx)) {
+        let rights = self.sessions.outbox.attachment_mut(slot).map_or(SessionRights::Kept, |own| own.rights);
+        if let Some(reason) =
+            message.as_ref().and_then(|it| self.reason_not_to_resend(slot, it, options.qos, rights, fx))
+            && let Some(denied) = message.take()
+        {
             if options.qos < 2 {
                 let step = PassStep::after(PassStep::from_affinity(item.affinity));
-                self.pass_on_denied(Some(slot), &QueuedMessage::new(denied, options, item.group), step, fx);
+                self.withhold(slot, &QueuedMessage::new(denied, options, item.group), reason, step, fx);
                 return self.sessions.outbox.mark_item_skipped(slot, &item);
             }
             // The client may have got the message, so it gets the PUBREL that frees the packet identifier.
-            self.record_denial(slot, &denied.view(), fx);
+            self.record_drop(Some(slot), &denied.view(), reason, fx);
         }
         let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
         let entry = InflightEntry::new(
@@ -217,10 +224,8 @@ impl Shard {
             return;
         };
         attachment.has_qos0 |= queued.options().qos == 0;
-        let is_subscribed = |s: &Subscription| {
-            mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
-        };
-        if attachment.has_lost_permission && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
+        let rights = attachment.rights;
+        if queued.publication.0 < attachment.screened_until && self.drops_at_screening(slot, &queued, rights, fx) {
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         if self.clients[slot].zone.checks_deliveries()
@@ -231,6 +236,24 @@ impl Shard {
         }
         self.stats.messages_delivered += 1;
         self.send_or_enqueue(slot, queued, fx);
+    }
+
+    /// Counts a message from the Raft log as dropped and returns true, if it has to be withheld.
+    #[cold]
+    #[inline(never)]
+    fn drops_at_screening(
+        &mut self,
+        slot: u32,
+        queued: &QueuedMessage,
+        rights: SessionRights,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let message = queued.message.view();
+        if rights == SessionRights::Kept && message.created.0 > self.clients[slot].info.connected_at + CLOCK_SKEW_MS {
+            return false;
+        }
+        let reason = self.withholding_reason(slot, &queued.message, queued.options().qos, rights, fx);
+        reason.inspect(|reason| self.record_drop(Some(slot), &message, *reason, fx)).is_some()
     }
 
     pub(super) fn enqueue_held_message(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {

@@ -145,6 +145,7 @@ impl Shard {
         if self.sessions.outbox.attachment_mut(to.slot).is_some_and(|own| own.serial == to.serial) {
             let reason =
                 if cause == ConnectionEndCause::NoQuorum { Reason::ServerBusy } else { Reason::SessionTakenOver };
+            self.leave_will_to_log(to.slot, now, fx);
             self.disconnect_with_reason(to.slot, reason, cause, now, fx);
         }
     }

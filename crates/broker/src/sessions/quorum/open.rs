@@ -3,6 +3,7 @@
 use mqtt::session::InflightState;
 use mqtt::{Epoch, Now, Reason};
 
+use crate::access::SessionRights;
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
@@ -144,6 +145,12 @@ impl Shard {
         let inflight = InflightState::from_parts(Default::default(), awaiting_rel);
         self.open_connection(slot, pending, Some(inflight), now, fx);
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
+        let screened_until = match is_present && self.needs_screening(slot) {
+            // The waiting messages of a shared group enter the queue later, at any position.
+            true if subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_some()) => u64::MAX,
+            true => backlog.end,
+            false => 0,
+        };
         let attachment = Attachment {
             group,
             handle,
@@ -152,7 +159,8 @@ impl Shard {
             received: sent,
             sent,
             awaits_retained: false,
-            has_lost_permission: false,
+            rights: SessionRights::Kept,
+            screened_until,
             spared: 0,
             feed: None,
             backlog,

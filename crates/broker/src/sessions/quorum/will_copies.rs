@@ -5,7 +5,7 @@ use mqtt::Now;
 
 use super::outbox::{RaftOutbox, WillCopyKey};
 use crate::clients::client::Client;
-use crate::clients::will::ConnectionEnd;
+use crate::clients::will::{ConnectionEnd, WillPermission};
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
 use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};
@@ -34,21 +34,18 @@ impl Shard {
     }
 
     fn send_will_copies_to(&mut self, group: SessionGroup, count: usize, now: Now, fx: &impl Effects) {
-        let mut unjudged = Vec::new();
         for _ in 0..count {
             let outbox = &mut self.sessions.outbox[group];
             if !outbox.has_wills_to_send() || outbox.needs_backpressure() {
                 break;
             }
             let Some(slot) = outbox.unsent_wills.pop_first() else { break };
-            let Some(will) = self.clients.get(slot).and_then(|client| client.will.as_ref()) else { continue };
-            if will.verdict.as_ref().is_some_and(|verdict| verdict.get().is_none()) {
-                unjudged.push(slot);
-            } else {
+            let will = self.clients.get(slot).and_then(|client| client.will.as_ref());
+            // The answer of the back ends schedules an open will again.
+            if will.is_some_and(|will| will.permission != WillPermission::Open) {
                 self.send_will_copy(slot, now, fx);
             }
         }
-        self.sessions.outbox[group].unsent_wills.extend(unjudged);
     }
 
     fn send_will_copy(&mut self, slot: u32, now: Now, fx: &impl Effects) {
@@ -81,8 +78,20 @@ impl RaftOutbox {
         let Some(will) = &client.will else { return };
         let group = self.group_of(&client.id);
         let is_copied = self[group].wants_wills && has_will_copy_in_log(client);
-        if client.is_connected() && (is_copied || (client.is_replicated() && will.verdict.is_some())) {
+        if client.is_connected()
+            && (is_copied || (client.is_replicated() && will.permission != WillPermission::Unasked))
+        {
             self[group].unsent_wills.insert(slot);
+        }
+    }
+
+    /// Schedules a will whose permission has changed.
+    pub(in crate::sessions) fn renew_will_copy(&mut self, slot: u32, client: &Client) {
+        if client.is_connected() && client.is_replicated() {
+            let group = self.group_of(&client.id);
+            self[group].unsent_wills.insert(slot);
+        } else {
+            self.schedule_will_copy(slot, client);
         }
     }
 

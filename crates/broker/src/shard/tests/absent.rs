@@ -55,6 +55,20 @@ fn no_message_waits_for_a_client_that_has_connected_elsewhere() {
 }
 
 #[test]
+fn messages_still_wait_for_a_session_whose_id_another_user_may_have_taken() {
+    for options in [V5, PATIENT] {
+        let (mut harness, p) = silent(&["t"]);
+        let settings = crate::Settings { session_owner: config::SessionOwner::Username, ..Default::default() };
+        harness.machines.iter_mut().for_each(|m| m.shard.set_settings(settings.clone()));
+        let other = harness.connect(1, "x", options);
+        harness.got(other);
+        harness.subscribe(other, "t", 1);
+        harness.disconnect(other, Reason::Success);
+        assert!(waits(&mut harness, p, "t", "x"));
+    }
+}
+
+#[test]
 fn a_client_that_changes_sides_gets_each_message_once_also_before_it_subscribes_again() {
     let (mut harness, p) = silent(&["t", "forgotten"]);
     harness.publish(p, "t", "before", 1);

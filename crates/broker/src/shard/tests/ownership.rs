@@ -197,6 +197,25 @@ fn a_client_without_a_mount_point_resumes_only_its_own_session_of_an_earlier_one
 }
 
 #[test]
+fn a_client_without_a_mount_point_never_resumes_a_session_whose_login_had_one() {
+    for durability in DURABILITIES {
+        for (n, restarts) in [(0, false), (1, false), (0, true)] {
+            let nodes = cluster(3, durability, SessionOwner::Any);
+            let tenant = || owner(&nodes[0]).grant(Grant { mountpoint: Some("acme/".into()), ..Grant::default() });
+            leave_session(&nodes, tenant(), "acme/t");
+            finds_its_message(tenant()).close();
+            nodes.wait(100);
+            if restarts {
+                nodes[0].stop();
+                nodes[0].start();
+            }
+            assert!(!nodes.iter().find_map(|node| node.show("id")).unwrap().listener.ends_with(' '));
+            assert!(!owner(&nodes[n]).open().is_present, "{durability:?} {n} {restarts}");
+        }
+    }
+}
+
+#[test]
 fn a_known_user_takes_its_id_from_a_device_without_credentials_and_from_no_other() {
     let verified = Grant { is_verified: true, ..Grant::default() };
     for durability in DURABILITIES {

@@ -4,24 +4,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use auth::{AclAnswer, AclRequest, Authorizer, ClientProfile};
-use broker::access::{Operation, Verdict};
+use auth::{AclRequest, Authorizer, ClientProfile};
+use broker::access::{AclFailure, Operation};
 use mqtt::Frame;
 
 use super::*;
 use crate::availability::LifecyclePhase;
 use crate::shard::message::{AclAnswers, ShardCommand};
-
-/// Maximum concurrent ACL requests about wills after the ACL sources change. Asking about all at once would delay logins.
-const WILLS_AT_A_TIME: usize = 8;
-
-/// Connections whose wills were authorized before the ACL sources changed, and must be authorized again.
-#[derive(Default)]
-pub(super) struct WillsToReauthorize {
-    /// Counter that is incremented each time the ACL sources change.
-    round: u32,
-    waiting: Vec<u32>,
-}
 
 /// The state of a client whose ACL is checked by back ends.
 pub(super) struct BackendAclClient {
@@ -30,7 +19,7 @@ pub(super) struct BackendAclClient {
 }
 
 impl BackendAclClient {
-    /// Replaces the client's profile with one for the address `peer`. Pending ACL answers about its will are then ignored.
+    /// Replaces the client's profile with one for the address `peer`.
     pub fn renew_profile(&mut self, peer: std::net::SocketAddr) {
         self.profile = Arc::new(ClientProfile { peer, ..(*self.profile).clone() });
     }
@@ -52,7 +41,9 @@ impl Worker {
 
     /// Returns whether a packet has to wait for ACL back ends, and sends them the request if needed.
     pub(super) fn awaits_acl(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
-        if self.asked_clients.get(&at).is_some_and(|client| client.awaited.is_some()) {
+        if self.asked_clients.get(&at).is_some_and(|client| client.awaited.is_some())
+            || self.shard.awaits_will(ConnId(at))
+        {
             return true;
         }
         let packet = Packet::decode_from_client(version, frame);
@@ -100,7 +91,7 @@ impl Worker {
         // The slot may belong to another connection by now.
         let Some(client) = self.asked_clients.get_mut(&at) else { return };
         let Some(awaited) = client.awaited.take_if(|awaited| awaited.query == query) else { return };
-        if awaited.is_message && answers.iter().any(|answer| !answer.may_be_cached) {
+        if awaited.is_message && answers.iter().any(|answer| answer.failure == Some(AclFailure::Final)) {
             // A back end has failed, so disconnect the client. It sends the message again when it reconnects.
             self.shard.close_malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
             return;
@@ -119,13 +110,7 @@ impl Worker {
             if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
                 self.end_acl_wait(at, self.shared.clock.now());
             }
-            if !self.sources.has_remote_acl() {
-                self.shard.set_will_verdict(ConnId(at), None);
-            }
         }
-        let waiting = if self.sources.has_remote_acl() { open } else { Vec::new() };
-        self.stale_wills = WillsToReauthorize { round: self.stale_wills.round.wrapping_add(1), waiting };
-        (0..WILLS_AT_A_TIME).for_each(|_| self.request_next_will_acl());
     }
 
     /// Checks the subscriptions of some clients against the ACL, and schedules the remaining clients for the next loop
@@ -148,36 +133,6 @@ impl Worker {
             if is_joining.load(Ordering::Acquire) { None } else { sources.read_rules(who) }
         }));
         self.is_acl_new_for_replica = false;
-    }
-
-    fn request_next_will_acl(&mut self) {
-        while let Some(at) = self.stale_wills.waiting.pop() {
-            let wanted = Some(self.shard.operations_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());
-            let Some(query) = wanted.and_then(|wanted| self.build_acl_request(at, wanted)) else { continue };
-            let (round, client) = (self.stale_wills.round, query.client.clone());
-            let home = self.effects.siblings[self.number].clone();
-            let done = move |answers| home.tell(ShardCommand::WillAnswered { connection: at, round, client, answers });
-            return self.shared.access_control.request_acl(query, done);
-        }
-    }
-
-    /// Handles the ACL answers about a will. If a back end has failed, the will keeps its previous result.
-    pub(super) fn handle_will_acl_answers(
-        &mut self,
-        at: u32,
-        round: u32,
-        client: &Arc<ClientProfile>,
-        answers: &[AclAnswer],
-    ) {
-        if round != self.stale_wills.round {
-            return;
-        }
-        let is_same = self.asked_clients.get(&at).is_some_and(|now| Arc::ptr_eq(&now.profile, client));
-        if is_same && answers.iter().all(|answer| answer.may_be_cached) {
-            let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
-            self.shard.set_will_verdict(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
-        }
-        self.request_next_will_acl();
     }
 
     /// Builds an ACL request. Creates the client's profile if the client connected before the back end was loaded.

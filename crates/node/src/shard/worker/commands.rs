@@ -41,8 +41,10 @@ impl Worker {
                 self.reload_access_sources();
                 send_reply(reply, ());
             }
-            ShardCommand::WillAnswered { connection, round, client, answers } => {
-                self.handle_will_acl_answers(connection, round, &client, &answers);
+            ShardCommand::WillAnswered(query, answers) => {
+                if let Some(conn) = shard.will_answered(query, &answers, now, fx) {
+                    self.queue_deferred_input(conn.0);
+                }
             }
             ShardCommand::Configure { settings, reply } => {
                 self.host.iter_mut().for_each(|host| host.set_zones(&settings.zones));
@@ -180,6 +182,7 @@ impl Worker {
                     |it: &broker::ClientIdentity<'_>| target.matches(it.client_id, it.username, it.peer.ip());
                 shard.disconnect_banned_clients(client_id, is_banned, now, fx);
                 if let Some(replica) = replica {
+                    shard.drop_banned_wills(|| replica.withdraw_banned_wills(client_id, is_banned), fx);
                     replica.end_banned_sessions(client_id, is_banned);
                 }
             }

@@ -16,12 +16,11 @@ impl Worker {
     }
 
     pub(super) fn handle_gateway_control(&mut self, at: u32, control: Control<'_>, now: Now) {
-        if let Some(client) = self.asked_clients.get_mut(&at) {
-            match control {
-                Control::Moved(peer) if peer.ip() != client.profile.peer.ip() => client.renew_profile(peer),
-                Control::SetWill(_) => client.renew_profile(client.profile.peer),
-                _ => {}
-            }
+        if let Control::Moved(peer) = control
+            && let Some(client) = self.asked_clients.get_mut(&at)
+            && peer.ip() != client.profile.peer.ip()
+        {
+            client.renew_profile(peer);
         }
         self.shard.handle_gateway_control(ConnId(at), control, now, &mut self.effects);
         if let Control::Moved(_) = control

@@ -25,6 +25,8 @@ const CLEAN_START: u8 = 4;
 const HAS_WILL: u8 = 8;
 const HAS_USERNAME: u8 = 16;
 const HAS_KNOWN_LOGIN: u8 = 32;
+const IS_MOUNT_GRANTED: u8 = 64;
+const WILL_LACKS_CONSENT: u8 = 128;
 
 /// All data of a session except its subscriptions and messages. Times are milliseconds since 1970. Sessions that are offered
 /// to other nodes use the same encoding.
@@ -39,8 +41,11 @@ pub(crate) struct SessionHeader {
     pub discards_older: bool,
     pub is_bridge: bool,
     pub clean_start: bool,
-    /// True if the user name and the zone decide about the client's rights. Only an import sets it.
+    /// True if the user name and the zone decide about the client's rights.
     pub has_known_login: bool,
+    pub is_mount_granted: bool,
+    /// See [`crate::clients::will::Will::lacks_consent`].
+    pub will_lacks_consent: bool,
     pub version: Version,
     pub peer: SocketAddr,
     pub listener: String,
@@ -56,9 +61,14 @@ impl Client {
     /// Creates the client of a stored session, without its subscriptions and messages.
     pub(in crate::sessions) fn from_stored_header(id: String, header: &SessionHeader, zone: Arc<Zone>) -> Client {
         let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
-        let grant = header.has_known_login.then(Arc::default);
+        let grant = (header.has_known_login && zone.name == header.zone).then(Arc::default);
         let names = (username.is_some() || mount.is_some() || grant.is_some()).then(|| {
-            Box::new(LoginAttributes { username: username.map(Into::into), mount: mount.map(Into::into), grant })
+            Box::new(LoginAttributes {
+                username: username.map(Into::into),
+                mount: mount.map(Into::into),
+                is_mount_granted: header.is_mount_granted,
+                grant,
+            })
         });
         let info = LatestConnection {
             version: header.version,
@@ -82,13 +92,16 @@ impl Client {
 
 pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
     let (info, username) = (&client.info, client.username());
+    let is_stored_whole = |grant: &Grant| grant.has_only_names() && grant.certificate.is_none();
     let flags = [
         (info.discards_older, DISCARDS_OLDER),
         (info.is_bridge, IS_BRIDGE),
         (info.clean_start, CLEAN_START),
         (client.will.is_some(), HAS_WILL),
         (username.is_some(), HAS_USERNAME),
-        (client.serial == 0 && client.grant().is_some_and(Grant::has_only_names), HAS_KNOWN_LOGIN),
+        (client.has_known_login() && client.grant().is_none_or(is_stored_whole), HAS_KNOWN_LOGIN),
+        (client.is_mount_granted(), IS_MOUNT_GRANTED),
+        (client.will.as_ref().is_some_and(|will| will.lacks_consent()), WILL_LACKS_CONSENT),
     ];
     out.extend_from_slice(&client.stamp.encode());
     for time in [info.created_at, info.connected_at, info.disconnected_at] {
@@ -154,6 +167,8 @@ impl SessionHeader {
             is_bridge: flags & IS_BRIDGE != 0,
             clean_start: flags & CLEAN_START != 0,
             has_known_login: flags & HAS_KNOWN_LOGIN != 0,
+            is_mount_granted: flags & IS_MOUNT_GRANTED != 0,
+            will_lacks_consent: flags & WILL_LACKS_CONSENT != 0,
             version,
             peer,
             listener,

@@ -8,6 +8,7 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
+use crate::access::{Operation, WillQuery};
 use crate::clients::client::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
@@ -49,6 +50,8 @@ pub struct Driver {
     /// While this is set, nothing reaches the disk, and the tickets that wait for the session log collect here.
     pub unsynced: Option<Vec<Ticket>>,
     pub takes_offers: bool,
+    /// The open questions to ACL back ends.
+    pub will_queries: Vec<WillQuery>,
     pub pressure: Pressure,
     /// Delayed messages with their keys, and their maximum number.
     pub delayed: Vec<(Key, Message)>,
@@ -93,6 +96,7 @@ impl Driver {
             retained: Retained::default(),
             disk: Completion::Over,
             unsynced: None,
+            will_queries: Vec::new(),
             takes_offers: true,
             pressure: Pressure::None,
             delayed: Vec::new(),
@@ -135,6 +139,10 @@ impl NodeEffects for Driver {
 
     fn accepts_offer(&self, _: u64) -> bool {
         self.takes_offers
+    }
+
+    fn ask_about_will(&mut self, query: WillQuery, _: Profile<'_>, _: Vec<(Operation, String)>) {
+        self.will_queries.push(query);
     }
 }
 

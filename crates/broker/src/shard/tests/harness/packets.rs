@@ -246,7 +246,6 @@ pub(super) fn conn_info(id: &str, zone: Zone, gateway: Option<Gateway>) -> ConnI
         zone: Arc::new(zone),
         grant: None,
         proof: None,
-        will_verdict: None,
     }
 }
 

@@ -1,0 +1,83 @@
+//! The answers of ACL back ends about wills.
+
+use mqtt::Now;
+
+use super::checks::{DueKey, DueWill};
+use crate::access::{AclAnswer, Verdict, WillQuery, WillQueryKind};
+use crate::clients::client::ConnId;
+use crate::clients::will::WillPermission;
+use crate::effects::Effects;
+use crate::shard::Shard;
+
+/// Milliseconds for which a due will outlasts the failure of a back end.
+const WAIT_MS: u64 = 60_000;
+/// Shortest and longest pause between two questions about a due will, in milliseconds.
+const PAUSE_MS: (u64, u64) = (250, 2_000);
+
+impl Shard {
+    /// Takes the answers for [`crate::NodeEffects::ask_about_will`]. Returns a connection for which [`Shard::awaits_will`] may
+    /// have ended.
+    pub fn will_answered(
+        &mut self,
+        query: WillQuery,
+        answers: &[AclAnswer],
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Option<ConnId> {
+        self.sessions.will_checks.end_query(query.kind);
+        if query.kind != WillQueryKind::Due {
+            self.record_early_answer(&query, lasting_verdict(answers), now);
+            return None;
+        }
+        let key = (query.client.clone(), query.number);
+        let due = self.sessions.will_checks.take(&key)?;
+        let has_returned = due.has_returned;
+        self.continue_due_will(key, due, answers, now, fx);
+        self.connection(&query.client).filter(|_| has_returned)
+    }
+
+    fn continue_due_will(
+        &mut self,
+        key: DueKey,
+        mut due: DueWill,
+        answers: &[AclAnswer],
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        // The source behind a failed one may allow this one publication, as for any message, but not against an earlier denial.
+        let passes = !answers.is_empty()
+            && answers.iter().all(|answer| answer.verdict == Verdict::Allow)
+            && due.will.permission != WillPermission::Answered(Verdict::Deny);
+        let by_rules = self.permissions.judge_will(&due.will, &mut due.owner.0, &self.settings, now, &mut self.stats);
+        let verdict = by_rules.or(lasting_verdict(answers)).or(passes.then_some(Verdict::Allow));
+        let give_up_at = if due.is_in_log { due.due_at } else { due.due_at.plus(WAIT_MS) };
+        if verdict.is_none() && !due.has_returned && now < give_up_at {
+            let pause = (now.0.saturating_sub(due.due_at.0) / 2).clamp(PAUSE_MS.0, PAUSE_MS.1);
+            return self.sessions.will_checks.insert(key, DueWill { ask_at: Some(now.plus(pause)), ..due });
+        }
+        self.settle_will(&due, verdict, now, fx);
+        if let Some(request) = due.request {
+            self.session_requested(&key.0, request, now, fx);
+        }
+    }
+
+    /// True if the messages of a connection have to wait, because they would overtake the will of its previous one.
+    #[inline]
+    pub fn awaits_will(&mut self, conn: ConnId) -> bool {
+        let checks = &mut self.sessions.will_checks;
+        checks.has_due_wills()
+            && self
+                .clients
+                .slot_of_conn(conn)
+                .is_some_and(|slot| checks.of_client(self.clients[slot].id.clone()).any(|(_, due)| due.has_returned))
+    }
+}
+
+/// The verdict of the answers about one will; `None` if it depends on a failure.
+fn lasting_verdict(answers: &[AclAnswer]) -> Option<Verdict> {
+    let says = |answer: &AclAnswer, verdict| answer.failure.is_none() && answer.verdict == verdict;
+    if answers.iter().any(|answer| says(answer, Verdict::Deny)) {
+        return Some(Verdict::Deny);
+    }
+    (!answers.is_empty() && answers.iter().all(|answer| says(answer, Verdict::Allow))).then_some(Verdict::Allow)
+}

@@ -1,0 +1,114 @@
+//! The check of the messages that have waited for a session, when a client resumes it: their publisher may be banned by now
+//! (ADR 0102), or they were queued for a login with other rights (ADR 0103).
+
+use mqtt::{Message, QoS};
+
+use super::Shard;
+use crate::access::SessionRights;
+use crate::clients::client::State;
+use crate::clients::mailbox::QueuedMessage;
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::routing::subscription::{Options, Subscription};
+
+impl Shard {
+    /// True if waiting messages may be withheld from a client that has kept all its subscriptions.
+    pub(crate) fn needs_screening(&self, slot: u32) -> bool {
+        self.settings.rechecks_publishers || self.clients[slot].grant().is_some_and(|it| !it.attributes.is_empty())
+    }
+
+    /// Returns the reason why a client must not get a message that has waited for it with this QoS.
+    #[inline(never)]
+    pub(crate) fn withholding_reason(
+        &self,
+        slot: u32,
+        message: &Message,
+        qos: u8,
+        rights: SessionRights,
+        fx: &impl Effects,
+    ) -> Option<DropReason> {
+        let (client, message) = (&self.clients[slot], message.view());
+        if self.settings.rechecks_publishers && fx.is_publisher_banned(&message) {
+            return Some(DropReason::PublisherBanned);
+        }
+        // A message may outlive its subscription, and the session does not record the attributes that had allowed it.
+        let is_doubtful = rights == SessionRights::Reduced
+            || (client.grant().is_some_and(|it| !it.attributes.is_empty())
+                && self.permissions.denies_subscription(
+                    client,
+                    message.topic,
+                    QoS::from_bits(qos).unwrap_or_default(),
+                ));
+        let matches =
+            |it: &Subscription| mqtt::topic::matches(self.subscriptions.index.filter(it.filter), message.topic);
+        (is_doubtful && !client.subscriptions().iter().any(matches)).then_some(DropReason::DeliveryNotAuthorized)
+    }
+
+    /// Takes the messages that a client must not get out of its inflight window and its mailbox. The caller gives them to
+    /// [`Shard::withhold`].
+    pub(super) fn screen_resumed_session(
+        &mut self,
+        slot: u32,
+        rights: SessionRights,
+        fx: &impl Effects,
+    ) -> Vec<(QueuedMessage, DropReason)> {
+        let is_screened = rights == SessionRights::Reduced || self.needs_screening(slot);
+        if !is_screened && !self.clients[slot].zone.checks_deliveries() {
+            return Vec::new();
+        }
+        let mut withheld = self.screen_inflight(slot, rights, fx);
+        if is_screened {
+            let mut mailbox = std::mem::take(&mut self.clients[slot].mailbox);
+            let reason = |it: &QueuedMessage| self.withholding_reason(slot, &it.message, it.options().qos, rights, fx);
+            for queued in mailbox.extract(|queued| reason(queued).is_some()) {
+                // Only a ban can have ended since the first call.
+                let reason = reason(&queued).unwrap_or(DropReason::PublisherBanned);
+                withheld.push((queued, reason));
+            }
+            self.clients[slot].mailbox = mailbox;
+        }
+        withheld
+    }
+
+    #[cold]
+    fn screen_inflight(
+        &mut self,
+        slot: u32,
+        rights: SessionRights,
+        fx: &impl Effects,
+    ) -> Vec<(QueuedMessage, DropReason)> {
+        let State::Connected { session, .. } = &self.clients[slot].state else { return Vec::new() };
+        let entries: Vec<_> = session.inflight_entries().cloned().collect();
+        let mut withheld = Vec::new();
+        for entry in entries {
+            let options = entry.options();
+            if let Some(message) = entry.message()
+                && let Some(reason) = self.reason_not_to_resend(slot, message, options.qos as u8, rights, fx)
+                && let State::Connected { session, .. } = &mut self.clients[slot].state
+            {
+                session.withdraw(entry.packet_id());
+                // A QoS 2 message that may have been sent goes to no other member of its group [MQTT-4.8.2-5].
+                let group = if options.qos == QoS::ExactlyOnce { 0 } else { options.tag };
+                let options = Options { qos: options.qos as u8, ..Options::default() };
+                withheld.push((QueuedMessage::new(message.clone(), options, group), reason));
+            }
+        }
+        withheld
+    }
+
+    /// Like [`Shard::withholding_reason`], with the check of `acl_read_check`.
+    pub(crate) fn reason_not_to_resend(
+        &mut self,
+        slot: u32,
+        message: &Message,
+        qos: u8,
+        rights: SessionRights,
+        fx: &impl Effects,
+    ) -> Option<DropReason> {
+        self.withholding_reason(slot, message, qos, rights, fx).or_else(|| {
+            let is_denied =
+                self.permissions.denies_delivery(&mut self.clients[slot], message.view().topic, qos, fx.epoch());
+            is_denied.then_some(DropReason::DeliveryNotAuthorized)
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! Sessions and packets whose rights change: by another login, or by other rules.
+
+use std::cell::Cell;
+
+use config::SessionDurability::{self, Local, Memory, Quorum};
+use mqtt::{Now, Packet, Version};
+
+use super::harness::nodes::{Cluster, Connect, Node, SILENT_MS};
+use super::harness::{Harness, V5};
+use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use crate::access::{Access, AclSubject, Grant, Operation, Verdict};
+
+/// All may use these topics, and the user `boss` any.
+fn allowing(topic: &str) -> Rules {
+    let allow = |clients: &ClientMatcher, topic| {
+        [Operations::Publish, Operations::Subscribe].map(|operations| Rule {
+            verdict: Verdict::Allow,
+            clients: clients.clone(),
+            operations,
+            conditions: Conditions::default(),
+            topics: vec![Topics::parse(topic)],
+        })
+    };
+    Rules(
+        allow(&ClientMatcher::User("boss".into()), "#").into_iter().chain(allow(&ClientMatcher::All, topic)).collect(),
+    )
+}
+
+fn cluster(durability: SessionDurability, topic: &str) -> Cluster {
+    Cluster::with(3, |config| {
+        (config.zone.session_durability, config.alone_after_ms) = (durability, None);
+        (config.zone.acl_nomatch, config.rules) = (Verdict::Deny, Some(allowing(topic)));
+    })
+}
+
+fn tenant(node: &Node, name: &str) -> Connect {
+    let mut grant = Grant::default();
+    grant.attributes.insert("t", name).unwrap();
+    node.connect("id").grant(grant).expiry(600)
+}
+
+#[test]
+fn waiting_messages_go_only_to_the_tenant_that_may_read_them() {
+    for (durability, at) in [Memory, Local, Quorum].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        for (next, unsubscribes, count) in
+            [("bolt", false, 0), ("bolt", true, 0), ("acme", false, 2), ("acme", true, 1)]
+        {
+            let nodes = cluster(durability, "${client_attrs.t}/#");
+            let (mut first, mut boss) = (tenant(&nodes[0], "acme").open(), nodes[2].connect("p").user("boss").open());
+            first.subscribe("acme/in", 1).acknowledge_by_hand();
+            boss.publish("acme/in", "in flight", 1);
+            first.message();
+            if unsubscribes {
+                first.unsubscribe("acme/in");
+            }
+            first.close();
+            nodes.wait(100);
+            boss.try_publish("acme/in", "queued", 1);
+            let mut second = tenant(&nodes[at], next).open();
+            let got = std::iter::from_fn(|| second.message_within(1_000)).count();
+            assert_eq!(got, count, "{durability:?} {at} {next} {unsubscribes}");
+        }
+    }
+}
+
+#[test]
+fn a_session_without_its_client_follows_the_acl_after_a_move_or_a_restart() {
+    for durability in [Memory, Local] {
+        let nodes = cluster(durability, "old");
+        let superuser = Grant { is_superuser: true, ..Grant::default() };
+        for login in [nodes[0].connect("plain"), nodes[0].connect("super").grant(superuser)] {
+            let mut client = login.expiry(600).open();
+            client.subscribe("old", 1);
+            client.close();
+        }
+        nodes.wait(100);
+        nodes[0].stop();
+        nodes[0].start();
+        nodes.iter().for_each(|node| node.set_rules(&allowing("new")));
+        let left = ["plain", "super"].map(|id| nodes.iter().find_map(|node| node.show(id)).map(|it| it.subscriptions));
+        assert_eq!(left, [Some(0), Some(1)], "{durability:?}");
+    }
+}
+
+#[test]
+fn the_raft_log_does_not_publish_a_will_that_new_rules_deny() {
+    let nodes = cluster(Quorum, "#");
+    let mut boss = nodes[1].connect("watcher").user("boss").open();
+    boss.subscribe("#", 1);
+    let _devices = ["denied", "kept"].map(|id| nodes[0].connect(id).expiry(600).will(id, id).open());
+    nodes[0].set_rules(&allowing("kept"));
+    nodes.wait(2_000);
+    nodes[0].kill();
+    nodes.wait(2 * SILENT_MS);
+    assert_eq!((&*boss.message().text, boss.message_within(10_000)), ("kept", None));
+}
+
+/// A rule that denies, in front of a back end. Another thread deletes it after so many reads.
+struct Vanishing(Cell<u32>);
+
+impl Vanishing {
+    fn has_rule(&self) -> bool {
+        self.0.replace(self.0.get().saturating_sub(1)) > 0
+    }
+}
+
+impl Access for Vanishing {
+    fn check_permission(&self, _: &AclSubject<'_>, _: Operation, _: &str) -> Verdict {
+        if self.has_rule() { Verdict::Deny } else { Verdict::Allow }
+    }
+
+    fn verdict_for_all_topics(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
+        None
+    }
+
+    fn version(&self) -> u32 {
+        1
+    }
+
+    fn needs_back_end(&self, _: &AclSubject<'_>, _: Operation, _: &str) -> bool {
+        !self.has_rule()
+    }
+}
+
+#[test]
+fn a_packet_whose_rule_is_deleted_gets_the_verdict_of_that_rule_or_of_the_back_end() {
+    const PUBLISH: &[u8] = b"\x30\x04\0\x01t\0";
+    let frame = mqtt::frame_for_version(Version::V5, PUBLISH, 100).unwrap().unwrap();
+    let packet = Packet::decode_from_client(Version::V5, &frame).unwrap();
+    for reads in 0..6 {
+        let mut harness = Harness::new(1, 1);
+        harness.zone.enable_acl = true;
+        let client = harness.connect(0, "c", V5);
+        let shard = &mut harness.machines[0].shard;
+        shard.set_access(Box::new(Vanishing(reads.into())));
+        if shard.missing_verdicts(client.conn, &packet, Now(0)).is_empty() {
+            harness.send(client, PUBLISH);
+            assert_eq!(harness.machines[0].shard.stats().client_acl_deny, 1, "{reads}");
+        }
+    }
+}
