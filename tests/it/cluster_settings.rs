@@ -293,7 +293,7 @@ fn a_change_names_mistakes_in_logins_without_their_secrets() {
     conf(&node, "set web.hook.url=http://127.0.0.1/?token=******").has("asterisks").fails();
     conf(&node, "set auth.jwt.secret:hidden==").has("a key consists of words").fails();
     conf(&node, "set plugins.enabled=emqx_auth_mnesia auth.user.1.username=joe auth.user.1.password=x").ok();
-    conf(&node, "undo").has("joe can still log in").ok();
+    conf(&node, "undo").has("deletes the built-in user joe").ok();
 }
 
 #[test]

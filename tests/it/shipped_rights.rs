@@ -101,6 +101,25 @@ fn redis_without_the_permission_to_read_rights() {
 }
 
 #[test]
+fn a_new_node_knows_that_the_query_has_worked_in_its_cluster() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = redis::server(dir.path(), port, "");
+    let [first, new] = [(); 2].map(|()| {
+        let mut node = Node::new();
+        node.env("EMQX_AUTH__REDIS__SERVER", &format!("127.0.0.1:{port}"));
+        change(node.start(), "load", "emqx_auth_redis").ok();
+        node
+    });
+    let attempt = |node: &Node| publish(node.connect("c").login("u", "p").open(), "a");
+    assert_eq!(attempt(&first), "allowed");
+    redis::run(port, &["ACL", "SETUSER", "default", "-hgetall"]);
+    assert_eq!(attempt(&new), "allowed");
+    new.join(&first);
+    new.sees(&[&first, &new], &[]);
+    until("a failure refuses", || attempt(&new) == REFUSED);
+}
+
+#[test]
 fn mongodb_without_the_permission_to_read_rights() {
     let Some(program) = conda::program("mongod") else { return };
     let port = free_port();

@@ -6,6 +6,7 @@
 mod access;
 mod api;
 mod audit;
+mod concealing;
 pub mod ctl;
 mod draining;
 mod exposures;

@@ -102,6 +102,7 @@ impl Service {
         tasks.spawn_local(crate::api::rules::admit_clients_after_joins(admin.clone()));
         tasks.spawn_local(crate::rule_engine::declared::run(admin.clone()));
         tasks.spawn_local(crate::v5::cluster_files::run(admin.clone()));
+        tasks.spawn_local(crate::access::shipped_acl::run(node.clone()));
         tasks.spawn_local(admin.donor.clone().run());
         tasks.spawn_local(coordinator::run(admin.clone()));
         tasks.spawn_local(cluster_traces::run_trace_schedule(admin.clone()));
@@ -119,9 +120,16 @@ impl Service {
         async move || message_trace::local_messages(&admin).await.messages
     }
 
-    /// Creates the MQTT users of the configuration. Clients must not connect before that.
+    /// Creates the MQTT users of the configuration, and applies its changed passwords. Clients must not connect before that.
     pub async fn create_configured_users(&self) {
         users::create_configured(&self.admin.node).await;
+        self.admin.accounts.apply_default_passwords().await;
+    }
+
+    /// Returns a line for each security finding that is probably a mistake.
+    pub async fn security_warnings(&self) -> Vec<String> {
+        let findings = crate::exposures::Snapshot::of(&self.admin.node).findings().await;
+        findings.iter().filter(|finding| finding.alarm.is_some()).map(ToString::to_string).collect()
     }
 
     /// Resumes an evacuation that was active when the node last stopped. Returns `true` if there is one.
@@ -150,6 +158,7 @@ impl Service {
     /// Applies the settings that were changed while this node was down. Clients must not connect before that.
     pub async fn catch_up_with_settings(&self) {
         rollout::catch_up_with_settings(&self.admin).await;
+        crate::access::shipped_acl::exchange(&self.admin.node).await;
     }
 
     /// Exchanges the shared files of the configuration with the cluster. Clients must not connect if that fails.

@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use crate::acl_file::{self, RuleFile};
 use crate::back_end::BackEnd;
 use crate::back_end::limiter::BackEndMetrics;
-use crate::back_end::shipped_acl::{DefaultAclProbe, FailingDefaultAcl};
+use crate::back_end::shipped_acl::{self, DefaultAclProbe, FailingDefaultAcl};
 use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
 use crate::lists::{Kind, Lists, User};
@@ -132,7 +132,14 @@ impl AccessControl {
 
     /// Activates new auth sources. Each shard holds its own reference, so the caller must notify the shards afterwards.
     pub fn install_sources(&self, sources: Sources) {
+        sources.back_ends.iter().for_each(|open| open.limiter.set_refuses_on_error(sources.refuses_on_error));
         self.sources.rcu(|current| sources.clone().into_next_generation(current, current.hook.clone()));
+    }
+
+    /// Returns prepared sources as [`AccessControl::install_sources`] would activate them.
+    pub fn preview_sources(&self, sources: Sources) -> Arc<Sources> {
+        let current = self.sources.load();
+        Arc::new(sources.into_next_generation(&current, current.hook.clone()))
     }
 
     /// Starts the back-end thread, which a hook needs for ACL checks.
@@ -176,6 +183,22 @@ impl AccessControl {
     /// Returns the ACL queries or URLs that still have their default value and have never succeeded.
     pub fn failing_default_acls(&self) -> Vec<FailingDefaultAcl> {
         self.sources.load().back_ends.iter().filter_map(|open| open.failing_default_acl()).collect()
+    }
+
+    /// Waits until a default ACL query has got its first answer on this node.
+    pub async fn first_default_acl_answer() {
+        shipped_acl::FIRST_ANSWER.notified().await;
+    }
+
+    /// Takes the keys of the default ACL queries that were answered in the cluster. Returns those that only this node knows.
+    /// This waits for the disk.
+    pub fn exchange_answered_default_acls(&self, data_dir: &Path, of_cluster: &[&str]) -> Vec<String> {
+        let sources = self.sources();
+        shipped_acl::exchange_answered(
+            sources.back_ends.iter().filter_map(|it| it.trial.as_ref()),
+            data_dir,
+            of_cluster,
+        )
     }
 
     /// Handles the first SCRAM message of a client, and returns the server's reply. Returns `None` if the message is

@@ -2,6 +2,7 @@
 
 mod batching;
 mod error_streak;
+mod fair_queue;
 pub(crate) mod limiter;
 pub(crate) mod password_hash;
 pub(crate) mod placeholders;
@@ -115,6 +116,11 @@ pub trait BackEnd: Send + Sync {
     /// Returns the time that the back end's settings allow for a request. The future is not dropped earlier, so that the
     /// back end's own timeouts fire first and close unresponsive connections.
     fn time_limit(&self) -> Duration;
+
+    /// Returns the number of requests that its connections carry at once, if that has a limit.
+    fn pool_size(&self) -> Option<usize> {
+        None
+    }
 
     /// Returns whether a client may connect.
     fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer>;

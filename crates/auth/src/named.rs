@@ -91,10 +91,10 @@ impl OpenSource {
                 rules.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
                 Engine::File { rules: Arc::new(rules) }
             }
-            Some(_) => {
-                let own = config.clone();
+            Some(settings) => {
+                let (own, pool_size) = (config.clone(), pool_size_of(&settings));
                 let open = move || -> Result<Arc<dyn BackEnd>, String> {
-                    Ok(Arc::new(RemoteBackEnd { name, purpose: own.purpose, remote: open_remote(&own)? }))
+                    Ok(Arc::new(RemoteBackEnd { name, purpose: own.purpose, remote: open_remote(&own)?, pool_size }))
                 };
                 let back_end = match source.files.is_empty() {
                     true => open()?,
@@ -123,7 +123,7 @@ impl OpenSource {
     }
 }
 
-/// Checks that the enabled named sources and the file of bans can be opened. Returns the warnings about ACL rules.
+/// Checks that the enabled named sources and the file of bans can be opened. Returns the warnings about ACL rules and users.
 ///
 /// # Errors
 /// A text for the operator.
@@ -132,7 +132,7 @@ pub fn check_named_sources(settings: &Settings) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
     for source in settings.back_ends.named.iter().filter(|source| source.is_enabled) {
         match read_settings(source)? {
-            SourceSettings::BuiltIn(_) => {}
+            SourceSettings::BuiltIn(users) => warnings.extend(crate::user_file::bootstrap_warnings(&users)),
             SourceSettings::File(file) => warnings.extend(read_rules(&file)?.warnings),
             _ => drop(open_remote(source)?),
         }
@@ -169,6 +169,15 @@ fn open_remote(source: &NamedSource) -> Result<Box<dyn Remote>, String> {
         SourceSettings::BuiltIn(_) | SourceSettings::File(_) => Err("it has no server".into()),
     };
     opened.map_err(|why| format!("{}: {why}", source.key()))
+}
+
+fn pool_size_of(settings: &SourceSettings) -> Option<usize> {
+    match settings {
+        SourceSettings::Http(it) => Some(it.connection.pool_size),
+        SourceSettings::Mongo(it) => Some(it.database.connection.pool_size),
+        SourceSettings::Mysql(it) | SourceSettings::Pgsql(it) => Some(it.database.connection.pool_size),
+        _ => None,
+    }
 }
 
 /// Returns the servers of a database, and their time limits.
@@ -233,11 +242,16 @@ struct RemoteBackEnd {
     name: &'static str,
     purpose: SourcePurpose,
     remote: Box<dyn Remote>,
+    pool_size: Option<usize>,
 }
 
 impl BackEnd for RemoteBackEnd {
     fn name(&self) -> &'static str {
         self.name
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        self.pool_size
     }
 
     fn time_limit(&self) -> Duration {

@@ -75,7 +75,56 @@ pub fn redacted_value(key: &str, value: &str) -> String {
     // A password may contain a comma, so only a scheme begins the next URL.
     let parts: Vec<&str> = value.split(',').collect();
     let urls = parts.chunk_by(|_, next| !next.contains("://"));
-    urls.map(|url| hide_in_query(&split_credentials(&url.join(",")).0)).collect::<Vec<_>>().join(",")
+    urls.map(|url| hide_in_query(&without_login(&url.join(",")))).collect::<Vec<_>>().join(",")
+}
+
+/// Like [`redacted_value`], for logs and for readers who are no administrators. Also hides the parts that may be secrets
+/// although nothing says so: the path and query of a URL, and the constants of a selector.
+pub fn concealed_value(key: &str, value: &str) -> String {
+    match redacted_value(key, value) {
+        shown if key.contains("_query.selector") => hide_in_list(&shown, ',', |_| true),
+        shown if key.ends_with("url") => concealed_url(&shown),
+        shown => conceal_urls(&shown),
+    }
+}
+
+/// Returns only the scheme, host and port of a URL. Many web services have their key in the path.
+pub fn concealed_url(url: &str) -> String {
+    let url = without_login(url);
+    match split_at_path(&url) {
+        (_, "" | "/") => url,
+        (origin, _) => format!("{origin}/{HIDDEN}"),
+    }
+}
+
+/// Applies [`concealed_url`] to each URL of a web service in a text.
+pub fn conceal_urls(text: &str) -> String {
+    let (mut shown, mut rest) = (String::new(), text);
+    while let Some(mark) = rest.find("://") {
+        let start = rest[..mark].trim_end_matches(|it: char| it.is_ascii_alphabetic()).len();
+        let word = rest[start..].split(|it: char| it.is_whitespace() || it == '"').next().unwrap_or_default();
+        let url = word.split(",http").next().unwrap_or_default().trim_end_matches([',', '.', ':', ';', ')', '\'', '`']);
+        let is_web = ["http", "https"].iter().any(|scheme| rest[start..mark].eq_ignore_ascii_case(scheme));
+        shown += &rest[..start];
+        shown += &if is_web { concealed_url(url) } else { url.to_owned() };
+        rest = &rest[start + url.len()..];
+    }
+    shown + rest
+}
+
+fn split_at_path(url: &str) -> (&str, &str) {
+    let start = url.find("://").map_or(0, |at| at + "://".len());
+    url.split_at(url[start..].find(['/', '?', '#']).map_or(url.len(), |end| start + end))
+}
+
+/// An `@` behind a slash belongs to the path if a host precedes it. Otherwise it may end a password that has a slash.
+fn without_login(url: &str) -> String {
+    let (origin, path) = split_at_path(url);
+    let origin = split_credentials(origin).0;
+    let authority = origin.rsplit('/').next().unwrap_or_default();
+    let (host, port) = authority.split_once(':').unwrap_or((authority, "0"));
+    let is_host = (host.contains('.') || host == "localhost") && port.parse::<u16>().is_ok();
+    if is_host { origin + path } else { split_credentials(url).0 }
 }
 
 fn hide_in_query(url: &str) -> String {
@@ -112,14 +161,27 @@ pub fn is_one_placeholder(text: &str) -> bool {
 
 /// Hides the secrets of `value` in a message that may quote the whole value or one of its list items.
 pub(crate) fn hide_secrets_in_message(message: &str, key: &str, value: &str) -> String {
-    value.split(',').map(str::trim).fold(message.replace(value, &redacted_value(key, value)), |text, item| {
-        text.replace(item, &redacted_value(key, item))
+    value.split(',').map(str::trim).fold(message.replace(value, &concealed_value(key, value)), |text, item| {
+        text.replace(item, &concealed_value(key, item))
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_server_of_a_url_is_shown() {
+        for (text, expected) in [
+            ("https://joe:s3@h.example/T1/s3@s3?x=s3", "https://h.example/******"),
+            ("http://joe:s3/s3@h", "http://h"),
+            ("http://a:1/,http://b:2?s3", "http://a:1/,http://b:2/******"),
+            ("ü (HTTP://h/s3): file:///etc/a, :// http://", "ü (HTTP://h/******): file:///etc/a, :// http://"),
+        ] {
+            assert_eq!(conceal_urls(text), expected);
+        }
+        assert_eq!(concealed_value("auth.mongo.auth_query.selector", "u=%u,site=s3"), "u=%u,site=******");
+    }
 
     #[test]
     fn a_list_of_parameters_is_shown_without_its_secrets() {

@@ -1,7 +1,7 @@
 //! A connection that carries many concurrent requests.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use platform::background::with_cpu_yields;
 use tokio::sync::Mutex;
@@ -15,7 +15,8 @@ pub(crate) struct Connection<Handle> {
     /// The handle for sending requests, many at a time.
     pub handle: Handle,
     driver: AbortHandle,
-    opened_at: Instant,
+    /// Number of requests that were sent on it.
+    requests: AtomicU64,
     /// A request has ended without an answer, so new requests get another connection.
     is_retired: AtomicBool,
 }
@@ -26,7 +27,7 @@ impl<Handle> Connection<Handle> {
         Connection {
             handle,
             driver: tokio::spawn(with_cpu_yields(driver)).abort_handle(),
-            opened_at: Instant::now(),
+            requests: AtomicU64::new(0),
             is_retired: AtomicBool::new(false),
         }
     }
@@ -74,7 +75,8 @@ impl<Opener: OpenConnections> Multiplexed<Opener> {
         Multiplexed { opener, limits, state: Mutex::new(SharedConnectionState { connection: None, failed: None }) }
     }
 
-    /// Sends a request. If it fails on a connection that was already open, it is retried once on a new connection.
+    /// Sends a request. If it fails on a connection that others have used, it is retried once on a connection of its own,
+    /// where no other request can block it or make the server close.
     ///
     /// # Errors
     /// The reason why there is no answer.
@@ -85,20 +87,26 @@ impl<Opener: OpenConnections> Multiplexed<Opener> {
     where
         Asking: Future<Output = Result<Answer, String>> + Send,
     {
-        let begun = Instant::now();
+        let (mut connection, mut is_own) = (self.connection(Instant::now()).await?, false);
         loop {
-            let connection = self.connection(begun).await?;
+            connection.requests.fetch_add(1, Ordering::Relaxed);
             let mut unanswered = UnansweredGuard(Some(&connection.is_retired));
             let why = match self.limits.with_answer_timeout(request(connection.handle.clone())).await {
                 Ok(Ok(answer)) => {
                     unanswered.0.take();
+                    if is_own && let Ok(mut state) = self.state.try_lock() {
+                        state.connection.take_if(|open| open.is_retired.load(Ordering::Relaxed));
+                        state.connection.get_or_insert_with(|| connection.clone());
+                    }
                     return Ok(answer);
                 }
                 Ok(Err(why)) | Err(why) => why,
             };
-            if connection.opened_at >= begun {
+            drop(unanswered);
+            if connection.requests.load(Ordering::Relaxed) == 1 {
                 return Err(why);
             }
+            (connection, is_own) = (Arc::new(self.limits.with_connect_timeout(self.opener.open()).await?), true);
         }
     }
 
@@ -119,5 +127,37 @@ impl<Opener: OpenConnections> Multiplexed<Opener> {
                 Err(why)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::time::Duration;
+
+    use super::*;
+
+    /// A server that answers in order. The handle tells whether a request blocks the connection.
+    struct InOrder;
+
+    impl OpenConnections for InOrder {
+        type Handle = Arc<AtomicBool>;
+
+        async fn open(&self) -> Result<Connection<Arc<AtomicBool>>, String> {
+            Ok(Connection::new(Arc::default(), pending()))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_blocks_its_connection_fails_alone() {
+        let limit = Duration::from_millis(10);
+        let server = Multiplexed::new(TimeLimits { connect: limit, answer: limit }, InOrder);
+        let ask = |blocks: bool| {
+            server.send_request(move |is_blocked| async move {
+                if is_blocked.fetch_or(blocks, Ordering::Relaxed) || blocks { pending().await } else { Ok(()) }
+            })
+        };
+        let (slow, other) = tokio::join!(ask(true), ask(false));
+        assert!(slow.is_err() && other.is_ok());
     }
 }

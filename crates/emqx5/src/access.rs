@@ -11,6 +11,7 @@ use config::{BuiltInSource, NamedSource, Settings, SourcePurpose, SourceType};
 use serde_json::Value as Json;
 
 pub use self::document::{chain_document, settings_document, source_document, to_document};
+pub(crate) use self::element::SHIPPED_RULES;
 pub use self::element::{DENY_ALL, Element, read_element};
 use crate::entry::Entry;
 use crate::translation::{Listener, Translation};

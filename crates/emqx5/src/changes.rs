@@ -2,6 +2,8 @@
 //!
 //! The settings in force are translated back, and then forth with and without that layer. The differences are the change.
 
+mod chains;
+
 use config::cluster_values::is_per_node;
 use config::secrets::redacted_value;
 use config::{ClusterValues, Environment, Origin, Problem, Problems, Settings};
@@ -10,8 +12,9 @@ use crate::configuration::{Configuration, judge_leftovers, translate};
 use crate::entry::Reading;
 use crate::rules::DEFINITIONS_KEY;
 use crate::translation::Translation;
-use crate::tree::{Tree, Value};
+use crate::tree::Tree;
 use crate::{general, layers};
+pub(crate) use chains::ChainMerge;
 
 /// The sections whose content becomes records, and not settings.
 pub const RULE_SECTIONS: [&str; 5] = ["rule_engine", "connectors", "actions", "sources", "bridges"];
@@ -47,6 +50,16 @@ pub struct Changes {
 /// # Errors
 /// The problems of the layer, each with its line.
 pub fn changes(settings: &Settings, layer: &Tree, overlay: Overlay, trust: Trust) -> Result<Changes, Problems> {
+    changes_with(settings, layer, overlay, trust, ChainMerge::Keys)
+}
+
+pub(crate) fn changes_with(
+    settings: &Settings,
+    layer: &Tree,
+    overlay: Overlay,
+    trust: Trust,
+    merge: ChainMerge,
+) -> Result<Changes, Problems> {
     let Some(configuration) = Configuration::of(settings) else {
         let text = "settings of EMQX 5 are applied only by a node that runs with EMQX_COMPAT=5".to_owned();
         return Err(Problems(vec![Problem::new(None, None, text)]));
@@ -62,7 +75,7 @@ pub fn changes(settings: &Settings, layer: &Tree, overlay: Overlay, trust: Trust
     };
     let (present, layer) = (present_tree(configuration, settings), without_rules(layer.clone()));
     let (before, known) = run(&present);
-    let (after, mut found) = run(&lay_over(present, &layer, overlay));
+    let (after, mut found) = run(&lay_over(present, &layer, overlay, merge));
     found.problems.retain(|problem| !known.problems.contains(problem));
     if !found.problems.is_empty() {
         return Err(Problems(found.problems));
@@ -74,6 +87,14 @@ pub fn changes(settings: &Settings, layer: &Tree, overlay: Overlay, trust: Trust
     let mut values = differences(&before, &after);
     let named = after.values.iter().filter(|(_, value)| is_named(&value.origin));
     values.extend(named.map(|(key, value)| (key.clone(), value.text.clone())));
+    chains::use_present_names(&mut values, settings);
+    if overlay == Overlay::Merge {
+        chains::keep_order(&mut values, settings, merge);
+    }
+    // The author of a request could send a restored secret to another server.
+    if trust == Trust::Owner {
+        chains::restore_secrets(&mut values, settings);
+    }
     values.retain(|key, value| {
         let now = settings.effective_value(key).unwrap_or_default();
         let is_same = now == value
@@ -111,14 +132,7 @@ fn differences(before: &Translation, after: &Translation) -> ClusterValues {
 
 /// Returns the settings in force as a tree. The node's own layers lie below, as they also have the listeners that are off.
 fn present_tree(configuration: &Configuration, settings: &Settings) -> Tree {
-    let mut document = general::to_document(settings);
-    // Setting `sources` drops the default file, whose last rule allows everything.
-    let has_sources = configuration.tree.member("authorization").is_some_and(|it| it.member("sources").is_some())
-        || settings.layers.cluster.keys().any(|key| key.starts_with("acl.source."));
-    if let Some(section) = document.get_mut("authorization").and_then(|it| it.as_object_mut()).filter(|_| !has_sources)
-    {
-        section.remove("sources");
-    }
+    let document = general::to_document(settings);
     let mut tree = without_rules(Tree::from_json(&configuration.tree.to_json(), &Origin::Default));
     // An older spelling would win over the key of the layer. The document has all values of the log anyway.
     tree.remove("log");
@@ -136,32 +150,19 @@ pub(crate) fn without_rules(mut tree: Tree) -> Tree {
     tree
 }
 
-fn lay_over(mut tree: Tree, layer: &Tree, overlay: Overlay) -> Tree {
+fn lay_over(mut tree: Tree, layer: &Tree, overlay: Overlay, merge: ChainMerge) -> Tree {
     let mut layer = layer.clone();
     if overlay == Overlay::Replace {
         layer.members().iter().filter(|(name, _)| layers::is_section(name)).for_each(|(name, _)| tree.remove(name));
     }
     for path in [&["authentication"][..], &["authorization", "sources"]] {
         let [present, new] = [&tree, &layer].map(|root| path.iter().try_fold(root, |tree, word| tree.member(word)));
-        if let Some(chain) = present.zip(new).map(|(present, new)| merge_chains(present, new)) {
+        let present = present.filter(|_| merge != ChainMerge::OverShippedAcl || path == ["authentication"]);
+        if let Some(chain) = present.zip(new).map(|(present, new)| chains::merge(present, new, merge)) {
             let path: Vec<String> = path.iter().map(|word| (*word).to_owned()).collect();
             layer.replace(&path, chain);
         }
     }
     tree.merge(layer);
     tree
-}
-
-/// Returns the elements of `new`, followed by the present ones of other types.
-fn merge_chains(present: &Tree, new: &Tree) -> Tree {
-    let elements = |chain: &Tree| match &chain.value {
-        Value::List(items) => items.clone(),
-        _ => vec![chain.clone()],
-    };
-    let id =
-        |element: &Tree| ["type", "mechanism", "backend"].map(|word| element.member(word).map(|it| it.value.clone()));
-    let (mut merged, mut rest) = (elements(new), elements(present));
-    rest.retain(|element| merged.iter().all(|it| id(it) != id(element)));
-    merged.extend(rest);
-    Tree { value: Value::List(merged), origin: new.origin.clone() }
 }

@@ -25,7 +25,7 @@ mod without_mode;
 pub use changes::{Changes, Overlay, RULE_SECTIONS, Trust, changes, cluster_layer_values};
 pub use configuration::{Configuration, is_on, select_mode};
 pub use entry::{Entry, Findings, Leftover, Reading, translate_json};
-pub use general::to_document;
+pub use general::{UNKNOWN_PASSWORD, to_document};
 pub use keys::UNLIMITED_CONNECTIONS;
 pub use layers::is_section;
 pub use translation::{DEFAULT_ZONE, Listener, Translation, key_word};

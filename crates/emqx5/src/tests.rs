@@ -359,6 +359,19 @@ fn a_further_layer_becomes_values_of_the_cluster() {
     let chains = "authentication = [{mechanism = jwt, algorithm = hmac-based, secret = s, use_jwks = false}]\n\
                   authorization.sources = [{type = built_in_database}]";
     let count = |overlay| after(chains, overlay).unwrap().0.back_ends.named.len();
-    assert_eq!([count(Overlay::Merge), count(Overlay::Replace)], [3, 2]);
+    assert_eq!([count(Overlay::Merge), count(Overlay::Replace)], [4, 2]);
     assert!(after("\nmqtt.nothing = 1", Overlay::Merge).is_err_and(|why| why.starts_with("f line 2: mqtt.nothing")));
+}
+
+#[test]
+fn the_sources_of_a_backup_follow_the_acl_file_unless_it_is_as_shipped() {
+    let installation = Installation::with("");
+    let settings = installation.settings("");
+    let backup = r#"authorization.sources = [{type = built_in_database}, {type = file, rules = "{allow, all}."}]"#;
+    for (rules, place) in [("{deny, all}.", 0), (crate::access::SHIPPED_RULES, 1)] {
+        let (mut backup, rules) = (hocon::parse(backup, "f").unwrap(), auth::acl_file::parse(rules).unwrap());
+        let values = crate::data::backup_changes(&settings, &mut backup, Trust::Owner, &rules).unwrap().values;
+        let named = config::reload(&settings, &settings.modules, ReloadSection::None, values).unwrap().back_ends.named;
+        assert_eq!((named.len(), named[place].name.as_str()), (2, "file"));
+    }
 }

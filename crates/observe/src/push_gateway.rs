@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::value::split_credentials;
+use config::secrets::concealed_url;
 use config::{ClientTls, PushGateway};
 use net::http;
 use node::Node;
@@ -27,7 +27,7 @@ pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
 /// Pushes the metrics periodically, until the future is dropped. The first failure after a success is logged.
 async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
     let url = push_url(&gateway.server, node);
-    let shown = split_credentials(&url).0;
+    let shown = concealed_url(&url);
     let client = match http::Client::new(&url, &ClientTls::default()) {
         Ok(client) => client,
         Err(why) => return tracing::error!(url = shown, why, "metrics cannot be pushed"),

@@ -110,7 +110,7 @@ await step("a rule is written, tested, watched, repaired and deleted", async () 
   await looksRight("rule page");
   await inChinese(() => showsChinese("rules/list/hot-ovens", "应答为"));
   await asViewer(async () => {
-    await row("/hot").waitFor();
+    await row("/******").waitFor();
     const reading = ["Columns", "Download CSV", "Time", "Target", "Cause", "Payload", "Show"];
     assert.deepEqual(await page.locator(".page-head, .card").locator("button, .button").allInnerTexts(), reading);
   });

@@ -59,10 +59,29 @@ fn bootstrap_files_add_missing_users_at_each_start() {
 }
 
 #[test]
+fn only_the_word_true_makes_a_superuser() {
+    let mut node = installation::with_conf(CONF);
+    let rows = "user_id,password,is_superuser\nroot,p,true\na,p,TRUE\nb,p,1\nc,p,yes\nd,p,N\ne,p,\"true\"";
+    write(&node, "etc/auth-built-in-db-bootstrap.csv", rows);
+    node.emqx(&["check_conf"]).has("Line 3 makes no superuser").ok();
+    let api = Api::admin(node.start());
+    api.upload(IMPORT, "a.csv", b"user_id,password,superuser\nf,p,true").expect(200);
+    api.post(IMPORT, json!([{"user_id": "g", "password": "p", "isSuperuser": true}])).expect(200);
+    for (n, value) in [json!(0), json!(1), json!("false"), json!(" true"), json!([1.5])].iter().enumerate() {
+        api.post(IMPORT, json!([{"user_id": format!("i{n}"), "password": "p", "is_superuser": value}])).expect(200);
+        let row = json!({"username": format!("v{n}"), "password": "p", "is_superuser": value});
+        assert_eq!(api.post("/api/v4/auth_username", row).json()["code"], 0, "{value}");
+    }
+    assert_eq!(api.get(USERS).expect(200)["meta"]["count"], 18);
+    let superusers = api.get(&format!("{USERS}?is_superuser=true")).expect(200);
+    assert_eq!(superusers["data"], json!([{"user_id": "root", "is_superuser": true}]));
+}
+
+#[test]
 fn users_are_imported_from_a_body_or_an_upload_and_listed_in_pages() {
     let (node, api) = started(CONF);
     let table: String =
-        (0..2_500).map(|n| format!("dev-{n:04}\tsecret-{n}\t{}\r\n", if n == 7 { "TRUE" } else { "" })).collect();
+        (0..2_500).map(|n| format!("dev-{n:04}\tsecret-{n}\t{}\r\n", if n == 7 { "true" } else { "TRUE" })).collect();
     let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let upload = |text: &str| api.upload(&format!("{IMPORT}?type=plain"), "fleet.csv", &utf16(text));
     let file = format!("user_id\tpassword\tis_superuser\r\n{table}");

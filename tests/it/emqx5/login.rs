@@ -3,6 +3,7 @@
 mod changes;
 mod counters;
 mod databases;
+mod merging;
 mod web;
 
 use crate::client::{Client, Packet};

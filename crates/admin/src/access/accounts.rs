@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 use serde_json::json;
 use tokio::sync::watch;
 
+use super::configured_passwords::{Line, LineState, SeenPasswords};
 use super::records;
 use crate::http::sessions::{Digest, digest};
 use crate::rest::refusal::{Refusal, Result, run_blocking};
@@ -37,6 +38,36 @@ impl Accounts {
     /// Replaces the default accounts that the configuration defines.
     pub fn configure(&self, settings: &Management) {
         *self.first_accounts.write() = DefaultAccounts::new(settings);
+    }
+
+    /// Applies a changed password of a default account to the stored account of its name, which any edit by the API creates.
+    pub async fn apply_default_passwords(&self) {
+        let (mut seen, settings) = (SeenPasswords::load(&self.node).await, self.node.settings());
+        let Management { first_user, first_application, has_first_application, .. } = &settings.management;
+        let mut defaults = vec![(AccountKind::User, "default_user", first_user)];
+        defaults.extend(has_first_application.then_some((
+            AccountKind::Application,
+            "default_application",
+            first_application,
+        )));
+        for (kind, role, InitialAccount { name, password }) in defaults {
+            let (line, password) = (Line::new(&self.node, role, name, password.reveal()), password.reveal());
+            // A lost line or variable must not bring the shipped password back.
+            let is_chosen = !["", "public", emqx5::UNKNOWN_PASSWORD.as_str()].contains(&password);
+            let stored = || self.node.access_control().lists().account(kind, name).cloned();
+            let state = seen.see(&line);
+            if is_chosen
+                && stored().is_some_and(|account| line.replaces(state, &account.hash))
+                && let Ok(hash) = hash_password(password).await
+                && let Some(account) = stored()
+            {
+                match self.write(kind, name, Some(Account { hash: hash.clone(), ..account })).await {
+                    Ok(()) => line.record(&hash).await,
+                    Err(why) => tracing::error!(name, why = why.message, "an account may keep its old password"),
+                }
+            }
+        }
+        seen.save().await;
     }
 
     /// The accounts of a kind, sorted by name.
@@ -98,8 +129,13 @@ impl Accounts {
     /// Creates the applications of `management.bootstrap_apps_file`. As in 4.4, existing ones get the secrets of the file again. An
     /// invalid line is only reported.
     pub async fn create_bootstrap_apps(&self) {
-        self.read_bootstrap_file().await;
+        self.read_bootstrap_file(Lines::All).await;
         self.is_bootstrapped.send_replace(true);
+    }
+
+    /// Applies the lines of that file that are new or have another secret.
+    pub async fn update_bootstrap_apps(&self) {
+        self.read_bootstrap_file(Lines::Edited).await;
     }
 
     /// Waits until the applications of the file exist. Programs use their keys as soon as the node is healthy.
@@ -108,7 +144,7 @@ impl Accounts {
         let _ = tokio::time::timeout(BOOTSTRAP_TIMEOUT, is_bootstrapped.wait_for(|is_done| *is_done)).await;
     }
 
-    async fn read_bootstrap_file(&self) {
+    async fn read_bootstrap_file(&self, lines: Lines) {
         let settings = self.node.settings();
         let Some(file) = &settings.management.bootstrap_apps_file else { return };
         // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
@@ -122,10 +158,11 @@ impl Accounts {
                 return;
             }
         };
+        let mut seen = SeenPasswords::load(&self.node).await;
         for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
             let parse = if settings.management.api_v5 { parse_api_key } else { parse_application };
             let created = match parse(text.trim()) {
-                Ok(application) => self.create_configured_application(application).await,
+                Ok(application) => self.create_configured_application(application, lines, &mut seen).await,
                 Err(why) => Err(Refusal::bad_parameter(why)),
             };
             if let Err(why) = created {
@@ -133,12 +170,23 @@ impl Accounts {
                 tracing::error!(%file, line, why, "an application of this line is not created");
             }
         }
+        seen.save().await;
     }
 
-    async fn create_configured_application(&self, application: ConfiguredApplication<'_>) -> Result<()> {
+    async fn create_configured_application(
+        &self,
+        application: ConfiguredApplication<'_>,
+        lines: Lines,
+        seen: &mut SeenPasswords,
+    ) -> Result<()> {
         let ConfiguredApplication { id, secret, name, role } = application;
         let kind = AccountKind::Application;
         let known = self.node.access_control().lists().account(kind, id).cloned();
+        let line = Line::new(&self.node, "application", id, secret);
+        let is_unchanged = seen.see(&line) == LineState::Unchanged;
+        if is_unchanged && (lines == Lines::Edited || (known.is_some() && line.is_outdated())) {
+            return Ok(());
+        }
         let (before, secret) = (known.clone(), secret.to_owned());
         let hash = run_blocking(move || {
             let is_same = |known: &Account| passwords::verify(&known.hash, secret.as_bytes());
@@ -154,11 +202,19 @@ impl Accounts {
             expires_at: None,
             created_at: known.as_ref().map_or(Some(now_secs()), |known| known.created_at),
         };
+        line.record(&account.hash).await;
         if known.as_ref() == Some(&account) {
             return Ok(());
         }
         self.write(kind, id, Some(account)).await
     }
+}
+
+/// The lines of `management.bootstrap_apps_file` that are applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lines {
+    All,
+    Edited,
 }
 
 /// A line of `management.bootstrap_apps_file`.

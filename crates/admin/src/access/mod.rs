@@ -3,6 +3,8 @@
 pub mod accounts;
 pub mod acl;
 pub mod bans;
+mod configured_passwords;
 pub mod records;
+pub mod shipped_acl;
 pub mod user_import;
 pub mod users;

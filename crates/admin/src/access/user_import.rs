@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::thread;
 
-use auth::user_file::{self, Format, RowSecret, SecretColumn, UserRow};
+use auth::user_file::{self, Format, RowSecret, SecretColumn, SuperuserWords, UserRow};
 use auth::{FileError, ScramKeys, User, passwords};
 use config::{BuiltInSource, HashScheme, UserHash};
 use node::Node;
@@ -26,6 +26,7 @@ static TURN: Mutex<()> = Mutex::const_new(());
 #[derive(Debug, Clone, Copy)]
 pub struct ImportOptions {
     pub column: SecretColumn,
+    pub superusers: SuperuserWords,
     /// The scheme of the file's hashes. `None`: that of the store's new passwords.
     pub hash: Option<UserHash>,
     /// True if a row replaces the user of its name, and an earlier row of that name.
@@ -70,12 +71,8 @@ pub async fn import(
 pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
     let Some(path) = source.bootstrap_file.clone() else { return };
     let file = path.display().to_string();
-    let column = match source.bootstrap_has_hashes {
-        None => SecretColumn::Any,
-        Some(false) => SecretColumn::Password,
-        Some(true) => SecretColumn::Hash,
-    };
-    let options = ImportOptions { column, hash: None, overwrite: false, is_dry_run: false };
+    let Format { column, superusers, .. } = Format::of_bootstrap_file(source);
+    let options = ImportOptions { column, superusers, hash: None, overwrite: false, is_dry_run: false };
     let created = async {
         let bytes = run_blocking(move || user_file::load(&path)).await?;
         let Some(bytes) = bytes.map_err(|error| Refusal::bad_parameter(error.in_file(&file)))? else { return Ok(None) };
@@ -101,14 +98,39 @@ async fn prepare(
     let (node, caller) = (node.clone(), Arc::new(()));
     let is_wanted = Arc::downgrade(&caller);
     let prepared = run_blocking(move || {
-        let format = Format { kind: store.kind, column: options.column, hash: options.hash.unwrap_or(store.hash) };
+        let format = Format {
+            kind: store.kind,
+            column: options.column,
+            superusers: options.superusers,
+            hash: options.hash.unwrap_or(store.hash),
+        };
         let read = user_file::read(&bytes, format)?;
         let mut report = ImportedUsers { total: read.users.len(), notes: read.notes, ..ImportedUsers::default() };
+        if !options.overwrite && !options.is_dry_run {
+            warn_of_kept_password(&read.users, |name| store.find(&node, name));
+        }
         let rows = select_rows(read.users, |name| store.find(&node, name), options, &mut report);
         let rows = if options.is_dry_run { &[] } else { &rows[..] };
         Ok((hash_rows(&store, rows, &is_wanted)?, report))
     });
     prepared.await?.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
+}
+
+/// Logs the first row whose user exists with another password. Slow hashes are not compared, as that would delay each start.
+fn warn_of_kept_password(rows: &[UserRow], find: impl Fn(&str) -> Option<User>) {
+    let differs = |row: &&UserRow| {
+        find(&row.name).is_some_and(|User { hash, .. }| match &row.secret {
+            RowSecret::Hash(given) => *given != hash,
+            RowSecret::Password(given) => passwords::is_fast(&hash) && !passwords::verify(&hash, given.as_bytes()),
+        })
+    };
+    if let Some(UserRow { line, name, .. }) = rows.iter().find(differs) {
+        tracing::warn!(
+            line,
+            name,
+            "a user of a file keeps its stored password; `users import --overwrite` replaces it"
+        );
+    }
 }
 
 /// A row to write, and the user that it replaces.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Instant;
 
-use auth::masking::{SourceFields, hide_constants, mask};
+use auth::masking::{SourceFields, mask};
 use auth::{ClientProfile, TrialQuestion};
 use broker::access::{Operation, QoS, Verdict};
 use config::{NamedSource, Settings, SourcePurpose, SourceType};
@@ -154,15 +154,7 @@ async fn types(_: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&served.map(|(purpose, kind)| describe(purpose, kind)).collect::<Vec<_>>())
 }
 
-async fn list(admin: &Admin, request: Request) -> Result<Answer> {
-    let shown = |field: &str, value: &str| {
-        let text = mask(field, value);
-        let is_of_request = !request.is_administrator && ["body", "filter"].contains(&field);
-        let Some(json) = serde_json::from_str::<Value>(&text).ok().filter(|_| is_of_request) else { return text };
-        let mut document = serde_json::json!({field: json});
-        hide_constants(&mut document);
-        document[field].to_string()
-    };
+async fn list(admin: &Admin, _: Request) -> Result<Answer> {
     let row = |source: &NamedSource| SourceJson {
         purpose: source.purpose.word(),
         name: source.name.clone(),
@@ -171,7 +163,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
         enable: source.is_enabled,
         position: source.position,
         listener: source.listener.clone(),
-        settings: source.fields().iter().map(|(field, value)| (field.clone(), shown(field, value))).collect(),
+        settings: source.fields().iter().map(|(field, value)| (field.clone(), mask(field, value))).collect(),
     };
     Answer::data(&admin.node.settings().back_ends.named.iter().map(row).collect::<Vec<_>>())
 }

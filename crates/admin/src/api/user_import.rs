@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use auth::Kind;
-use auth::user_file::SecretColumn;
+use auth::user_file::{SecretColumn, SuperuserWords};
 use config::{HashScheme, SourcePurpose, UserHash};
 use emqx4::lenient;
 use schemars::JsonSchema;
@@ -105,6 +105,7 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     let options = ImportOptions {
         column: parse_column(file.column.as_deref())?,
         hash: hash.map(UserHash::Scheme),
+        superusers: SuperuserWords::Spreadsheet,
         overwrite: file.overwrite,
         is_dry_run: file.dry_run,
     };

@@ -77,10 +77,18 @@ struct SecretJson {
     /// Base64 of the bytes that 4.4 stores.
     password_hash: Option<String>,
     /// The ACL does not apply to a superuser. A change of this alone needs no password, and a new password keeps it.
-    is_superuser: Option<bool>,
+    #[schemars(with = "Option<bool>")]
+    is_superuser: Option<Value>,
 }
 
 impl SecretJson {
+    /// Scripts for 4.4 send whole rows of their tables, so no value is refused. Only `true` makes a superuser.
+    fn is_superuser(&self) -> Option<bool> {
+        let value = self.is_superuser.as_ref()?;
+        let is_false = *value == 0 || value.as_str().is_some_and(|it| it == "0" || it.eq_ignore_ascii_case("false"));
+        value.as_bool().or(is_false.then_some(false))
+    }
+
     fn secret(self) -> Result<Secret> {
         match (self.password, self.password_hash) {
             (Some(Value::String(password)), None) if !password.is_empty() => {
@@ -161,7 +169,7 @@ async fn add_one(admin: &Admin, store: &UserStore, item: Value) -> Result<()> {
     let user: NewUser = request::parse_item(item)?;
     let name = valid_name(name_field(store.kind, &user.username, &user.clientid).as_str().unwrap_or_default());
     let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
-    let is_superuser = user.secret.is_superuser.unwrap_or(false);
+    let is_superuser = user.secret.is_superuser().unwrap_or(false);
     let is_added = store.add(&admin.node, name, user.secret.secret()?, is_superuser).await?;
     let taken = format!("there is a {} {name} already", store.kind.as_str());
     if is_added { Ok(()) } else { Err(Refusal::new(Code::BadParameter, "existed", taken)) }
@@ -169,7 +177,7 @@ async fn add_one(admin: &Admin, store: &UserStore, item: Value) -> Result<()> {
 
 async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let change: SecretJson = request.body()?;
-    let is_superuser = change.is_superuser;
+    let is_superuser = change.is_superuser();
     let keeps_secret = is_superuser.is_some() && change.password.is_none() && change.password_hash.is_none();
     let secret = if keeps_secret { None } else { Some(change.secret()?) };
     let (store, name) = (store_of(admin, kind, &request)?, request.path_part("name"));

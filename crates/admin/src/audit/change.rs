@@ -1,5 +1,6 @@
 //! An entry of the audit log. It has no secrets and no payloads.
 
+use config::secrets::concealed_value;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -67,6 +68,12 @@ impl Details {
         let report = &answer["data"];
         let mut rows = report["changes"].as_array().or(answer["problems"].as_array())?.clone();
         for row in rows.iter_mut().filter_map(Value::as_object_mut) {
+            let key = row.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+            for field in ["old", "new"] {
+                if let Some(Value::String(text)) = row.get_mut(field) {
+                    *text = concealed_value(&key, text);
+                }
+            }
             row.insert("id".to_owned(), report["id"].clone());
             row.extend((report["dry_run"] == true).then(|| ("dry_run".to_owned(), true.into())));
         }

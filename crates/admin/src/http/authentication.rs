@@ -192,6 +192,9 @@ impl Authenticator {
         if has_keys_and_tokens && self.admin.accounts.find(kind, &name).is_none() {
             self.admin.accounts.wait_for_bootstrap_apps().await;
             kind = AccountKind::Application;
+        } else if kind == AccountKind::Application && self.admin.node.phase() == node::LifecyclePhase::Running {
+            // The file may replace the secret. It is read only when the start is complete.
+            self.admin.accounts.wait_for_bootstrap_apps().await;
         }
         self.login(kind, (&name, &password), peer, headers).await
     }

@@ -14,9 +14,11 @@ use super::authentication::{self, Authenticator};
 use super::paths::is_path_available;
 use super::socket::HostUser;
 use super::{pages, selection};
-use crate::api::audit;
 use crate::api::topics::endpoints;
+use crate::api::{audit, security};
 use crate::audit::change::Details;
+use crate::concealing;
+use crate::rest::Answer;
 use crate::rest::endpoint::Endpoint;
 use crate::rest::refusal::{Code, http_error};
 use crate::rest::request::{self, AccountName, Request};
@@ -111,8 +113,11 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
         Ok(request) => request,
     };
     let details = if is_change { request.body().ok().and_then(Details::from_request_body) } else { None };
+    let stored = security::stored_change(endpoint, &request);
+    let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
     let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
-    let mut response = match outcome {
+    let mut response = match outcome.map(|answer| security::warn_if_unused(&admin, stored, answer)) {
+        Ok(Answer::Json(json)) if hides_constants => Answer::Json(concealing::conceal_json(&json)).into_response(),
         Ok(answer) if is_classic => answer.into_emqx4_response(),
         Err(refusal) if is_classic => refusal.into_emqx4_response(is_delete),
         answer => answer.into_response(),

@@ -122,6 +122,7 @@ impl Plugins {
             None => self.admin.node.replace_settings(change.after.clone()),
         }
         commit.await;
+        self.admin.accounts.apply_default_passwords().await;
         Ok(())
     }
 }

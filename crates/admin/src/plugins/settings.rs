@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::Sources;
+use config::secrets::concealed_value;
 use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, ReloadSection, Settings, cluster_values};
 use node::atomic_file::write_atomically;
 use serde_json::json;
@@ -11,8 +12,9 @@ use serde_json::json;
 use super::handle::{ApplyMode, SettingsJob};
 use super::table::{Plugin, ROWS};
 use super::{PluginChange, Plugins, access, enabled_states, run_blocking};
+use crate::exposures::Snapshot;
 use crate::settings::history::{Edits, History, apply_edits, edits_between};
-use crate::settings::report::{Fault, Faults, Outcome, Report, fault_lines};
+use crate::settings::report::{Fault, Faults, Outcome, Report, SettingEffect, fault_lines};
 
 const ALARM: &str = "settings_not_applied";
 
@@ -94,7 +96,12 @@ impl Plugins {
         let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::list_of_one)?;
 
         let has_new_acl = of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));
-        let report = Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
+        let mut report = Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
+        let mut next = Snapshot { settings: after.clone(), ..Snapshot::of(&admin.node) };
+        next.sources = sources.clone().map_or(next.sources, |it| admin.node.access_control().preview_sources(it));
+        let edited = report.changes.iter().filter(|it| it.effect == SettingEffect::Live).map(|it| it.name.clone());
+        let warnings = next.warnings_since(Snapshot::of(&admin.node), edited.collect(), section == ReloadSection::All);
+        report.warnings.extend(warnings.await);
         if mode == ApplyMode::DryRun {
             return Ok(report);
         }
@@ -113,11 +120,17 @@ impl Plugins {
         if keys.iter().any(|key| key.starts_with("auth.source.")) {
             crate::access::users::update_configured(&admin.node, &before).await;
         }
+        crate::access::users::delete_withdrawn(&admin.node, &before).await;
+        admin.accounts.apply_default_passwords().await;
+        if section == ReloadSection::All {
+            admin.accounts.update_bootstrap_apps().await;
+        }
         if has_new_acl {
             admin.node.recheck_acl();
         }
         for change in &report.changes {
-            tracing::info!(name = change.name, old = change.old, new = change.new, effect = ?change.effect, "a setting has changed");
+            let [old, new] = [&change.old, &change.new].map(|it| Some(concealed_value(&change.name, it.as_ref()?)));
+            tracing::info!(name = change.name, old, new, effect = ?change.effect, "a setting has changed");
         }
         if let waiting @ [_, ..] = &after.waiting_for_restart()[..]
             && waiting != before.waiting_for_restart()
@@ -150,13 +163,14 @@ impl Plugins {
             let count = |sources: &Sources| Some(format!("{} rules", sources.file_rules().len()));
             if read.file_rules() != sources.file_rules() {
                 let (old, new) = (count(&sources), count(&read));
-                of_rules = Some(Difference { key: "acl_file".to_owned(), old, new, consequence: ChangeEffect::Live });
-                sources.take_file_rules(read);
-                if sources.edited_rules().is_some() {
-                    tracing::warn!(
-                        "a file of ACL rules has changed, but the rules that the cluster has stored replace it"
-                    );
+                let mut consequence = ChangeEffect::Live;
+                if read.rules_in_force() == sources.rules_in_force() {
+                    let why = "a file of ACL rules has changed, but the rules that the cluster has stored replace it";
+                    tracing::warn!("{why}");
+                    consequence = ChangeEffect::None(why.to_owned());
                 }
+                of_rules = Some(Difference { key: "acl_file".to_owned(), old, new, consequence });
+                sources.take_file_rules(read);
             }
         }
         let differ = of_rules.is_some()

@@ -66,7 +66,8 @@ impl<'a> Fields<'a> {
             type_name: self.text("type")?.unwrap_or(resource.type_name),
             config: self.params("config")?.unwrap_or(resource.config),
             description: self.text("description")?.unwrap_or(resource.description),
-            disabled: self.flag("enabled")?.map_or(resource.disabled, |is_enabled| !is_enabled),
+            // Scripts for 4.4 may send any value, as it has no such field.
+            disabled: self.flag("enabled").unwrap_or_default().map_or(resource.disabled, |is_enabled| !is_enabled),
             ..resource
         }))
     }
@@ -87,7 +88,7 @@ impl<'a> Fields<'a> {
     }
 
     pub fn unknown_resource_warnings(&self) -> Vec<String> {
-        self.unknown_field_warnings(OF_RESOURCE)
+        self.unknown_field_warnings(OF_RESOURCE).into_iter().chain(self.flag("enabled").err()).collect()
     }
 
     fn unknown_field_warnings(&self, known: &[&str]) -> Vec<String> {

@@ -111,7 +111,11 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
             }
         }
     }
-    Ok(())
+    // The answers for viewers have masks in further places.
+    match ["url", "path", "base_path"].into_iter().find(|name| params.text(name).contains(MASK)) {
+        Some(name) => Err(format!("{name} has asterisks in place of a secret: enter it again")),
+        None => Ok(()),
+    }
 }
 
 fn server_address(params: &Params, fields: &[Field]) -> ([String; ADDRESS.len()], String) {

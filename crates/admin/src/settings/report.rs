@@ -56,7 +56,17 @@ impl Report {
         let unloaded = before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
         warnings.extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         for user in &before.access.users {
-            if !after.access.users.iter().any(|kept| (kept.is_client, &kept.name) == (user.is_client, &user.name)) {
+            if crate::access::users::is_withdrawn(user, before, after) {
+                let name = &user.name;
+                warnings.insert(format!(
+                    "this deletes the built-in user {name}, unless it existed before or has another password"
+                ));
+            } else if !after
+                .access
+                .users
+                .iter()
+                .any(|kept| (kept.is_client, &kept.name) == (user.is_client, &user.name))
+            {
                 warnings.insert(format!("{} can still log in until you delete that built-in user", user.name));
             }
         }
@@ -111,8 +121,7 @@ fn settings_warnings(settings: &Settings) -> BTreeSet<String> {
     };
     let empty = settings.zones_of_listeners().filter(|(_, zone)| is_empty(zone));
     let lines = empty.map(|(key, zone)| format!("{key}: the zone {zone} has no settings of its own"));
-    let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
-    lines.chain(settings.warnings.iter().cloned()).chain(exposures).collect()
+    lines.chain(settings.warnings.iter().cloned()).collect()
 }
 
 /// Combines the outcomes of several nodes. The result is a success only if all nodes have succeeded.

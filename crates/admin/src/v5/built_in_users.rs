@@ -1,6 +1,7 @@
 //! The users of the built-in database: those of the global chain, of a listener's chain and of a gateway's.
 
 use auth::User;
+use auth::user_file::SuperuserWords;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -119,7 +120,8 @@ async fn import(admin: &Admin, request: Request) -> Result<Reply> {
     } else {
         request.uploaded_file().map(|upload| (upload.name.to_string(), upload.bytes.to_vec()))?
     };
-    let options = ImportOptions { column, hash: None, overwrite: true, is_dry_run: false };
+    let options =
+        ImportOptions { column, superusers: SuperuserWords::OnlyTrue, hash: None, overwrite: true, is_dry_run: false };
     let done = user_import::import(&admin.node, store, &name, bytes, options).await?;
     done.notes.iter().for_each(|note| tracing::warn!(file = name, note, "a remark about imported users"));
     Reply::ok(&json!({

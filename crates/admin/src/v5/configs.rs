@@ -57,7 +57,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Reply> {
         document = Map::from_iter([(key.to_owned(), section.ok_or_else(|| Error::bad_request("key_not_found"))?)]);
     }
     if request.caller.role < auth::Role::Administrator {
-        document.values_mut().for_each(auth::masking::hide_constants);
+        document.values_mut().for_each(crate::concealing::conceal);
     }
     if request.accepts_json() { Reply::ok(&document) } else { Reply::text(hocon::write(&document)) }
 }
@@ -113,6 +113,7 @@ async fn load(admin: &Admin, request: Request) -> Result<Reply> {
         SettingEffect::Shadowed => Some(format!("{} is not in effect: {} wins", change.name, change.by.as_deref()?)),
         SettingEffect::Live | SettingEffect::None => None,
     }));
+    notes.extend(report.warnings);
     Reply::ok(&notes)
 }
 

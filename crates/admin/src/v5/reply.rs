@@ -75,12 +75,12 @@ impl Reply {
         self.body.and_then(|(_, bytes)| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    /// Hides the constants of requests to back ends in a JSON answer: see [`auth::masking::hide_constants`].
-    pub fn without_constants(self) -> Result<Reply> {
-        let status = self.status;
-        let mut json = self.into_json();
-        auth::masking::hide_constants(&mut json);
-        Reply::json(status, &json)
+    /// Applies [`crate::concealing::conceal`] to a JSON answer.
+    pub fn without_constants(mut self) -> Reply {
+        if let Some((_, bytes)) = &mut self.body {
+            *bytes = crate::concealing::conceal_json(bytes);
+        }
+        self
     }
 
     fn page_with_count<T: Serialize>(listing: &Listing<T>, page: Page, count: Option<usize>) -> Result<Reply> {

@@ -1,5 +1,6 @@
 //! Imports a backup of EMQX 5, or an export whose settings protect its data. The nodes check all of it before any of it counts.
 
+use auth::acl_file::RuleFile;
 use config::{ClusterValues, ReloadSection, Settings};
 use emqx4::ImportedData;
 use emqx5::data::archive::Backup;
@@ -32,10 +33,10 @@ pub async fn restore(admin: &Admin, content: ImportContent, requester: Requester
     let accounts = if requester.is_api_key { Accounts::Excluded } else { Accounts::Included };
     let trust = if requester.owns_node { Trust::Owner } else { Trust::Request };
     let settings = admin.node.settings();
-    let running = settings.clone();
+    let (running, sources) = (settings.clone(), admin.node.access_control().sources());
     let plan = move |_: &Transfer| match content {
         ImportContent::Export(data) => Ok(Plan::of_export(*data, &running)),
-        ImportContent::Backup(backup) => Plan::of_backup(backup, &running, trust).map_err(refusal),
+        ImportContent::Backup(backup) => Plan::of_backup(backup, &running, trust, sources.rule_file()).map_err(refusal),
     };
     let mut plan = admin.transfer.spawn(plan).await?;
     let mut edits = EditRequest { set: std::mem::take(&mut plan.data.settings), ..EditRequest::default() };
@@ -86,12 +87,12 @@ impl Plan {
         Plan { files: data.setting_files.values().cloned().collect(), data, backup: None, document: None }
     }
 
-    fn of_backup(backup: Backup, settings: &Settings, trust: Trust) -> Result<Plan, String> {
+    fn of_backup(backup: Backup, settings: &Settings, trust: Trust, rules: &RuleFile) -> Result<Plan, String> {
         let mut data = ImportedData::default();
         let Some((mut tree, files)) = backup.with_certificate_paths(&|text| path_of(text, settings)) else {
             return Ok(Plan { data, backup: Some(backup), files: Vec::new(), document: None });
         };
-        let changes = emqx5::data::backup_changes(settings, &mut tree, trust)
+        let changes = emqx5::data::backup_changes(settings, &mut tree, trust, rules)
             .map_err(|problems| Vec::from_iter(problems.0.iter().map(ToString::to_string)).join("; "))?;
         let document = tree.to_json();
         if let Some(text) = emqx5::access::inline_acl_rules(&document) {

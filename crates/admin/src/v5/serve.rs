@@ -29,9 +29,6 @@ use crate::state::Admin;
 
 const PREFIX: &str = "/api/v5/";
 
-/// The ends of the paths, in front of an id, that show the requests to back ends and web services.
-const WITH_CONSTANTS: [&str; 5] = ["authentication", "sources", "connectors", "actions", "bridges"];
-
 /// Middleware of the dashboard's port. It passes on the requests for the dashboard and for `/api/v4`.
 pub(crate) async fn serve_port(
     State(authenticator): State<Arc<Authenticator>>,
@@ -145,11 +142,10 @@ async fn respond(
     };
     let has_details = route.access != Access::Open && !route.path.starts_with("publish");
     let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
-    let list = route.path.trim_end_matches("/{id}").trim_end_matches("/{type}");
-    let hides_constants = caller.role < Role::Administrator && WITH_CONSTANTS.iter().any(|end| list.ends_with(end));
+    let hides_constants = caller.role < Role::Administrator && crate::concealing::is_needed_for(route.path);
     let request = Request { path, query, headers: parts.headers, body, caller, port };
     let reply = (route.handler)(admin, request).await;
-    let mut response = if hides_constants { reply.and_then(Reply::without_constants) } else { reply }.into_response();
+    let mut response = if hides_constants { reply.map(Reply::without_constants) } else { reply }.into_response();
     if response.status().is_success() {
         response.extensions_mut().insert(ChangeMade);
     }

@@ -3,43 +3,50 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::access::{Operation, Verdict};
 use connectors::{CircuitBreaker, Fault};
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::error_streak::ErrorStreak;
+use super::fair_queue::{FairQueue, host_of};
 use super::{BackEnd, ClientProfile, LoginAnswer};
 use crate::method::{Answer, Denial, UNDECIDED};
 
-/// Maximum number of concurrent requests to a back end. Further requests wait.
+/// Maximum number of concurrent requests of one kind (login or ACL). Further requests wait.
 const AT_A_TIME: usize = 512;
-/// Maximum number of pending requests of one kind (login or ACL). Further requests fail at once.
-const WAITING_MAX: usize = 50_000;
-/// Maximum time that a request waits before it is sent. Clients give up soon after this time anyway.
-const WAIT_LIMIT: Duration = Duration::from_secs(15);
-/// Minimum timeout of a request, including the wait for a free connection and a slow hash. See [`BackEnd::time_limit`].
+/// The errors of requests that were never sent.
+const QUEUE_FULL: &str = "too many questions wait for it";
+const WAITED_TOO_LONG: &str = "it answers too slowly for so many questions";
+/// Minimum timeout of a request, including a slow hash, and of its wait in the queue. See [`BackEnd::time_limit`].
 const ANSWER_LIMIT_MIN: Duration = Duration::from_secs(15);
 
 /// A back end wrapped with concurrency limits, timeouts and a circuit breaker.
 pub(crate) struct BackEndLimiter {
     pub back_end: Arc<dyn BackEnd>,
-    free: Semaphore,
+    /// False with `auth.on_error = ignore`. A failure then skips the source, so only a request that was sent may fail.
+    refuses_on_error: AtomicBool,
     breaker: Mutex<CircuitBreaker>,
     login_errors: Mutex<ErrorStreak>,
     acl_errors: Mutex<ErrorStreak>,
-    logins: Mutex<InFlight<LoginKey, LoginAnswer>>,
-    acl_requests: Mutex<InFlight<AclKey, Option<Verdict>>>,
+    logins: Requests<LoginKey, LoginAnswer>,
+    acl_requests: Requests<AclKey, Option<Verdict>>,
     metrics: RequestCounters,
 }
 
 type LoginKey = (ClientProfile, Option<Vec<u8>>);
 type AclKey = (ClientProfile, Operation, String);
+
+/// The requests of one kind.
+struct Requests<Request, T> {
+    queue: FairQueue,
+    in_flight: Mutex<InFlight<Request, T>>,
+}
 
 /// Requests in flight, each with the other callers that wait for the same answer.
 type InFlight<Request, T> = HashMap<Arc<Request>, Vec<oneshot::Sender<Result<T, Fault>>>, RandomState>;
@@ -67,23 +74,33 @@ pub struct BackEndMetrics {
 
 impl BackEndLimiter {
     pub fn new(back_end: Arc<dyn BackEnd>) -> BackEndLimiter {
+        let connections = back_end.pool_size().unwrap_or(AT_A_TIME).clamp(1, AT_A_TIME);
         BackEndLimiter {
             back_end,
-            free: Semaphore::new(AT_A_TIME),
+            refuses_on_error: AtomicBool::new(true),
             breaker: Mutex::default(),
             login_errors: Mutex::default(),
             acl_errors: Mutex::default(),
-            logins: Mutex::default(),
-            acl_requests: Mutex::default(),
+            logins: Requests { queue: FairQueue::new(connections), in_flight: Mutex::default() },
+            acl_requests: Requests { queue: FairQueue::new(connections), in_flight: Mutex::default() },
             metrics: RequestCounters::default(),
         }
+    }
+
+    pub fn set_refuses_on_error(&self, refuses_on_error: bool) {
+        self.refuses_on_error.store(refuses_on_error, Ordering::Relaxed);
+    }
+
+    /// True if a request was never sent, and `auth.on_error = ignore` would pass it on.
+    pub fn would_skip_source(&self, fault: &Fault) -> bool {
+        !self.refuses_on_error.load(Ordering::Relaxed) && [QUEUE_FULL, WAITED_TOO_LONG].contains(&fault.reason())
     }
 
     /// See [`BackEnd::try_login_inline`]. Returns `None` after errors of the back end, because only a normal request can
     /// close the circuit breaker or clear the alarm.
     pub fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
         let answer = self.back_end.try_login_inline(client, password)?;
-        self.breaker.try_lock().filter(|breaker| !breaker.is_open()).map(drop)?;
+        self.breaker.try_lock().filter(|breaker| !breaker.is_down()).map(drop)?;
         self.login_errors.try_lock()?.is_empty().then_some(())?;
         self.metrics.requests.fetch_add(1, Ordering::Relaxed);
         Some(answer)
@@ -92,8 +109,9 @@ impl BackEndLimiter {
     pub async fn login(&self, client: ClientProfile, password: Option<Vec<u8>>) -> Result<LoginAnswer, Fault> {
         let request = Arc::new((client.without_source_port(), password));
         let (client, password) = &*request;
-        let answer =
-            self.send_deduplicated(&self.logins, &request, || self.back_end.login(client, password.as_deref())).await;
+        let answer = self
+            .send_deduplicated(&self.logins, client, &request, || self.back_end.login(client, password.as_deref()))
+            .await;
         let is_undecided = matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
         let undecided = is_undecided.then(|| Fault::BadAnswer(UNDECIDED.into()));
         self.login_errors.lock().record_outcome(client, answer.as_ref().err().or(undecided.as_ref()));
@@ -108,7 +126,9 @@ impl BackEndLimiter {
     ) -> Result<Option<Verdict>, Fault> {
         let request = Arc::new((client.clone().without_source_port(), operation, topic.to_owned()));
         let answer = self
-            .send_deduplicated(&self.acl_requests, &request, || self.back_end.authorize(client, operation, topic))
+            .send_deduplicated(&self.acl_requests, client, &request, || {
+                self.back_end.authorize(client, operation, topic)
+            })
             .await;
         self.acl_errors.lock().record_outcome(client, answer.as_ref().err());
         answer
@@ -116,7 +136,7 @@ impl BackEndLimiter {
 
     /// Returns the maximum time until a request gets its answer or an error.
     pub fn time_limit(&self) -> Duration {
-        self.response_timeout().saturating_add(WAIT_LIMIT)
+        self.response_timeout().saturating_mul(2)
     }
 
     fn response_timeout(&self) -> Duration {
@@ -131,9 +151,9 @@ impl BackEndLimiter {
             requests: requests.load(Ordering::Relaxed),
             errors: errors.load(Ordering::Relaxed),
             microseconds: microseconds.load(Ordering::Relaxed),
-            in_flight: (self.logins.lock().len() + self.acl_requests.lock().len()) as u64,
+            in_flight: (self.logins.in_flight.lock().len() + self.acl_requests.in_flight.lock().len()) as u64,
             down: breaker
-                .is_open()
+                .is_down()
                 .then(|| breaker.last_error().to_owned())
                 .or_else(|| self.login_errors.lock().alarm_error())
                 .or_else(|| self.acl_errors.lock().alarm_error()),
@@ -143,7 +163,8 @@ impl BackEndLimiter {
     /// Sends a request, or waits for the answer to an identical request that is in flight.
     async fn send_deduplicated<Request: Hash + Eq, T: Clone, Asking>(
         &self,
-        in_flight: &Mutex<InFlight<Request, T>>,
+        Requests { queue, in_flight }: &Requests<Request, T>,
+        client: &ClientProfile,
         request: &Arc<Request>,
         ask: impl FnOnce() -> Asking,
     ) -> Result<T, Fault>
@@ -152,15 +173,11 @@ impl BackEndLimiter {
     {
         let answer = {
             let mut in_flight = in_flight.lock();
-            let count = in_flight.len();
             match in_flight.get_mut(request) {
                 Some(waiting) => {
                     let (sender, answer) = oneshot::channel();
                     waiting.push(sender);
                     Some(answer)
-                }
-                None if count >= WAITING_MAX => {
-                    return Err(Fault::NoAnswer("too many questions wait for it".into()));
                 }
                 None => {
                     in_flight.insert(request.clone(), Vec::new());
@@ -171,22 +188,28 @@ impl BackEndLimiter {
         if let Some(answer) = answer {
             return answer.await.unwrap_or_else(|_| Err(Fault::NoAnswer("the question was dropped".into())));
         }
-        let answer = self.send_within_limits(ask).await;
+        let answer = self.send_within_limits(queue, client, ask).await;
         for waiting in in_flight.lock().remove(request).unwrap_or_default() {
             let _ = waiting.send(answer.clone());
         }
         answer
     }
 
-    async fn send_within_limits<T, Asking>(&self, ask: impl FnOnce() -> Asking) -> Result<T, Fault>
+    async fn send_within_limits<T, Asking>(
+        &self,
+        queue: &FairQueue,
+        client: &ClientProfile,
+        ask: impl FnOnce() -> Asking,
+    ) -> Result<T, Fault>
     where
         Asking: Future<Output = Result<T, Fault>>,
     {
-        let Ok(_turn) = tokio::time::timeout(WAIT_LIMIT, self.free.acquire()).await else {
-            return Err(Fault::NoAnswer("it answers too slowly for so many questions".into()));
-        };
         let limit = self.response_timeout();
-        self.breaker.lock().admit()?;
+        let permit = tokio::time::timeout(limit, queue.acquire(client)).await.map_err(|_| WAITED_TOO_LONG);
+        let _permit = permit.and_then(|it| it.ok_or(QUEUE_FULL)).map_err(|why| Fault::NoAnswer(why.into()))?;
+        if self.refuses_on_error.load(Ordering::Relaxed) {
+            self.breaker.lock().admit()?;
+        }
         let began = Instant::now();
         let answer = match tokio::time::timeout(limit, ask()).await {
             Ok(answer) => answer,
@@ -194,11 +217,11 @@ impl BackEndLimiter {
         };
         self.metrics.requests.fetch_add(1, Ordering::Relaxed);
         self.metrics.microseconds.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
-        self.record_outcome(answer.as_ref().err());
+        self.record_outcome(client, answer.as_ref().err());
         answer
     }
 
-    fn record_outcome(&self, error: Option<&Fault>) {
+    fn record_outcome(&self, client: &ClientProfile, error: Option<&Fault>) {
         let mut breaker = self.breaker.lock();
         if let Some(error) = error {
             self.metrics.errors.fetch_add(1, Ordering::Relaxed);
@@ -207,9 +230,9 @@ impl BackEndLimiter {
                 tracing::warn!(back_end, error, "a question about a client has failed");
             }
         }
-        let was_open = breaker.is_open();
-        breaker.record_outcome(error);
-        if was_open && !breaker.is_open() {
+        let was_down = breaker.is_down();
+        breaker.record_outcome(host_of(client), error);
+        if was_down && !breaker.is_down() {
             tracing::info!(back_end = self.back_end.name(), "a back end for logins answers again");
             self.login_errors.lock().clear();
             self.acl_errors.lock().clear();
@@ -230,6 +253,7 @@ impl BackEndLogin {
         match self.limiter.login(self.client, self.password).await {
             Ok(answer) => answer.into(),
             Err(Fault::BadAnswer(_)) if self.refuses_bad_answers => Answer::Deny(Denial::NotAuthorized),
+            Err(fault) if self.limiter.would_skip_source(&fault) => Answer::Deny(Denial::ServerBusy),
             Err(fault) => Answer::Failed(fault.reason().to_owned()),
         }
     }

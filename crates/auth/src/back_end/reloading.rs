@@ -88,6 +88,10 @@ impl BackEnd for ReloadingBackEnd {
         self.name
     }
 
+    fn pool_size(&self) -> Option<usize> {
+        self.state.lock().open.pool_size()
+    }
+
     fn time_limit(&self) -> Duration {
         self.time_limit
     }

@@ -1,10 +1,10 @@
 //! Handles an ACL URL or query that still has its default (shipped) value and has never been answered.
 //!
 //! Many installations of EMQ X 4.4 configure only authentication, and 4.4 ignores failures of the default ACL query. This
-//! node ignores them until the first answer. From then on a failure is an outage, even after a restart (ADR 0029).
+//! node ignores them until the first answer. From then on a failure is an outage, even after a restart and on
+//! the other nodes (ADR 0029, 0104).
 
-use std::fs::File;
-use std::io;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -13,9 +13,16 @@ use broker::access::{Operation, Verdict};
 use config::UnchangedDefaultSetting;
 use connectors::Fault;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::limiter::BackEndLimiter;
 use super::{BackEnd, ClientProfile};
+
+/// The ending of a marker file, behind the key of its setting.
+const MARKER: &str = ".answered";
+
+/// Signals a new marker file.
+pub(crate) static FIRST_ANSWER: Notify = Notify::const_new();
 
 /// The state of a default ACL query or URL, whose failures are ignored until its first answer.
 pub(crate) struct DefaultAclProbe {
@@ -46,7 +53,7 @@ impl DefaultAclProbe {
         data_dir: &Path,
         acl_version: Arc<AtomicU32>,
     ) -> Option<DefaultAclProbe> {
-        let marker = data_dir.join(format!("{}.answered", line.key));
+        let marker = data_dir.join(format!("{}{MARKER}", line.key));
         matches!(marker.try_exists(), Ok(false)).then(|| DefaultAclProbe {
             limiter: BackEndLimiter::new(back_end.clone()),
             line,
@@ -73,15 +80,10 @@ impl DefaultAclProbe {
             _ if self.has_been_answered() => {}
             Ok(None) if !self.limiter.back_end.looks_up_acl_of(client) => {}
             Ok(_) => {
-                self.is_answered.store(true, Ordering::Relaxed);
-                if self.first_error.lock().is_some() {
-                    // Invalidate the ACL caches: they hold decisions that other sources made while this query failed.
-                    self.acl_version.fetch_add(1, Ordering::Release);
-                }
-                if let Err(error) = self.write_marker() {
-                    let file = self.marker.display();
-                    tracing::error!(%file, %error, "the first answer about rights cannot be recorded");
-                }
+                self.set_answered();
+                // This blocks the back-end thread, but only once in the life of an installation.
+                write_marker(&self.marker);
+                FIRST_ANSWER.notify_one();
             }
             // Invalid ACL rows of this client may be deny rules, so keep the error. But do not count them as the first
             // answer, or one client's rows would make failures of this query refuse all other clients.
@@ -94,14 +96,39 @@ impl DefaultAclProbe {
         answer
     }
 
-    /// Creates the marker file. This blocks the back-end thread, but only once in the life of an installation.
-    fn write_marker(&self) -> io::Result<()> {
-        File::create(&self.marker)?;
-        self.marker.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    fn set_answered(&self) {
+        if !self.is_answered.swap(true, Ordering::Relaxed) && self.first_error.lock().is_some() {
+            // Invalidate the ACL caches: they hold decisions that other sources made while this query failed.
+            self.acl_version.fetch_add(1, Ordering::Release);
+        }
     }
 
     pub fn failure_report(&self) -> Option<FailingDefaultAcl> {
         let error = self.first_error.lock().clone().filter(|_| !self.has_been_answered())?;
         Some(FailingDefaultAcl { back_end: self.limiter.back_end.name(), line: self.line.clone(), error })
+    }
+}
+
+/// Marks the queries with the keys `of_cluster` as answered. Returns the other keys that have a marker file.
+pub(crate) fn exchange_answered<'a>(
+    probes: impl Iterator<Item = &'a DefaultAclProbe>,
+    data_dir: &Path,
+    of_cluster: &[&str],
+) -> Vec<String> {
+    let files = fs::read_dir(data_dir).into_iter().flatten().flatten();
+    let mut own: Vec<_> =
+        files.filter_map(|it| Some(it.file_name().to_str()?.strip_suffix(MARKER)?.to_owned())).collect();
+    for key in of_cluster.iter().filter(|key| !key.contains('/') && own.iter().all(|known| known != **key)) {
+        write_marker(&data_dir.join(format!("{key}{MARKER}")));
+    }
+    probes.filter(|probe| of_cluster.contains(&probe.line.key)).for_each(DefaultAclProbe::set_answered);
+    own.retain(|key| !of_cluster.contains(&key.as_str()));
+    own
+}
+
+fn write_marker(marker: &Path) {
+    let written = File::create(marker).and_then(|_| marker.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all()));
+    if let Err(error) = written {
+        tracing::error!(file = %marker.display(), %error, "the first answer about rights cannot be recorded");
     }
 }

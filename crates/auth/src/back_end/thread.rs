@@ -65,9 +65,9 @@ impl BackEndThread {
 pub(crate) struct OpenBackEnd {
     batcher: Batcher,
     pub limiter: Arc<BackEndLimiter>,
-    trial: Option<DefaultAclProbe>,
+    pub trial: Option<DefaultAclProbe>,
     /// True if an answer that cannot be used refuses the client even with `auth.on_error = ignore`, as it may be a denial.
-    pub refuses_bad_answers: bool,
+    refuses_bad_answers: bool,
 }
 
 impl OpenBackEnd {
@@ -85,6 +85,11 @@ impl OpenBackEnd {
             Some(trial) => trial.authorize(client, operation, topic).await,
             None => self.limiter.authorize(client, operation, topic).await,
         }
+    }
+
+    /// True if the failure of a request about the ACL is a denial even with `auth.on_error = ignore`.
+    pub fn is_final(&self, fault: &Fault) -> bool {
+        (self.refuses_bad_answers && matches!(fault, Fault::BadAnswer(_))) || self.limiter.would_skip_source(fault)
     }
 
     pub fn failing_default_acl(&self) -> Option<FailingDefaultAcl> {

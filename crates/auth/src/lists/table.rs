@@ -56,6 +56,8 @@ impl FileError {
 pub(super) struct Row<const N: usize> {
     pub line: usize,
     pub cells: [String; N],
+    /// True for a cell whose column has exactly its first name, and that is in quotes only if that name is.
+    pub is_literal: [bool; N],
 }
 
 pub(super) struct Table<const N: usize> {
@@ -165,13 +167,13 @@ fn read_json<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<
         }
         // A whole list is often one line, so the error also counts the items.
         let error = |cause: String| FileError::at(line, format!("item {}: {cause}", rows.len() + 1));
-        let cells = json_cells(item.get(), columns).map_err(error)?;
-        rows.push(Row { line, cells });
+        let row = json_row(line, item.get(), columns).map_err(error)?;
+        rows.push(row);
     }
     Ok(rows)
 }
 
-fn json_cells<const N: usize>(item: &str, columns: Columns<'_, N>) -> Result<[String; N], String> {
+fn json_row<const N: usize>(line: usize, item: &str, columns: Columns<'_, N>) -> Result<Row<N>, String> {
     let Ok(Value::Object(fields)) = serde_json::from_str(item) else { return Err("it is no object".to_owned()) };
     let (names, values): (Vec<String>, Vec<Value>) = fields.into_iter().unzip();
     let mut cells = [const { String::new() }; N];
@@ -182,10 +184,12 @@ fn json_cells<const N: usize>(item: &str, columns: Columns<'_, N>) -> Result<[St
             Value::String(text) => text.clone(),
             Value::Bool(flag) => flag.to_string(),
             Value::Number(number) if !number.is_f64() => number.to_string(),
+            // The reader of a flag decides about values of any type.
+            other if names[at].starts_with("is_") => other.to_string(),
             _ => return Err(format!("{} must be a text in quotes", names[at].escape_debug())),
         };
     }
-    Ok(cells)
+    Ok(Row { line, cells, is_literal: columns.map(|aliases| names.iter().any(|name| name == aliases[0])) })
 }
 
 fn read_csv<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<Row<N>>, FileError> {
@@ -216,7 +220,12 @@ fn read_csv<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<R
             return Err(too_many_rows(line));
         }
         let cell = |position: Option<usize>| position.and_then(|at| cells.get(at)).map(|cell| cell.to_string());
-        rows.push(Row { line, cells: positions.map(|position| cell(position).unwrap_or_default()) });
+        let is_quoted = |row: &[Cow<'_, str>], at: usize| matches!(row.get(at), Some(Cow::Owned(_)));
+        let is_literal = std::array::from_fn(|column| {
+            positions[column]
+                .is_some_and(|at| head[at] == columns[column][0] && (is_quoted(&head, at) || !is_quoted(&cells, at)))
+        });
+        rows.push(Row { line, is_literal, cells: positions.map(|position| cell(position).unwrap_or_default()) });
     }
     Ok(rows)
 }

@@ -1,6 +1,6 @@
 //! Reads the users of a CSV or JSON file, with their passwords or password hashes.
 
-use config::{DigestAlgorithm, HashScheme, SaltPosition, UserHash};
+use config::{BuiltInSource, DigestAlgorithm, HashScheme, SaltPosition, UserHash};
 
 use super::table::{self, FileError, Row};
 pub use super::table::{BYTES_MAX, load};
@@ -20,6 +20,15 @@ pub enum SecretColumn {
     Hash,
 }
 
+/// The way in which a file marks its superusers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SuperuserWords {
+    /// Any word of a spreadsheet for true. A word that means neither true nor false is a mistake.
+    Spreadsheet,
+    /// Exactly `true` in the column `is_superuser`, as in the files of EMQX 5. All else is an ordinary user.
+    OnlyTrue,
+}
+
 /// The facts about a file that it does not state itself.
 #[derive(Debug, Clone, Copy)]
 pub struct Format {
@@ -28,6 +37,23 @@ pub struct Format {
     pub column: SecretColumn,
     /// The scheme of the hashes that do not name their own.
     pub hash: UserHash,
+    pub superusers: SuperuserWords,
+}
+
+impl Format {
+    pub fn of_bootstrap_file(source: &BuiltInSource) -> Format {
+        let column = match source.bootstrap_has_hashes {
+            None => SecretColumn::Any,
+            Some(false) => SecretColumn::Password,
+            Some(true) => SecretColumn::Hash,
+        };
+        Format {
+            kind: Kind::of_users(source),
+            column,
+            hash: source.new_passwords,
+            superusers: SuperuserWords::OnlyTrue,
+        }
+    }
 }
 
 pub struct UserFile {
@@ -55,10 +81,31 @@ pub enum RowSecret {
 /// The first mistake in the file.
 pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
     let names = ["user_id", format.kind.as_str()];
-    let table =
+    let mut table =
         table::read(bytes, [&names, &["password"], &["password_hash"], &["salt"], &["is_superuser", "superuser"]])?;
-    let user = |Row { line, cells }| read_row(line, cells, format).map_err(|cause| FileError::at(line, cause));
+    if format.superusers == SuperuserWords::OnlyTrue {
+        let mut first = None;
+        for Row { line, cells: [.., word], is_literal: [.., is_literal] } in &mut table.rows {
+            if !*is_literal || word != "true" {
+                first = first.or(is_one_of(word, TRUE).then_some(*line));
+                word.clear();
+            }
+        }
+        table
+            .notes
+            .extend(first.map(|line| format!("Line {line} makes no superuser: is_superuser must be exactly true.")));
+    }
+    let user = |Row { line, cells, .. }| read_row(line, cells, format).map_err(|cause| FileError::at(line, cause));
     Ok(UserFile { users: table.rows.into_iter().map(user).collect::<Result<_, _>>()?, notes: table.notes })
+}
+
+/// Returns the mistake in the bootstrap file of a source, or the remarks about it.
+pub(crate) fn bootstrap_warnings(source: &BuiltInSource) -> Vec<String> {
+    let Some(path) = &source.bootstrap_file else { return Vec::new() };
+    match load(path).and_then(|bytes| read(&bytes.unwrap_or_default(), Format::of_bootstrap_file(source))) {
+        Ok(file) => file.notes.into_iter().map(|note| FileError::of_file(note).in_file(path.display())).collect(),
+        Err(error) => vec![error.in_file(path.display())],
+    }
 }
 
 /// True if a text has the name of a column that every file of users has.
@@ -93,11 +140,14 @@ fn read_row(line: usize, cells: [String; 5], format: Format) -> Result<UserRow, 
         _ if hash.is_empty() => return Err("password is missing".to_owned()),
         _ => return Err("password is missing; a file with password_hash has the type hash".to_owned()),
     };
-    let is_one_of = |words: [&str; 9]| words.iter().any(|word| word.eq_ignore_ascii_case(is_superuser.trim()));
-    if !is_one_of(TRUE) && !is_one_of(FALSE) {
+    if !is_one_of(&is_superuser, TRUE) && !is_one_of(&is_superuser, FALSE) {
         return Err("is_superuser must be true or false".to_owned());
     }
-    Ok(UserRow { line, name, secret, is_superuser: is_one_of(TRUE) })
+    Ok(UserRow { line, name, secret, is_superuser: is_one_of(&is_superuser, TRUE) })
+}
+
+fn is_one_of(cell: &str, words: [&str; 9]) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(cell.trim()))
 }
 
 fn import_hash(hash: &str, salt: &str, algorithm: UserHash) -> Result<String, String> {
@@ -128,7 +178,12 @@ mod tests {
     const SHA256: &str = "5d5b09f6dcb2d53a5fffc60c4ac0d55fabdf556069d6631545f42aa6e3500f2e";
 
     fn users(text: &str, column: SecretColumn, hash: &str) -> Result<Vec<UserRow>, String> {
-        let format = Format { kind: Kind::Username, column, hash: UserHash::parse(hash).expect("a hash") };
+        let format = Format {
+            kind: Kind::Username,
+            column,
+            hash: UserHash::parse(hash).expect("a hash"),
+            superusers: SuperuserWords::Spreadsheet,
+        };
         read(text.as_bytes(), format).map(|file| file.users).map_err(|error| error.in_file("f"))
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::access::{Grant, Operation, Verdict};
+use config::secrets::concealed_url;
 use config::value::split_credentials;
 use config::{HttpBackEnd, HttpRequest};
 use connectors::http::Client;
@@ -35,6 +36,7 @@ pub(crate) struct WebService {
     superuser: Option<Endpoint>,
     acl: Option<Endpoint>,
     limits: TimeLimits,
+    pool_size: usize,
 }
 
 impl WebService {
@@ -55,6 +57,7 @@ impl WebService {
             superuser: open(&settings.superuser)?,
             acl: open(&settings.acl)?,
             limits,
+            pool_size: settings.pool_size,
         })
     }
 
@@ -74,6 +77,11 @@ impl WebService {
 impl BackEnd for WebService {
     fn name(&self) -> &'static str {
         "http"
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        // The requests about superusers have a pool of their own.
+        Some(self.pool_size.saturating_mul(1 + usize::from(self.superuser.is_some())))
     }
 
     fn time_limit(&self) -> Duration {
@@ -158,7 +166,7 @@ impl BackEnd for WebService {
 
 /// A URL of the service, with its headers and parameters.
 struct Endpoint {
-    /// The URL without credentials and query string, for log and error messages.
+    /// The URL without credentials, path and query string, for log and error messages.
     shown: String,
     /// Path and query.
     target: Uri,
@@ -206,7 +214,7 @@ impl Endpoint {
         };
         let target = url.path_and_query().map_or("/", |target| target.as_str());
         Ok(Endpoint {
-            shown: format!("{scheme}://{host}{path}"),
+            shown: concealed_url(&format!("{scheme}://{host}{path}")),
             target: target.parse().map_err(|why| format!("is not a valid URL: {why}"))?,
             is_post: request.is_post,
             is_json: content_type.starts_with(JSON.as_bytes()),

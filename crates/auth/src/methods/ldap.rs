@@ -26,6 +26,7 @@ pub(crate) struct Ldap {
     limits: TimeLimits,
     /// The connections for user binds; `Some` if `bind_as_user` is on.
     binds: Option<BindClient>,
+    pool_size: usize,
     base_dn: String,
     filters: Vec<LdapFilter>,
     password_attribute: String,
@@ -51,6 +52,7 @@ impl Ldap {
             searches: SearchClient::new(&servers, &settings.bind_dn, &settings.bind_password),
             limits,
             binds: settings.bind_as_user.then(|| BindClient::new(&servers, settings.pool)),
+            pool_size: settings.pool,
             base_dn: fixed(&settings.base_dn),
             filters,
             password_attribute: settings.password_attribute.clone(),
@@ -123,6 +125,10 @@ fn attribute_values<'a>(entry: &'a SearchEntry, attribute: &str) -> Vec<&'a [u8]
 impl BackEnd for Ldap {
     fn name(&self) -> &'static str {
         "ldap"
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        self.binds.as_ref().map(|_| self.pool_size)
     }
 
     fn time_limit(&self) -> Duration {

@@ -109,6 +109,10 @@ impl BackEnd for Mongo {
     }
 
     /// A login has two queries. The factor 3 adds a margin, so that their own timeouts fire before this limit.
+    fn pool_size(&self) -> Option<usize> {
+        usize::try_from(self.settings.pool).ok()
+    }
+
     fn time_limit(&self) -> Duration {
         self.settings.answer_limit.saturating_mul(3)
     }

@@ -47,6 +47,7 @@ impl Dialect for Postgresql {
 /// The authentication and ACL back end for an SQL database.
 pub(crate) struct Sql<D: Dialect> {
     pool: Pool<D>,
+    pool_size: usize,
     auth_query: Option<Query>,
     super_query: Option<Query>,
     acl_query: Option<Query>,
@@ -67,6 +68,7 @@ impl<D: Dialect> Sql<D> {
         let account = Account { database, username, password };
         Ok(Sql {
             pool: Pool::new(account, &servers, settings.pool),
+            pool_size: settings.pool,
             auth_query: query(&settings.auth_query),
             super_query: query(&settings.super_query),
             acl_query: query(&settings.acl_query),
@@ -134,6 +136,10 @@ fn stored_password(table: &Table, names_columns: bool) -> Result<Option<HashAndS
 impl<D: Dialect> BackEnd for Sql<D> {
     fn name(&self) -> &'static str {
         D::NAME
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        Some(self.pool_size)
     }
 
     fn time_limit(&self) -> Duration {

@@ -2,6 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::access::{Grant, Verdict};
+use config::secrets::concealed_url;
 use config::value::split_credentials;
 use config::{HttpSource, Secret, SourceConnection};
 use connectors::http::{Client, ResponseParts};
@@ -29,7 +30,7 @@ const OWN_HEADERS: [&str; 4] = ["connection", "keep-alive", "content-length", "t
 
 /// A URL with its headers, and the connections to its server.
 pub(super) struct Endpoint {
-    /// The URL without credentials and query, for messages.
+    /// The URL without credentials, path and query, for messages.
     pub shown: String,
     pub limits: TimeLimits,
     path: String,
@@ -66,7 +67,7 @@ impl Endpoint {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let limits = TimeLimits { connect: connection.connect_timeout, answer: connection.timeout };
         let endpoint = Endpoint {
-            shown: format!("{scheme}://{host}{path}"),
+            shown: concealed_url(&format!("{scheme}://{host}{path}")),
             limits,
             path: if path.is_empty() { "/" } else { path }.to_owned(),
             query: query.to_owned(),

@@ -29,30 +29,13 @@ pub fn mask(field: &str, value: &str) -> String {
     if has_secret { json.to_string() } else { value.to_owned() }
 }
 
-/// Hides the constants in each `body`, `filter` and `headers` of a document, for a reader who is no administrator. They may
-/// be API keys, under any name.
-pub fn hide_constants(document: &mut Value) {
-    match document {
-        Value::Object(members) => {
-            for (name, value) in members.iter_mut().filter(|(_, value)| value.is_object() || value.is_array()) {
-                match name.as_str() {
-                    "headers" => _ = hide_members(value, false, &is_secret_header),
-                    "body" | "filter" => _ = hide_members(value, true, &is_secret_name),
-                    _ => hide_constants(value),
-                }
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(hide_constants),
-        _ => {}
-    }
-}
-
-fn is_secret_header(name: &str) -> bool {
+/// Returns whether a header may carry a secret.
+pub fn is_secret_header(name: &str) -> bool {
     !HARMLESS_HEADERS.contains(&&*name.to_ascii_lowercase())
 }
 
-/// Returns whether a value was hidden.
-fn hide_members(json: &mut Value, is_secret: bool, is_hidden: &dyn Fn(&str) -> bool) -> bool {
+/// Hides the constants in a secret value, or under the names that `is_hidden` selects. Returns whether there was one.
+pub fn hide_members(json: &mut Value, is_secret: bool, is_hidden: &dyn Fn(&str) -> bool) -> bool {
     let mut has_secret = false;
     match json {
         Value::Object(members) => {

@@ -16,7 +16,7 @@ pub const DENY_ALL: &str = "{deny, all}.";
 
 const USUAL_FILE: &str = "etc/acl.conf";
 /// The rules that EMQX 5 ships in that file.
-const SHIPPED_RULES: &str = "{allow, {username, {re, \"^dashboard$\"}}, subscribe, [\"$SYS/#\"]}. \
+pub(crate) const SHIPPED_RULES: &str = "{allow, {username, {re, \"^dashboard$\"}}, subscribe, [\"$SYS/#\"]}. \
     {allow, {ipaddr, \"127.0.0.1\"}, all, [\"$SYS/#\", \"#\"]}. \
     {deny, all, subscribe, [\"$SYS/#\", {eq, \"#\"}, {eq, \"+/#\"}]}. {allow, all}.";
 /// Maximum length of rules in one setting.

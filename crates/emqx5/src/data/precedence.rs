@@ -2,24 +2,33 @@
 //!
 //! That file keeps values which the upper layers have long overridden. As values of the cluster they would win for ever.
 
-use config::{Origin, Problems, Settings};
+use auth::acl_file::{self, RuleFile};
+use config::{Origin, Problems, Settings, SourcePurpose, SourceType};
 
-use crate::changes::{Changes, Overlay, RULE_SECTIONS, Trust, changes, without_rules};
+use crate::access::SHIPPED_RULES;
+use crate::changes::{ChainMerge, Changes, Overlay, RULE_SECTIONS, Trust, changes_with, without_rules};
 use crate::configuration::Configuration;
 use crate::tree::{Tree, Value, position};
 
 /// Removes the keys from a backup's configuration that an upper layer of this node sets. Returns the changes for the others.
+/// `rules` are those of the ACL file in force.
 ///
 /// # Errors
 /// The problems of the configuration, each with its line.
-pub fn backup_changes(settings: &Settings, backup: &mut Tree, trust: Trust) -> Result<Changes, Problems> {
+pub fn backup_changes(
+    settings: &Settings,
+    backup: &mut Tree,
+    trust: Trust,
+    rules: &RuleFile,
+) -> Result<Changes, Problems> {
     let mut overridden = Vec::new();
     if let Some(Configuration { layers, unknown, .. }) = Configuration::of(settings) {
         let own = layers.without_cluster().merge(unknown);
         remove_own_definitions(backup, &own, &mut overridden);
         remove_overridden(backup, &without_rules(own), "", &mut overridden);
     }
-    let mut changes = changes(settings, backup, Overlay::Merge, trust)?;
+    let merge = if has_shipped_acl(settings, rules) { ChainMerge::OverShippedAcl } else { ChainMerge::Elements };
+    let mut changes = changes_with(settings, backup, Overlay::Merge, trust, merge)?;
     // A variable may set one field of a list's element, whose other fields come from the backup.
     let is_variable = |key: &String| {
         let own = settings.layers.translated.as_ref().and_then(|translated| translated.values.get(key));
@@ -27,6 +36,14 @@ pub fn backup_changes(settings: &Settings, backup: &mut Tree, trust: Trust) -> R
     };
     overridden.extend(changes.values.extract_if(.., |key, _| is_variable(key)).map(|(key, _)| key));
     Ok(Changes { overridden, ..changes })
+}
+
+/// True if the only ACL source is a file with the rules that we or EMQX 5 ship.
+fn has_shipped_acl(settings: &Settings, rules: &RuleFile) -> bool {
+    let own = config::shipped::FILES.iter().filter(|(path, _)| *path == "etc/acl.conf").map(|(_, text)| *text);
+    let is_in_force = |text| acl_file::parse(text).is_ok_and(|shipped| shipped.digest() == rules.digest());
+    settings.back_ends.named_for(SourcePurpose::Acl).map(|source| source.kind).eq([SourceType::File])
+        && own.chain([SHIPPED_RULES]).any(is_in_force)
 }
 
 /// Removes each rule, connector, action and source of which an upper layer sets a key. The node has the whole definition then.

@@ -22,7 +22,7 @@ const LISTENER: &[Key] =
     &[key("max_connections", "max_clients", Form::Integer).default("512"), key("inet6", "inet6", Form::Boolean)];
 
 /// A password that nobody knows. It lasts as long as the process, so that a reload finds no change.
-static UNKNOWN_PASSWORD: LazyLock<String> =
+pub static UNKNOWN_PASSWORD: LazyLock<String> =
     LazyLock::new(|| [0, 1].map(|part| format!("{:016x}", RandomState::new().hash_one(part))).concat());
 
 pub(super) fn translate(root: &Entry, out: &mut Translation) {

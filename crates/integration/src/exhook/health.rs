@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use net::grpc::CallError;
 
+use super::hooks::Hook;
+
 /// Number of consecutive failed calls after which the hook server itself counts as failing.
 const STREAK: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -40,8 +42,10 @@ impl Health {
         }
     }
 
+    /// Calls about logins and the ACL get no pause: the timeouts of one client would decide about the others.
     pub fn is_circuit_open(&self, method: &str, now: Instant) -> bool {
-        self.timeouts.get(method).is_some_and(|(count, last)| *count >= STREAK && now < *last + PAUSE)
+        ![Hook::Authenticate, Hook::CheckAcl].iter().any(|hook| hook.method() == method)
+            && self.timeouts.get(method).is_some_and(|(count, last)| *count >= STREAK && now < *last + PAUSE)
     }
 
     /// The error to show in the alarm of the server, if any.
@@ -79,5 +83,9 @@ mod tests {
             health.is_circuit_open("A", now) && !health.is_circuit_open("A", now + PAUSE) && health.error().is_some()
         );
         assert!(!health.is_circuit_open("B", now));
+        for method in [Hook::Authenticate.method(), Hook::CheckAcl.method()] {
+            (0..STREAK).for_each(|_| health.record_call(method, Some(&CallError::TimedOut), now));
+            assert!(!health.is_circuit_open(method, now));
+        }
     }
 }

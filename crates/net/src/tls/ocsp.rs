@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use config::ClientTls;
-use config::value::split_credentials;
+use config::secrets::concealed_url;
 use openssl::asn1::{Asn1GeneralizedTimeRef, Asn1Time};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
@@ -34,7 +34,7 @@ pub async fn run_refresh_loop(stapling: OcspStapling) {
         let wait = match fetch(&stapling, certificate).await {
             Ok(lifetime) => lifetime / 2,
             Err(why) => {
-                let (url, _) = split_credentials(&stapling.url);
+                let url = concealed_url(&stapling.url);
                 tracing::warn!(url, why, "the state of a certificate cannot be had");
                 RETRY_MAX
             }

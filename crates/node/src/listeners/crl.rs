@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::value::split_credentials;
+use config::secrets::concealed_url;
 use config::{ClientTls, RevocationPace};
 use net::http;
 use net::tls::client_auth::parse_crls;
@@ -31,7 +31,7 @@ pub async fn fetch_all_crls(listeners: &Arc<Listeners>, pace: RevocationPace) ->
             match download(&url, pace.limit).await {
                 Ok(bytes) => install_crl(&listeners, &id, &url, bytes.into()).await,
                 Err(why) => {
-                    tracing::warn!(url = split_credentials(&url).0, why, "a revocation list cannot be fetched");
+                    tracing::warn!(url = concealed_url(&url), why, "a revocation list cannot be fetched");
                     false
                 }
             }
@@ -58,7 +58,7 @@ pub(super) async fn preload_crls(
 ) -> Result<(), String> {
     let Some(lists) = tls.revocation_lists() else { return Ok(()) };
     for url in &lists.urls {
-        let failed = |why| format!("the revocation list {} cannot be fetched: {why}", split_credentials(url).0);
+        let failed = |why| format!("the revocation list {} cannot be fetched: {why}", concealed_url(url));
         let list = match before.and_then(|before| before.revocation_lists()?.fetched.crl_for_url(url)) {
             Some(list) => list,
             None => download(url, limit).await.map_err(failed)?.into(),
@@ -79,7 +79,7 @@ async fn install_crl(listeners: &Listeners, id: &str, url: &String, list: Arc<[u
     }
     let outcome = tls.reload().await;
     if let Err(why) = &outcome {
-        let (url, _) = split_credentials(url);
+        let url = concealed_url(url);
         tracing::warn!(listener = %id, url, %why, "a revocation list may not count, as a file cannot be used");
     }
     outcome.is_ok()

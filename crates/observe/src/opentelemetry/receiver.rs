@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use config::OpenTelemetry;
-use config::value::split_credentials;
+use config::secrets::concealed_url;
 use net::http;
 use serde_json::Value;
 
@@ -61,7 +61,7 @@ impl<'a> OtlpEndpoint<'a> {
             self.backoff = Duration::ZERO;
         }
         if outcome != std::mem::replace(&mut self.last, outcome) {
-            let url = split_credentials(&self.url).0;
+            let url = concealed_url(&self.url);
             match outcome {
                 ExportOutcome::Accepted => tracing::info!(url, "the receiver of OpenTelemetry answers again"),
                 ExportOutcome::Partial => {

@@ -1,6 +1,6 @@
 //! Fuzzing of files with users or bans, and of stored password hashes.
 
-use auth::user_file::{self, Format, RowSecret, SecretColumn};
+use auth::user_file::{self, Format, RowSecret, SecretColumn, SuperuserWords};
 use auth::{Kind, ban_file, is_valid_name, passwords};
 use config::UserHash;
 
@@ -16,7 +16,12 @@ fn files_of_users_and_bans_are_read_or_refused() {
         b"as,who,until\npeerhost_net,::ffff:10.0.0.0/104,2030-01-31T12:00:00+01:00\nclientid_re,^(?!a)b+,9\n",
     ];
     let samples = samples.map(<[u8]>::to_vec);
-    let format = Format { kind: Kind::Username, column: SecretColumn::Any, hash: UserHash::parse("md5,salt").unwrap() };
+    let format = Format {
+        kind: Kind::Username,
+        column: SecretColumn::Any,
+        hash: UserHash::parse("md5,salt").unwrap(),
+        superusers: SuperuserWords::Spreadsheet,
+    };
     fuzz("user files", 10_000, |random| {
         let bytes = random.bytes(&samples, b"\",; \t\r\n[]{}:$\0\xc3\xff");
         let _ = ban_file::read(&bytes, 0);

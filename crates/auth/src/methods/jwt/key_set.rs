@@ -45,7 +45,7 @@ pub(crate) enum KeyLookup {
 }
 
 struct KeySetFetcher {
-    /// The URL without credentials and query string, for log and error messages.
+    /// The URL without credentials, path and query string, for log and error messages.
     shown: String,
     download: Download,
     /// True if keys without an id are kept, under the empty id.
@@ -68,7 +68,7 @@ impl KeySet {
         // whole URL.
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let shown =
-            if query.contains('@') { "auth.jwt.jwks".to_owned() } else { config::value::split_credentials(address).0 };
+            if query.contains('@') { "auth.jwt.jwks".to_owned() } else { config::secrets::concealed_url(address) };
         let request = Arc::new((client.map_err(|why| format!("auth.jwt.jwks: {why}"))?, url.clone()));
         let download: Download = Box::new(move || {
             let request = request.clone();

@@ -86,7 +86,7 @@ async fn each_status_of_nginx_has_the_meaning_of_4_4() {
     }
     let back_end = open(dir.path(), &conf(&url, "503", "200", "200"));
     let why = login(&*back_end).await.unwrap_err().reason().to_owned();
-    assert_eq!(why, format!("http://127.0.0.1:{port}/503 answered 503 Service Unavailable"));
+    assert_eq!(why, format!("http://127.0.0.1:{port}/****** answered 503 Service Unavailable"));
 }
 
 #[tokio::test]
@@ -353,7 +353,7 @@ async fn odd_answers_are_refused_and_name_the_cause() {
         ("rubbish", "gave no valid answer: invalid HTTP"),
     ] {
         let why = login(&*back_end(path, "")).await.unwrap_err().reason().to_owned();
-        assert!(why.starts_with(&format!("{url}{path} {cause}")), "{why}");
+        assert!(why.starts_with(&format!("{url}****** {cause}")), "{path}: {why}");
     }
     // A connection that the service closes costs a new attempt, not the login.
     let closing = back_end("second", "no");

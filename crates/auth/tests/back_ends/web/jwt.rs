@@ -301,7 +301,7 @@ async fn an_unknown_key_causes_a_fetch_every_few_seconds() {
     let [p256, p384] = ["ES256", "ES384"].map(|algorithm| made()["tokens"][algorithm].as_str().unwrap().to_owned());
     let why =
         open(dir.path(), &lines).login(&client(None), Some(p256.as_bytes())).await.unwrap_err().reason().to_owned();
-    assert!(why.contains("/keys cannot be fetched: the answer is 500") && !why.contains("hidden"), "{why}");
+    assert!(why.contains("/****** cannot be fetched: the answer is 500") && !why.contains("hidden"), "{why}");
     let shipped = open(dir.path(), &format!("{lines}auth.jwt.secret = emqxsecret\n"));
     let token = sign(dir.path(), &json!({"alg": "HS256"}), &json!({}), "-hmac emqxsecret");
     assert_eq!(login(&*shipped, &token).await, LoginAnswer::Unknown, "the shipped secret does not count");
