@@ -21,6 +21,7 @@ nav:
   - Tutorial: tutorial.md
   - Install:
       - guide/install.md
+      - guide/secure-cluster.md
       - guide/kubernetes.md
       - guide/production.md
       - guide/upgrade.md
@@ -36,6 +37,7 @@ nav:
       - guide/listeners.md
       - guide/topic-rewriting.md
   - Security:
+      - guide/security.md
       - guide/authentication.md
       - guide/users.md
       - guide/acl.md

@@ -14,12 +14,12 @@ const SOURCES = `
   admin/src/draining/options admin/src/settings/ admin/src/sources auth/src/acl_file auth/src/authentication
   auth/src/authorization auth/src/back_end/ auth/src/explain auth/src/lists/bans.rs auth/src/lists/table
   auth/src/lists/user_file auth/src/methods/http.rs auth/src/methods/jwt/key_set auth/src/named auth/src/sources
-  broker/src/drops config/src/cluster_values config/src/difference config/src/exposure config/src/pattern config/src/problem
+  broker/src/drops config/src/cluster_values config/src/difference config/src/pattern config/src/problem
   config/src/value.rs connectors/src/ integration/src/delivery/alarms integration/src/exhook net/src/dial net/src/grpc
   net/src/http/ net/src/listen net/src/tls/certificates net/src/tls/error net/src/tls/pem node/src/acl_file node/src/alarms.rs
   node/src/control/member_ node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms node/src/listeners.rs
   node/src/listeners/change node/src/listeners/crl node/src/listeners/entry node/src/listeners/tls node/src/listeners/upkeep
-  node/src/reconfigure node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine
+  node/src/reconfigure node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine security/src/
 `
   .trim()
   .split(/\s+/);
@@ -33,8 +33,8 @@ const EXEMPT = [
   /^ERR |^index row$|^in ts|^, with args|^: probably due|^Function not found$|^limit exceeded$/,
   // The head of a file, and the answer to a load balancer.
   /^## |^not available: /,
-  // An attribute of a protobuf field.
-  /^string, string$/,
+  // An attribute of a protobuf field, and the issuer of a certificate.
+  /^string, string$|^O=EMQ, /,
   // A list of settings, the origin of a rule, and a text that is looked for in the errors of the JSON parser.
   /^type server url |^edited ACL $|^ at line $/,
   // The pages cut off the details of the first, and both forms of the second have an entry.

@@ -23,6 +23,7 @@ net: config platform
 connectors: mqtt config platform net
 auth: broker config platform net connectors
 discovery: cluster config platform net
+security: config net auth
 emqx4: mqtt config auth
 emqx5: mqtt broker config auth emqx4 rules integration
 mosquitto: mqtt broker config auth emqx4
@@ -31,8 +32,8 @@ observe: mqtt cluster broker store config platform net auth node
 integration: mqtt cluster broker rules pipeline store config platform net connectors auth node
 gateways: mqtt broker protocols config platform net auth node
 dashboard:
-admin: mqtt cluster broker config platform net auth discovery emqx4 emqx5 dashboard node observe rules integration protocols gateways
-server: mqtt cluster consensus broker store config platform net auth discovery emqx4 emqx5 mosquitto node observe admin integration gateways
+admin: mqtt cluster broker config platform net auth security discovery emqx4 emqx5 dashboard node observe rules integration protocols gateways
+server: mqtt cluster consensus broker store config platform net auth security discovery emqx4 emqx5 mosquitto node observe admin integration gateways
 sim: mqtt cluster consensus broker config pipeline
 guard: mqtt broker
 bench: guard mqtt cluster broker store config platform server

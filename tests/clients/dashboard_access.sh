@@ -4,7 +4,7 @@
 set -euo pipefail
 SETTINGS="mqtt.client_attrs=site=username"
 . "$(dirname "$0")/dashboard/lib.sh"
-browse sources users gateways
+browse security sources users gateways
 
 # An installation of EMQX 5 takes the place and the ports of the first node.
 end_node "$nodes/a"

@@ -40,7 +40,7 @@ fn a_plugin_that_opens_a_closed_node_says_so_everywhere() {
     const ALARM: &str = "open_access/emqx_stomp";
     let mut node = Node::new();
     node.set("allow_anonymous", "false");
-    crate::gateways::configure(&node, "emqx_stomp", "");
+    crate::gateways::configure(&node, "emqx_stomp", "stomp.allow_anonymous = true");
     node.start();
     let before = || ask(&node, "GET nodes/self/plugins/emqx_stomp/warnings", "")["data"].take();
     assert!(before().to_string().contains(TEXT) && !has_alarm(&node, ALARM));

@@ -110,6 +110,8 @@ GET routes/t
 GET shared
 GET listeners
 GET nodes/OTHER/listeners
+GET security
+GET nodes/OTHER/security
 GET certificates
 GET nodes/OTHER/certificates
 GET retainer

@@ -1,42 +1,114 @@
-//! Alarms about shipped defaults that admit unauthenticated clients (ADR 0073). They are warnings: the node stays ready.
+//! The security report of this node, and the alarms and warnings from it (ADR 0100). The node stays ready with any of them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Exposure;
+use auth::{AccountKind, Sources, passwords};
+use config::Settings;
 use node::Node;
+use security::{Finding, PUBLIC_PASSWORD, Report, Setup};
 use serde_json::json;
 
+use crate::rest::refusal::run_blocking;
 use crate::state::Admin;
-
-/// The name prefix of the alarms about insecure defaults.
-pub const ALARM: &str = "open_access/";
 
 /// The alarm about a login from another host with the default password.
 pub const PUBLIC_PASSWORD_ALARM: &str = "open_access/public_password";
 
 /// Interval between two checks whether such a password has changed.
 const PASSWORD_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between two checks whether the sources of authentication and ACL were replaced.
+const SOURCES_CHECK_EVERY: Duration = Duration::from_secs(2);
+/// Maximum number of accounts whose slow hashes a report compares with the default password.
+const SLOW_HASHES_MAX: usize = 32;
 
-pub fn alarm_name(exposure: &Exposure) -> String {
-    format!("{ALARM}{}", exposure.name)
+/// The settings and sources of a node, as they are or as a change would leave them.
+pub struct Snapshot {
+    pub settings: Arc<Settings>,
+    pub sources: Arc<Sources>,
+    pub replaced_acl_digest: Option<String>,
 }
 
-/// Updates the alarms whenever the settings change. An alarm that an operator has cleared returns only if its text changes.
+impl Snapshot {
+    pub fn of(node: &Node) -> Snapshot {
+        let (settings, sources) = (node.settings(), node.access_control().sources());
+        Snapshot { settings, sources, replaced_acl_digest: node.replaced_acl_digest() }
+    }
+
+    fn setup(&self) -> Setup<'_> {
+        let (settings, sources) = (&*self.settings, &*self.sources);
+        Setup { settings, sources, public_accounts: &[], replaced_acl_digest: self.replaced_acl_digest.as_deref() }
+    }
+
+    /// Returns the findings, except for those about accounts, which take long.
+    pub async fn findings(self) -> Vec<Finding> {
+        run_blocking(move || security::examine(self.setup()).findings).await.unwrap_or_default()
+    }
+
+    /// Returns the warnings for a change of these keys: new mistakes, and values and files that are not in effect.
+    pub async fn warnings_since(self, before: Snapshot, keys: Vec<String>, has_read_files: bool) -> Vec<String> {
+        let compare = move || {
+            let known = security::examine(before.setup()).findings;
+            let is_told = |finding: &&Finding| match finding.id.as_str() {
+                "hidden_file" if has_read_files => true,
+                id => (finding.alarm.is_some() || id == "unused_source") && !known.contains(finding),
+            };
+            let overridden = keys.iter().flat_map(|key| security::overridden_setting(self.setup(), key));
+            security::examine(self.setup())
+                .findings
+                .iter()
+                .filter(is_told)
+                .map(Finding::to_string)
+                .chain(overridden)
+                .collect()
+        };
+        run_blocking(compare).await.unwrap_or_default()
+    }
+}
+
+/// Returns the whole report; `None` if the node stops.
+pub async fn report(admin: &Admin) -> Option<Report> {
+    let (snapshot, now) = (Snapshot::of(&admin.node), crate::access::accounts::now_secs());
+    let of_kind = |kind| admin.accounts.list(kind).into_iter().map(move |(name, account)| (kind, name, account));
+    let mut accounts: Vec<_> = of_kind(AccountKind::User).chain(of_kind(AccountKind::Application)).collect();
+    accounts.retain(|(.., account)| account.may_log_in(now));
+    let management = &snapshot.settings.management;
+    accounts
+        .sort_by_key(|(_, name, _)| ![&management.first_user.name, &management.first_application.name].contains(&name));
+    let examine = move || {
+        let (fast, slow): (Vec<_>, Vec<_>) = accounts.into_iter().partition(|(.., it)| passwords::is_fast(&it.hash));
+        let compared = fast.into_iter().chain(slow.into_iter().take(SLOW_HASHES_MAX));
+        let public = compared.filter(|(.., account)| passwords::verify(&account.hash, PUBLIC_PASSWORD.as_bytes()));
+        let public_accounts = &Vec::from_iter(public.map(|(kind, name, _)| (kind, name)));
+        security::examine(Setup { public_accounts, ..snapshot.setup() })
+    };
+    run_blocking(examine).await.ok()
+}
+
+/// Updates the alarms whenever settings or sources change. An alarm that an operator has cleared returns only with another text.
 pub async fn maintain_alarms(node: Arc<Node>) {
-    let (mut settings, mut before) = (node.live_settings(), Vec::<Exposure>::new());
+    let (mut settings, mut before) = (node.live_settings(), Vec::<(String, String)>::new());
     loop {
-        let now = settings.borrow_and_update().exposures();
-        for ended in before.iter().filter(|old| now.iter().all(|new| new.name != old.name)) {
-            node.alarms().deactivate(&alarm_name(ended));
+        settings.mark_unchanged();
+        let snapshot = Snapshot::of(&node);
+        let (examined, digest) = (Arc::downgrade(&snapshot.sources), snapshot.replaced_acl_digest.clone());
+        let findings = snapshot.findings().await;
+        let now: Vec<_> = findings.iter().filter_map(|it| Some((it.alarm.clone()?, it.to_string()))).collect();
+        for (ended, _) in before.iter().filter(|(old, _)| now.iter().all(|(new, _)| new != old)) {
+            node.alarms().deactivate(ended);
         }
-        for new in now.iter().filter(|new| !before.contains(new)) {
-            node.alarms().update(&alarm_name(new), json!({"cause": new.name}), new.text.clone());
+        for (name, text) in now.iter().filter(|new| !before.contains(new)) {
+            node.alarms().update(name, json!({"cause": name.trim_start_matches(Finding::ALARM)}), text.clone());
         }
         before = now;
-        if settings.changed().await.is_err() {
-            return;
+        while examined.as_ptr() == Arc::as_ptr(&node.access_control().sources()) && digest == node.replaced_acl_digest()
+        {
+            match tokio::time::timeout(SOURCES_CHECK_EVERY, settings.changed()).await {
+                Ok(Ok(())) => break,
+                Ok(Err(_)) => return,
+                Err(_) => {}
+            }
         }
     }
 }

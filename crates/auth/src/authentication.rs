@@ -47,6 +47,16 @@ pub struct SlowAnswer {
 }
 
 impl SlowCheck {
+    /// Runs a comparison of passwords on this thread. `None` if it is one with a dummy hash, which refuses the client.
+    pub(crate) fn run_here(self, sources: &Sources) -> Option<SlowAnswer> {
+        let SlowCheck { generation, index, work, asked, fallback } = self;
+        let (reply, answer) = std::sync::mpsc::channel();
+        if index < sources.methods.len() {
+            work(Box::new(move |answer| drop(reply.send(answer))));
+        }
+        Some(SlowAnswer { generation, is_asked: asked.is_some(), index, answer: answer.try_recv().ok()?, fallback })
+    }
+
     /// Returns whether the check queries an external back end, which has its own time limits.
     pub fn queries_back_end(&self) -> bool {
         self.asked.is_some()
@@ -324,11 +334,19 @@ impl Sources {
     }
 
     /// Returns the named sources that are asked about the clients of a listener, in their order.
-    fn named_methods_for<'a>(&'a self, listener: &'a str, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
+    pub(crate) fn named_methods_for<'a>(
+        &'a self,
+        listener: &'a str,
+        zone: &'a Zone,
+    ) -> impl Iterator<Item = &'a dyn Method> {
         let has_own = self.named.iter().any(|it| it.config.is_of_one_listener() && it.config.listener == listener);
+        let protocol = listener.split(':').next().unwrap_or_default();
+        let follows_mqtt = self.auth_gateways.iter().any(|it| it == protocol)
+            && self.named.iter().all(|it| it.config.listener != protocol);
+        let protocol = if follows_mqtt { "mqtt" } else { protocol };
         let covers = move |scope: &str| match has_own {
             true => scope == listener,
-            false => zone.auth_sources.is_empty() && (scope.is_empty() || listener.split(':').next() == Some(scope)),
+            false => zone.auth_sources.is_empty() && (scope.is_empty() || scope == protocol),
         };
         self.methods.iter().filter(move |method| method.listener().is_some_and(covers)).map(|method| &**method)
     }
@@ -339,7 +357,7 @@ impl Sources {
     }
 
     /// Returns the methods of plugins that are asked about the clients of a zone, in their order.
-    fn methods_for<'a>(&'a self, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
+    pub(crate) fn methods_for<'a>(&'a self, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
         let of_name = |name: &String| self.methods.iter().find(|method| method.name() == name);
         let named = zone.auth_sources.iter().filter_map(of_name);
         let all = self.methods.iter().filter(|method| zone.auth_sources.is_empty() && method.listener().is_none());

@@ -28,7 +28,8 @@ pub(crate) static GROUPS: LazyLock<Vec<SettingGroup>> = LazyLock::new(|| {
         [zone::rows(), listener::rows(), management::rows(), gateways::rows()]
             .map(|rows| rows.into_iter().flat_map(expand_row).collect::<Vec<_>>());
     let (users, access) = access::rows().into_iter().partition(|row| row.key.starts_with("auth."));
-    let access = [BackEnds::rows(), access, rows_with_prefixes(&zones, &["allow_", "acl_"])].concat();
+    let access =
+        [BackEnds::rows(), access, rows_with_prefixes(&zones, &["allow_", "uniform_", "enable_", "acl_"])].concat();
     let broker = [modules::rows(), broker::rows(), alarms::rows(), monitoring::CORE_TELEMETRY.to_vec()].concat();
     let sockets = rows_with_prefixes(&listeners, &["listener.tcp.", "listener.ssl.", "crl_", "listener.quic."]);
     let core = [

@@ -42,7 +42,7 @@ impl Layers {
     }
 
     /// Returns the cluster-wide value of a key. The value is empty if the key, or its whole listener or zone, was removed.
-    pub(crate) fn cluster_value(&self, key: &str) -> Option<&str> {
+    pub fn cluster_value(&self, key: &str) -> Option<&str> {
         let of_object = || self.cluster.get(&format!("{}.*", object_prefix(key)?));
         self.cluster.get(key).or_else(of_object).map(String::as_str)
     }

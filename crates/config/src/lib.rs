@@ -9,7 +9,6 @@ mod difference;
 mod emqx5;
 mod environment;
 pub mod erlang_term;
-mod exposure;
 pub mod expression;
 pub mod foreign_file;
 mod front_end;
@@ -44,7 +43,6 @@ pub use cluster_values::ClusterValues;
 pub use difference::{ChangeEffect, Difference, InactiveValue};
 pub use emqx5::emqx4_key_for;
 pub use environment::{EPMD_PORT, Environment};
-pub use exposure::{Exposure, SHIPPED_COOKIE};
 pub use front_end::{FrontEnd, Translated, TranslatedValue};
 pub use groups::{has_effect, is_setting, when_change_applies};
 pub use layers::Layers;
@@ -99,6 +97,7 @@ pub use settings::zone::{
     AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, PlaceholderRules, QueueLimit,
     ReadCheck, SessionDurability, Verdict, Zone, Zones,
 };
+pub use shipped::SHIPPED_COOKIE;
 pub use suggest::nearest_word;
 pub use switches::{EnabledList, EnabledListFile, EnabledState};
 pub use table::{Applies, Effect};

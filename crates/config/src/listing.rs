@@ -119,14 +119,6 @@ impl Settings {
         all.dedup_by(|a, b| a.key == b.key);
         all
     }
-
-    /// Returns whether a user may expect the key to have an effect: it is in `etc/emqx.conf`, its plugin is on, or its value
-    /// is not the shipped one. EMQ X does not read the files of plugins that are off.
-    pub fn is_relevant(&self, key: &str) -> bool {
-        let group = self.values.group_of(key);
-        let on = group == "core" || self.modules.plugins.is_listed_on(group);
-        on || !self.values.is_as_shipped(key)
-    }
 }
 
 fn listed_setting(key: &str, row: &Row, value: Option<&str>, origin: Option<Origin>) -> ListedSetting {

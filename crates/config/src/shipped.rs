@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+/// The cookie of the shipped configuration, which everybody knows.
+pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
+
 macro_rules! shipped {
     ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../../release/", $path)))),*] };
 }

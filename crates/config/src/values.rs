@@ -32,7 +32,7 @@ impl Values {
     }
 
     /// Returns the value of a key that is set.
-    pub(crate) fn text(&self, key: &str) -> Option<&str> {
+    pub fn text(&self, key: &str) -> Option<&str> {
         self.entry(key).map(|(text, _)| text)
     }
 
@@ -88,7 +88,7 @@ impl Values {
     }
 
     /// Returns the words that follow `prefix` in the keys that are set, such as the names of all listeners.
-    pub(crate) fn names_under_prefix(&self, prefix: &str) -> Vec<&str> {
+    pub fn names_under_prefix(&self, prefix: &str) -> Vec<&str> {
         let mut words = Vec::new();
         for rest in self.entries.keys().filter_map(|key| key.strip_prefix(prefix)?.strip_prefix('.')) {
             let new = split_words(rest).next().filter(|word| !words.contains(word));

@@ -1,5 +1,6 @@
 /** Requests to the HTTP API of the node. */
 
+import { note } from "./parts/dialog.js";
 import { translated } from "./reported.js";
 import { store } from "./store.js";
 import { t } from "./words.js";
@@ -13,6 +14,9 @@ import { t } from "./words.js";
 
 /** The account that has logged in. `undefined` until the node has been asked, `null` without a login. */
 export const account = store(/** @type {{ username: string, role: string } | null | undefined} */ (undefined));
+
+/** The paths of users, ACL rules and bans. Their answers warn if listeners ignore a change. */
+const STORED_ACCESS = /^(auth_|acl|banned)/;
 
 /** A request that failed. Its message is for operators. */
 export class ApiError extends Error {
@@ -59,6 +63,8 @@ export async function request(method, path, { query = {}, body, signal, hasCode 
   } catch {
     throw new ApiError(sentence(answer || `HTTP ${response.status}`), response.status);
   }
+  if (method !== "GET" && STORED_ACCESS.test(path))
+    for (const text of json.warnings ?? []) note(translated(text), { isError: true });
   if (json.code === 0 || (!hasCode && !json.message)) return json;
   // Some refusals have a word as code, and no sentence.
   throw new ApiError(

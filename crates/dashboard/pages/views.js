@@ -16,6 +16,7 @@ import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
 import { Plugins } from "./views/plugins.js";
 import { Rules } from "./views/rules.js";
+import { Security } from "./views/security.js";
 import { Settings } from "./views/settings.js";
 import { Topics } from "./views/topics.js";
 import { Traces } from "./views/traces.js";
@@ -50,6 +51,7 @@ export const groups = [
   {
     title: () => t("Access control"),
     views: [
+      { path: "security", title: () => t("Security report"), page: Security },
       { path: "authentication", title: () => t("Authentication"), page: Authentication },
       { path: "authorization", title: () => t("Authorization"), page: Authorization },
       { path: "bans", title: () => t("Bans"), page: Bans },

@@ -5,15 +5,15 @@ use config::expression::Expression;
 use config::template::{self, Placeholder};
 use serde_json::{Map, Value, json};
 
-use crate::translation::{DEFAULT_ZONE, key_word};
+use crate::translation::key_word;
 use crate::{Entry, Listener, Translation};
 
 /// Translates `client_attrs_init` and `clientid_override` of `mqtt` and of each zone, and the mountpoint of each listener.
 pub fn translate(root: &Entry, listeners: &[Listener], out: &mut Translation) {
     out.set_default("acl_percent_placeholders", "off");
-    translate_expressions(&root.get("mqtt"), DEFAULT_ZONE, out);
+    translate_expressions(&root.get("mqtt"), "mqtt", out);
     for (name, zone) in root.get("zones").members() {
-        translate_expressions(&zone.get("mqtt"), &key_word(name), out);
+        translate_expressions(&zone.get("mqtt"), &format!("zone.{}", key_word(name)), out);
     }
     translate_mountpoints(listeners, out);
 }
@@ -41,16 +41,16 @@ pub fn to_document(zone: &Zone) -> Map<String, Value> {
     ])
 }
 
-fn translate_expressions(mqtt: &Entry, zone: &str, out: &mut Translation) {
+fn translate_expressions(mqtt: &Entry, prefix: &str, out: &mut Translation) {
     let list = mqtt.get("client_attrs_init");
     if list.is_set() {
         let assignments: Vec<String> = list.items().iter().filter_map(assignment).collect();
         let text = if assignments.is_empty() { "none".to_owned() } else { assignments.join(", ") };
-        out.set(format!("zone.{zone}.client_attrs"), text, &list);
+        out.set(format!("{prefix}.client_attrs"), text, &list);
     }
     let client_id = mqtt.get("clientid_override");
     if let Some(text) = if client_id.is("disabled") { Some("none".to_owned()) } else { expression(&client_id) } {
-        out.set(format!("zone.{zone}.clientid_override"), text, &client_id);
+        out.set(format!("{prefix}.clientid_override"), text, &client_id);
     }
 }
 

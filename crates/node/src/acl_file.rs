@@ -27,6 +27,9 @@ const DENY_ALL: &str = "{deny, all}.\n";
 struct StoredText {
     format: u32,
     text: String,
+    /// The digest of the file's rules when the text was stored. It tells a later change of the file from the operator's edit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replaces: Option<String>,
 }
 
 /// The reason why a text was not stored.
@@ -65,7 +68,11 @@ pub fn check(text: &str) -> Result<RuleFile, Vec<String>> {
 /// # Errors
 /// The same as for [`check`].
 pub fn record(text: &str) -> Result<RecordWrite, Vec<String>> {
-    let stored = StoredText { format: FORMAT, text: check(text)?.text };
+    record_replacing(text, None)
+}
+
+fn record_replacing(text: &str, replaces: Option<String>) -> Result<RecordWrite, Vec<String>> {
+    let stored = StoredText { format: FORMAT, text: check(text)?.text, replaces };
     Ok((ACL_FILE.key(ID), Some(serde_json::to_vec(&stored).map_err(|why| vec![why.to_string()])?)))
 }
 
@@ -96,6 +103,11 @@ impl Node {
         self.records(ACL_FILE).get(ID).is_some()
     }
 
+    /// Returns the digest that the ACL file had when an edited text replaced it, if the record has it.
+    pub fn replaced_acl_digest(&self) -> Option<String> {
+        serde_json::from_slice::<StoredText>(self.records(ACL_FILE).all().get(ID)?).ok()?.replaces
+    }
+
     /// Replaces the rules of the ACL file in the whole cluster; with `None` the file counts again. The rules are in force on this
     /// node when the call returns. Returns their warnings.
     ///
@@ -104,7 +116,8 @@ impl Node {
     pub async fn store_acl_file(&self, text: Option<String>) -> Result<Vec<String>, AclFileError> {
         let write = match text {
             Some(text) => {
-                let checked = spawn_blocking(move || record(&text)).await;
+                let sources = self.access_control().sources();
+                let checked = spawn_blocking(move || record_replacing(&text, sources.digest_of_file_on_disk())).await;
                 checked.map_err(|_| AclFileError::NotStored)?.map_err(AclFileError::Invalid)?
             }
             None if self.has_edited_acl_file() => (ACL_FILE.key(ID), None),

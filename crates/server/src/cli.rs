@@ -74,6 +74,7 @@ fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
     let subject = match rest {
         _ if is_help(command) => rest.first().map(String::as_str).filter(|word| !is_help(word)),
+        [.., word] if command == "init" && word == "--help" => Some(command),
         [word] if command != "ctl" && is_help(word) => Some(command),
         _ => return None,
     };
@@ -133,6 +134,13 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
         ),
         "import-mosquitto" => import_mosquitto::import(install, rest),
         "root_dir" => succeed(&install.root.display().to_string()),
+        "init" if arguments::is_secure(rest) && install.environment.has_front_end() => {
+            fail("emqx init --secure writes settings that EMQX_COMPAT=5 does not read. Remove that variable")
+        }
+        "init" if arguments::is_secure(rest) => match init::secure::init(rest) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(why) => fail(&why),
+        },
         "init" => match init::init(install, rest.first().map(String::as_str)) {
             Ok(text) => succeed(&text),
             Err(why) => fail(&why),
@@ -193,13 +201,13 @@ fn check_conf(install: &Installation) -> ExitCode {
                 lines.push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
             }
             lines.extend(found.login);
-            let exposures = settings.exposures().into_iter().map(|exposure| exposure.text).collect();
-            let warnings = [exposures, found.warnings, settings.session_risks()].concat();
+            lines.extend(security_lines(install, &settings));
+            let warnings = [found.warnings, settings.session_risks()].concat();
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
             lines.extend(
                 texts::closed_listeners_message(&without_test_files).lines().map(|line| format!("WARNING: {line}")),
             );
-            lines.extend(texts::settings_without_effect(&settings, |key| settings.is_relevant(key)));
+            lines.extend(texts::settings_without_effect(&settings, |key| !settings.values.is_as_shipped(key)));
             print(&lines.join("\n"));
             // The check also fails if the node would start, but without some of its listeners or pre-shared keys.
             let missing = [texts::closed_listeners_message(&found.closed), found.skipped_keys.join("\n")].join("\n");
@@ -207,6 +215,16 @@ fn check_conf(install: &Installation) -> ExitCode {
         }
         Err(problems) => fail(&problems),
     }
+}
+
+/// Returns the security findings for the files. Only a running node knows its stored passwords and rules.
+fn security_lines(install: &Installation, settings: &Settings) -> Vec<String> {
+    let Ok(mut report) = security::examine_files(settings) else { return Vec::new() };
+    let is_running = ctl::security_report(&install.controlled_node()).map(|it| report.correct_by(it)).is_some();
+    let line = |it: &security::Finding| format!("{}: {it}", if it.alarm.is_some() { "WARNING" } else { "SECURITY" });
+    let note = "The node is not running, so the passwords and ACL rules that it has stored are not examined.";
+    let has_records = settings.node.data_dir.join("store").exists();
+    report.findings.iter().map(line).chain((has_records && !is_running).then(|| note.to_owned())).collect()
 }
 
 /// Returns whether the line about a closed listener names a missing file that the image of EMQX 5 brings. Its default listeners

@@ -40,22 +40,20 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     findings
 }
 
-/// Returns a finding for each setting that admits unauthenticated clients. The settings of this node are reported even if an
-/// operator has cleared their alarm.
+/// Returns the security findings of this node, even if an operator has cleared their alarms, and the alarms of the other members.
 async fn open_access_findings(admin: &Admin) -> Vec<Finding> {
-    let exposures = admin.node.settings().exposures();
-    let own = exposures.into_iter().map(|it| (admin.node.name().to_owned(), exposures::alarm_name(&it), it.text));
-    let mut all: BTreeSet<_> = own.collect();
+    let own = exposures::report(admin).await.into_iter().flat_map(|report| report.findings);
+    let row = |it: security::Finding| (admin.node.name().to_owned(), it.alarm.unwrap_or(it.id), it.text, it.remedy);
+    let mut all: BTreeSet<_> = own.map(row).collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let is_warning = |name: &str| {
             ["access_settings_ignored", exposures::PUBLIC_PASSWORD_ALARM].contains(&name)
-                || (name.starts_with(exposures::ALARM) && node != admin.node.name())
+                || (name.starts_with(security::Finding::ALARM) && node != admin.node.name())
         };
         let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));
-        all.extend(alarms.map(|alarm| (node.clone(), alarm.name, alarm.message)));
+        all.extend(alarms.map(|alarm| (node.clone(), alarm.name, alarm.message, String::new())));
     }
-    let finding =
-        |(node, check, found)| Finding { node, check, result: Verdict::Warning, found, advice: String::new() };
+    let finding = |(node, check, found, advice)| Finding { node, check, result: Verdict::Warning, found, advice };
     all.into_iter().map(finding).collect()
 }
 

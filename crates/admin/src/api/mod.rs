@@ -50,6 +50,7 @@ pub mod retained;
 mod routes;
 mod rule_types;
 pub(crate) mod rules;
+pub(crate) mod security;
 pub mod settings;
 mod shared;
 mod sources;

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use config::EnabledState;
+use config::gateways::Kind;
 use node::Node;
 use schemars::JsonSchema;
+use security::Finding;
 use serde::{Deserialize, Serialize};
 
+use crate::exposures::Snapshot;
 use crate::plugins::enabled_states;
 use crate::plugins::handle::ModuleList::{self, Modules, Plugins};
 use crate::plugins::handle::{ModuleChange, ModuleChangeResult};
@@ -121,7 +124,8 @@ async fn show_warnings(admin: &Admin, request: Request) -> Result<Answer> {
 /// Collects the warnings about the request's plugin or module from the request's nodes, without duplicates.
 async fn warnings(admin: &Admin, request: &Request) -> Result<Vec<String>> {
     let name = request.path_part("name");
-    if name != auth::FILE_MODULE && !config::Exposure::can_be_caused_by(&name) {
+    let is_source = [auth::FILE_MODULE, "emqx_exhook"].contains(&name.as_str()) || name.starts_with("emqx_auth_");
+    if !is_source && Kind::from_plugin_name(&name).is_none() {
         return Ok(Vec::new());
     }
     let all = query::query_scope_outcomes(admin, scope(request), WARNINGS_LIMIT, PluginWarnings(name)).await?;
@@ -131,18 +135,34 @@ async fn warnings(admin: &Admin, request: &Request) -> Result<Vec<String>> {
 
 /// Returns the warnings that loading a plugin would cause. Reads its file as a load does, but changes nothing.
 async fn local_warnings(node: &Node, name: String) -> Vec<String> {
-    let running = node.settings();
+    let (running, plugin) = (node.settings(), name.clone());
     let read = move || {
-        if name == auth::FILE_MODULE {
-            return Some(auth::read_rules(&auth::acl_file(&running)?).ok()?.warnings);
+        if plugin == auth::FILE_MODULE {
+            return Some((auth::read_rules(&auth::acl_file(&running)?).ok()?.warnings, running));
         }
-        let section = ROWS.iter().find(|row| row.name == name)?.section;
+        let section = ROWS.iter().find(|row| row.name == plugin)?.section;
         let mut modules = running.modules.clone();
-        modules.plugins.set_and_move_to_end(&name, EnabledState::On);
+        modules.plugins.set_and_move_to_end(&plugin, EnabledState::On);
         let loaded = config::reload(&running, &modules, section, running.layers.cluster.clone()).ok()?;
-        Some(loaded.exposures().into_iter().filter(|it| it.name == name).map(|it| it.text).collect())
+        Some((Vec::new(), loaded.into()))
     };
-    run_blocking(read).await.ok().flatten().unwrap_or_default()
+    let Ok(Some((mut warnings, settings))) = run_blocking(read).await else { return Vec::new() };
+    let findings = Snapshot { settings, ..Snapshot::of(node) }.findings().await;
+    warnings.extend(findings.iter().filter(|finding| is_caused_by(finding, &name)).map(Finding::to_string));
+    warnings
+}
+
+fn is_caused_by(finding: &Finding, plugin: &str) -> bool {
+    let is_of_gateway = |kind: Kind| finding.ports.iter().any(|port| port.starts_with(kind.listener_prefix()));
+    match finding.id.as_str() {
+        "hidden_file" => plugin == auth::FILE_MODULE,
+        "jwt_secret" => plugin == "emqx_auth_jwt",
+        "unused_source" => finding.text.split(' ').next() == plugin.rsplit('_').next(),
+        id => {
+            (finding.alarm.is_some() || id == "shared_login")
+                && Kind::from_plugin_name(plugin).is_some_and(is_of_gateway)
+        }
+    }
 }
 
 /// Combines the results of a change on several nodes.

@@ -18,6 +18,8 @@ pub(crate) enum Failure {
     Message(Box<FailureMessage>),
     /// The node refused the request, and the command has no special message for that error.
     Refused(Refused),
+    /// The command has printed its result, which counts as a failure.
+    Printed,
     /// No node is running in the data directory.
     NotRunning,
     /// The node belongs to another user of the host. The path is the node's control socket.
@@ -99,6 +101,7 @@ impl Failure {
             // The reader of a closed pipe does not want more output.
             Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
             Failure::Output(error) => return writeln!(err, "The output cannot be written: {error}"),
+            Failure::Printed => return out.flush(),
             Failure::Message(message) => (*message, false),
             Failure::Refused(Refused { error, message, node }) => {
                 let text = format!("Error: {}\n", escape_control_characters(&message));

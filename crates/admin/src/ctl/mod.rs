@@ -33,6 +33,7 @@ mod node;
 pub(crate) mod options;
 mod retained;
 mod rules;
+mod security;
 mod sessions;
 mod subscriptions;
 pub(crate) mod term;
@@ -50,6 +51,7 @@ use api_client::ApiClient;
 use command::{Command, CommandCall};
 use failure::{Failure, FailureMessage, Outcome, denied_message};
 
+pub use self::security::security_report;
 pub use api_client::ControlledNode;
 pub use term::erlang_atom;
 
@@ -62,6 +64,7 @@ static TOPICS: &[&[Command]] = &[
     subscriptions::COMMANDS,
     durable::COMMANDS,
     draining::COMMANDS,
+    security::COMMANDS,
     bans::COMMANDS,
     users::COMMANDS,
     acl::COMMANDS,
@@ -160,6 +163,7 @@ fn run_command(
         if let Some(args) = command.matches(words) {
             let mut call = CommandCall { args, api: ApiClient::new(node), json, out, err };
             let outcome = (command.run)(&mut call);
+            call.api.warnings.dedup();
             for warning in &call.api.warnings {
                 writeln!(call.err, "Warning: {}", term::escape_control_characters(warning))?;
             }

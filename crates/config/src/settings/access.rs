@@ -14,6 +14,9 @@ settings! {
     pub struct Access(reader) @ AtOnce {
         /// File of access rules.
         acl_file: Option<PathBuf> = optional(path), ["acl_file": Text];
+        /// Gateways that ask the named sources of authentication for `mqtt`, unless they have their own: `stomp`, `mqttsn`, `coap`,
+        /// `lwm2m`. With `EMQX_COMPAT=5` these are the gateways that the configuration does not name.
+        auth_gateways: Vec<String> = read_gateway_names, ["auth_gateways": Text = "none" @ NewConnections];
         /// Cache of decisions; `None`: off.
         acl_cache: Option<AclCacheRules> = read_acl_cache, {
             /// Caches the decisions of the access rules for each client.
@@ -34,6 +37,8 @@ settings! {
         new_passwords: String = string, ["auth.mnesia.new_passwords": OneOf["argon2id", "sha256"] = "argon2id"];
         /// CSV file with bans that the node creates when it starts, unless they exist.
         ban_bootstrap_file: Option<PathBuf> = optional(path), ["ban_bootstrap_file": File];
+        /// Withholds the will and the queued and retained messages of a banned client, and asks ACL back ends again when a will is due.
+        rechecks_publishers: bool = flag, ["recheck_publishers": Flag = "off"];
         /// Users that the node creates.
         users: Vec<BuiltInUser> = read_built_in_users, {
             /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has
@@ -81,6 +86,13 @@ pub struct BuiltInUser {
 
 fn read_acl_cache([on, ttl, entries]: &[Setting; 3]) -> Option<AclCacheRules> {
     flag(on).then_some(AclCacheRules { entries_max: number(entries), ttl: duration(ttl) })
+}
+
+fn read_gateway_names(setting: &Setting) -> Vec<String> {
+    let names: Vec<String> = list(setting).into_iter().filter(|name| name != "none").collect();
+    let is_gateway = |name: &String| super::gateways::Kind::ALL.iter().any(|kind| kind.listener_prefix() == name);
+    setting.require(names.iter().all(is_gateway), "the gateways are stomp, mqttsn, coap and lwm2m");
+    names
 }
 
 fn flapping_policy(setting: &Setting) -> (u32, Duration, Duration) {

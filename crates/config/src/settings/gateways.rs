@@ -46,13 +46,13 @@ pub(super) fn read_gateways(reader: &Reader, plugins: &EnabledList, zones: &Zone
 impl Gateway {
     fn read(reader: &Reader, kind: Kind, zones: &Zones) -> Gateway {
         let problems_before = reader.findings.borrow().problems.len();
-        let options = match kind {
+        let mut options = match kind {
             Kind::Sn => Options::Sn(Sn::read(reader).into()),
             Kind::Stomp => Options::Stomp(Stomp::read(reader).into()),
             Kind::Coap => Options::Coap(Coap::read(reader).into()),
             Kind::Lwm2m => Options::Lwm2m(Lwm2m::read(reader).into()),
         };
-        let mut listeners = listeners::read(reader, kind, zones, &options);
+        let mut listeners = listeners::read(reader, kind, zones, &mut options);
         let problems = reader.findings.borrow_mut().problems.split_off(problems_before);
         if !problems.is_empty() {
             listeners.clear();

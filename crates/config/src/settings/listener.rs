@@ -185,6 +185,14 @@ fn listener_names(values: &Values) -> impl Iterator<Item = (Protocol, &str)> {
 }
 
 impl Listener {
+    /// Returns the first words of its keys, such as `listener.tcp.external` or `stomp`.
+    pub fn key(&self) -> String {
+        match self.gateway {
+            Some(kind) => kind.key_prefix().to_owned(),
+            None => format!("listener.{}.{}", self.protocol.as_str(), self.name),
+        }
+    }
+
     /// Returns the full name, such as `mqtt:tcp:external`. The listeners of a gateway are `coap:udp`, `coap:udp:2`, ….
     pub fn full_name(&self) -> String {
         match self.gateway {
@@ -274,7 +282,7 @@ pub struct OriginCheck {
 fn read_listener_zone([name, mountpoint, authn]: &[Setting; 3], zones: &Zones) -> Arc<Zone> {
     let shared = &zones[&string(name)];
     let mut zone = Zone {
-        mountpoint: optional(string)(mountpoint).or_else(|| shared.mountpoint.clone()),
+        mountpoint: optional(string)(mountpoint).or_else(|| shared.mountpoint.clone()).filter(|it| it != "none"),
         needs_username: authn.has_value("quick_deny_anonymous"),
         ..Zone::clone(shared)
     };

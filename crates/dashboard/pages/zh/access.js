@@ -176,4 +176,21 @@ export const access = {
     "服务应返回 {answer}。结果也可以是 deny 或 ignore。",
   "No named source of authentication checks its clients.": "没有命名的认证数据源检查它的客户端。",
   "ACL lists": "ACL 列表",
+
+  // The security report.
+  "Security report": "安全报告",
+  "Only administrators see this report.": "只有管理员可以查看此报告。",
+  "Examine again": "重新检查",
+  "not checked": "不检查",
+  "Decided by": "决定因素",
+  Finding: "问题",
+  Remedy: "解决办法",
+  "Ports of {node}": "{node} 的端口",
+  "Findings on {node}": "{node} 的问题",
+  "No findings.": "未发现问题。",
+  "TLS key": "TLS 密钥",
+  anybody: "任何人",
+  nobody: "无人",
+  "else allow": "其余允许",
+  "else deny": "其余拒绝",
 };

@@ -268,8 +268,8 @@ export const cluster = {
   "Publishers wait if their messages have to be stored.": "消息需要存储的发布者会等待。",
   "Check dmesg and the storage system. The node goes on by itself.": "请检查 dmesg 和存储系统。节点会自动恢复。",
   "Strangers can get in": "未经授权者可以接入",
-  "A shipped value that everybody knows, or a login without a password, is in force.":
-    "众所周知的出厂值或无需密码的登录正在生效。",
+  "A shipped value that everybody knows is in force, or a port lacks a protection.":
+    "众所周知的出厂值仍在生效，或某个端口缺少保护。",
   "Change the setting that the alarm names.": "请修改告警中指出的配置项。",
   "Access settings of EMQX 5 have no effect": "EMQX 5 的访问控制配置未生效",
   "Clients that EMQX 5 would refuse may get in.": "会被 EMQX 5 拒绝的客户端可能得以接入。",

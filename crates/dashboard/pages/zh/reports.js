@@ -219,23 +219,11 @@ export const reports = {
   "the time to live is over": "已超过存活时间",
   "the record is larger than the buffer": "记录大于缓冲区",
   "a file of the buffer is damaged": "缓冲区的文件已损坏",
-  "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the cluster. Set a secret cookie, or node.dist_use_interface = 127.0.0.1 for a single node":
-    "{key} 仍是出厂 cookie，而集群端口监听在 {address}。任何能访问该端口的人都可以加入集群。请设置保密的 cookie；单节点可设置 node.dist_use_interface = 127.0.0.1",
-  "{listener} on {address} admits everybody, although the node refuses anonymous clients: bind it to 127.0.0.1, or give it another zone than internal":
-    "节点拒绝匿名客户端，但 {address} 上的 {listener} 允许任何人接入：请将其绑定到 127.0.0.1，或为其指定 internal 以外的 zone",
-  "{protocol} admits everybody, although other listeners ask for a login: add a source of authentication for the listener {listener}":
-    "其他监听器要求登录，但 {protocol} 允许任何人接入：请为监听器 {listener} 添加认证源",
-  "{listener} admits everybody, because a value of the cluster removes or disables {source} of the configuration. Restore the source with `emqx_ctl conf unset {name}`, or delete it from the configuration too":
-    "集群的设置值删除或停用了配置中的 {source}，因此 {listener} 允许任何人接入。请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从配置中一并删除",
   "{source} has no effect on this node, which has no listener {listener}":
     "本节点没有监听器 {listener}，因此 {source} 在本节点不生效",
   "{key}: this node has no listener {listener}": "{key}：本节点没有监听器 {listener}",
-  "STOMP admits everybody, although the node refuses anonymous clients: {+remedy}":
-    "节点拒绝匿名客户端，但 STOMP 允许任何人接入：{+remedy}",
   "set stomp.allow_anonymous = false, and change stomp.default_user.passcode":
     "请设置 stomp.allow_anonymous = false，并修改 stomp.default_user.passcode",
-  "set stomp.allow_anonymous = false": "请设置 stomp.allow_anonymous = false",
-  "change stomp.default_user.passcode": "请修改 stomp.default_user.passcode",
   "Settings of EMQX 5 are not applied: {+why}": "EMQX 5 的配置未生效：{+why}",
   "{used} of {limit} bytes of memory are used": "已用内存 {used} 字节，上限 {limit} 字节",
   "{name} does not answer ({+error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":
@@ -599,4 +587,76 @@ export const reports = {
   "A source refuses it.": "有数据源拒绝它。",
   "The dashboard user {user} has logged in from {from} with the password `public`, as everybody in a private network can. Set another one: emqx_ctl admins passwd {name} NEW":
     "控制台用户 {user} 从 {from} 使用密码 `public` 登录，私有网络中的任何人都可以这样做。请设置其他密码：emqx_ctl admins passwd {name} NEW",
+
+  // The security report.
+  "{+text}. Remedy: {+remedy}": "{+text}。解决办法：{+remedy}",
+  "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the cluster":
+    "{key} 仍是出厂 cookie，而集群端口监听在 {address}。任何能访问该端口的人都可以加入集群",
+  "choose a random cookie, or set node.dist_use_interface = 127.0.0.1 for a single node":
+    "请使用随机的 cookie；单节点可设置 node.dist_use_interface = 127.0.0.1",
+  "change auth.jwt.secret": "请修改 auth.jwt.secret",
+  "change management.default_application.secret": "请修改 management.default_application.secret",
+  "dashboard user": "Dashboard 用户",
+  "API application": "API 应用",
+  "The {+account} `{name}` has the default password. It works for all programs of this host, also for a proxy that adds no header":
+    "{+account} `{name}` 仍使用默认密码。本机的所有程序都能使用它，包括不添加转发头的代理",
+  "{file} is a test certificate": "{file} 是测试证书",
+  "replace it by one that your clients trust": "请换成客户端信任的证书",
+  "{listener} on {address} admits everybody, although the node refuses anonymous clients":
+    "节点拒绝匿名客户端，但 {address} 上的 {listener} 允许任何人接入",
+  "bind it to 127.0.0.1, or give it another zone than internal": "请将其绑定到 127.0.0.1，或为其指定 internal 以外的 zone",
+  "{protocol} admits everybody, although other listeners ask for a login": "其他监听器要求登录，但 {protocol} 允许任何人接入",
+  "{listener} is open by omission, as it lacks the protection of {keys}": "{listener} 因遗漏配置而开放：缺少 {keys} 的保护",
+  "give it the zone of a protected listener, or add these settings for the node or for its zone":
+    "请为其指定受保护监听器的 zone，或为节点或其 zone 添加这些设置",
+  "{listener} admits everybody, as a value of the cluster removes or disables {source} of the files":
+    "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
+  "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
+    "请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
+  "Each client can take the session of another user by its client id": "任何客户端都能凭客户端 ID 接管其他用户的会话",
+  "set {key} = {value}": "请设置 {key} = {value}",
+  "each device gets the login of mqtt.sn.username without a password of its own":
+    "每台设备无需自己的密码即可使用 mqtt.sn.username 登录",
+  "keep the port in a private network, or unload emqx_sn": "请将该端口限制在私有网络内，或卸载 emqx_sn",
+  "anonymous clients can log in": "匿名客户端可以登录",
+  "remove {listener}, or give it another zone": "请删除 {listener}，或为其指定其他 zone",
+  "add users or a source of authentication, and set {key} = false": "请添加用户或认证源，并设置 {key} = false",
+  "no ACL is checked": "不检查 ACL",
+  "banned clients can log in": "被禁止的客户端可以登录",
+  "the ACL is open, so a client can use all topics that no rule denies ({+rule})":
+    "ACL 是开放的，客户端可以使用未被规则拒绝的所有主题（{+rule}）",
+  "allow only the topics that each client needs, and set {key} = deny": "请只允许各客户端需要的主题，并设置 {key} = deny",
+  "a client can claim the address 127.0.0.1 by X-Forwarded-For, and use all topics ({+rule})":
+    "客户端可以通过 X-Forwarded-For 冒充地址 127.0.0.1 并使用所有主题（{+rule}）",
+  "remove that rule, or change proxy_address_header": "请删除该规则，或修改 proxy_address_header",
+  "the traffic is not encrypted": "流量未加密",
+  "use a listener with TLS, and remove this one or bind it to 127.0.0.1":
+    "请使用 TLS 监听器，并删除此监听器或将其绑定到 127.0.0.1",
+  "in node.ssl_dist_optfile, give both sides verify_peer and the server fail_if_no_peer_cert":
+    "请在 node.ssl_dist_optfile 中为双方设置 verify_peer，并为服务端设置 fail_if_no_peer_cert",
+  "the nodes do not verify each other's certificates": "节点之间不验证对方的证书",
+  "{name} is not in effect, as the rules of {file} come first and decide everything":
+    "{name} 未生效，因为 {file} 的规则排在前面并决定了一切",
+  "change the order, or remove the last rule of that file": "请调整顺序，或删除该文件的最后一条规则",
+  "{name} is not in effect, as no listener asks it": "{name} 未生效，因为没有监听器使用它",
+  "check auth_sources, acl_sources and bypass_auth_plugins of the zones":
+    "请检查各 zone 的 auth_sources、acl_sources 和 bypass_auth_plugins",
+  "{file} is NOT IN EFFECT, as the edited ACL that the cluster has stored replaces it":
+    "{file} 未生效，因为集群保存的已编辑 ACL 取代了它",
+  "edit the ACL in the dashboard, or return to the file by DELETE /api/v4/acl_file":
+    "请在 Dashboard 中编辑 ACL，或通过 DELETE /api/v4/acl_file 恢复使用文件",
+  "a file of ACL rules has changed, but the rules that the cluster has stored replace it":
+    "ACL 规则文件已更改，但集群保存的规则取代了它",
+  "{+origin}, which hides {+hidden}": "{+origin}，覆盖了 {+hidden}",
+  "stored users": "已保存的用户",
+  "stored users of the group {group}": "用户组 {group} 中已保存的用户",
+  "stored rules": "已保存的规则",
+  "stored accounts": "已保存的账户",
+  "stored text, which hides the ACL file": "已保存的文本，覆盖了 ACL 文件",
+  "{key} is NOT IN EFFECT here, as {winner} wins": "{key} 在此未生效，因为 {winner} 优先",
+  "The change is NOT IN EFFECT on {names}, as {+why}. See `emqx_ctl security`":
+    "此更改在 {names} 上未生效，因为{+why}。请查看 `emqx_ctl security`",
+  "no source of authentication has these users": "没有认证源使用这些用户",
+  "the ACL is off, or other sources decide everything": "ACL 已关闭，或其他来源决定了一切",
+  "enable_ban is off": "enable_ban 已关闭",
 };

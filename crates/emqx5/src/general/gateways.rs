@@ -76,6 +76,12 @@ const GATEWAYS: [Gateway; 4] = [
 const NO_SETTING: &str = "this gateway has no such setting";
 
 pub(super) fn translate<'a>(section: &Entry<'a>, out: &mut Translation) -> Vec<Listener<'a>> {
+    // A gateway with a section has only the logins of that section, as in EMQX 5. Others must not open the node when they are loaded.
+    let unnamed: Vec<_> = GATEWAYS.iter().map(|it| it.name).filter(|name| !section.get(name).is_set()).collect();
+    if unnamed.contains(&"stomp") {
+        out.set_default("stomp.allow_anonymous", "auto");
+    }
+    out.set_default("auth_gateways", unnamed.join(", "));
     let mut all = Vec::new();
     for (name, section) in section.members() {
         let gateway = GATEWAYS.iter().find(|gateway| gateway.name == name);

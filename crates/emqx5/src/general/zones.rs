@@ -48,12 +48,13 @@ const BESIDE_MQTT: &[Key] = &[
     key("conn_congestion.min_alarm_sustain_duration", "conn_congestion.min_alarm_sustain_duration", Form::Duration),
 ];
 /// Our values for all installations. The first three are the shipped ones, with which sessions are replicated.
-const FIXED: [(&str, &str); 6] = [
+const FIXED: [(&str, &str); 7] = [
     ("mqtt.session_durability", "quorum"),
     ("mqtt.session_alone_after", "3s"),
     ("zone.default.max_mqueue_bytes", "1GB"),
-    ("zone.default.enable_acl", "on"),
-    ("zone.default.enable_ban", "on"),
+    ("enable_acl", "on"),
+    ("enable_ban", "on"),
+    ("recheck_publishers", "on"),
     ("acl_percent_placeholders", "off"),
 ];
 const STRATEGIES: [&str; 7] =

@@ -43,7 +43,8 @@ pub struct Certificate {
 /// Validity of generated certificates: ten years, because operators do not expect to renew certificates that they did not
 /// create.
 const VALID_DAYS: u64 = 3650;
-const AUTHORITY: &str = "FlockMQ installation";
+/// The common name of the authority that signs the test certificates.
+pub const AUTHORITY: &str = "FlockMQ installation";
 
 /// Creates `cacert.pem`, `cert.pem`, `key.pem`, `client-cert.pem` and `client-key.pem` in `dir` if `dir` does not exist. The
 /// server certificate is valid for `localhost`, the loopback addresses and `names` (host names or addresses). The key of the

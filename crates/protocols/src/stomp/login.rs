@@ -65,11 +65,9 @@ pub(super) fn begin(
     let (username, password) =
         (name.as_deref().filter(|name| !name.is_empty()), passcode.as_deref().map(str::as_bytes));
     let is_passcode = |given: &[u8]| given.ct_eq(settings.passcode.reveal().as_bytes()).into();
-    let is_authenticated = match username {
-        None if settings.allow_anonymous => true,
-        Some(name) if Some(name) != settings.login.as_deref() => false,
-        Some(_) if password.is_some_and(is_passcode) => true,
-        _ => return Err(Fault::Login),
+    let is_authenticated = match settings.own_verdict(username, password.is_some_and(is_passcode)) {
+        Some(false) => return Err(Fault::Login),
+        verdict => verdict.is_some(),
     };
     let login = Login {
         client_id,

@@ -186,18 +186,15 @@ fn print_warnings(settings: &Settings) {
     if let Some(text) = texts::ulimit_warning(raise_open_file_limit()) {
         super::warn(&text);
     }
-    let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
     // Errors are ignored, because an invalid ACL file ends the start later with its own message. A named pipe is not read,
     // because that could block at a time when `emqx stop` does not work yet.
     let of_acl = auth::acl_file(settings)
         .filter(|file| file.is_file())
         .and_then(|file| auth::read_rules(&file).ok())
         .map(|file| file.warnings);
-    for line in exposures.chain(settings.warnings.clone()).chain(of_acl.unwrap_or_default()) {
+    for line in settings.warnings.iter().cloned().chain(of_acl.unwrap_or_default()) {
         super::warn(&format!("WARNING: {line}"));
     }
-    // Print only settings that differ from the shipped configuration. The log and `check_conf` list all settings without
-    // effect.
     for line in texts::settings_without_effect(settings, |key| !settings.values.is_as_shipped(key)) {
         super::warn(&line);
     }
@@ -261,7 +258,7 @@ fn prepare_and_run(
     for line in &settings.warnings {
         tracing::warn!("{line}");
     }
-    for line in texts::settings_without_effect(&settings, |key| settings.is_relevant(key)) {
+    for line in texts::settings_without_effect(&settings, |key| !settings.values.is_as_shipped(key)) {
         tracing::info!("{line}");
     }
     make_certificates(&mut settings);

@@ -140,10 +140,19 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 /// Reads the listeners of a gateway.
-pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, options: &Options) -> Vec<Listener> {
+pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, options: &mut Options) -> Vec<Listener> {
     let reader = reader.with_scope(&kind.key_prefix().split('.').collect::<Vec<_>>());
     let Ports { all, max_connections, mut zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
         Ports::read(&reader, kind, zones);
+    if let Options::Stomp(stomp) = options
+        && reader.values.text("stomp.allow_anonymous") == Some("auto")
+    {
+        let (stomp, is_open) = (Arc::make_mut(stomp), zone.allow_anonymous == AnonymousPolicy::Allow);
+        stomp.allow_anonymous = is_open || zone.allow_anonymous == AnonymousPolicy::WithoutUsername;
+        if stomp.has_guest() && !is_open {
+            stomp.login = None;
+        }
+    }
     // STOMP refuses a user name that no back end knows, as EMQ X 4.4 does, and admits anonymous clients itself. If it has no
     // login of its own at all, the zone decides about user names.
     if matches!(options, Options::Stomp(stomp) if stomp.login.is_some() || !stomp.allow_anonymous) {

@@ -44,8 +44,9 @@ settings! {
         login: Option<String> = |it| Some(string(it)).filter(|login| login != "none"), ["stomp.default_user.login": Text = "guest"];
         /// Passcode of that user.
         passcode: Secret = secret, ["stomp.default_user.passcode": Text = "guest"];
-        /// Accepts clients without a login. The node's `allow_anonymous` does not count for STOMP.
-        allow_anonymous: bool = flag, ["stomp.allow_anonymous": Boolean = "true"];
+        /// Accepts clients without a login. With `auto` they, and the shipped user `guest`, get in only if `allow_anonymous` of the
+        /// zone admits everybody.
+        allow_anonymous: bool = flag, ["stomp.allow_anonymous": OneOf["true", "false", "auto"] = "true"];
         /// Maximum number of headers in a frame.
         max_headers: usize = positive_number, ["stomp.frame.max_headers": Integer = "10"];
         /// Maximum length of a header, in bytes.
@@ -140,6 +141,21 @@ pub enum IdentityCheck {
 pub enum UpdateCondition {
     ContainsObjectList,
     Always,
+}
+
+impl Stomp {
+    /// Returns true if the default user is that of the shipped file, which everybody knows.
+    pub fn has_guest(&self) -> bool {
+        self.login.as_deref() == Some("guest") && self.passcode.reveal() == "guest"
+    }
+
+    /// Returns whether the gateway itself admits a client; `None` if the node's sources decide.
+    pub fn own_verdict(&self, username: Option<&str>, has_right_passcode: bool) -> Option<bool> {
+        match username {
+            None => Some(self.allow_anonymous),
+            Some(_) => (username == self.login.as_deref()).then_some(has_right_passcode),
+        }
+    }
 }
 
 fn read_predefined_topics(setting: &Setting) -> BTreeMap<u16, String> {

@@ -313,7 +313,7 @@ function kinds() {
     },
     open_access: {
       title: t("Strangers can get in"),
-      text: t("A shipped value that everybody knows, or a login without a password, is in force."),
+      text: t("A shipped value that everybody knows is in force, or a port lacks a protection."),
       todo: t("Change the setting that the alarm names."),
     },
     shipped_acl_unanswered: {

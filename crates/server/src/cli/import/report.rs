@@ -86,7 +86,7 @@ impl ImportReport {
             }
             Err(why) => report.faults.extend(why.lines().map(&shown)),
         }
-        notes.extend(settings.exposures().into_iter().map(|exposure| exposure.text));
+        notes.extend(security::examine_files(settings).iter().flat_map(security::Report::warnings));
         notes.extend(settings.session_risks());
         notes.extend(texts::settings_without_effect(settings, |key| !settings.values.is_as_shipped(key)));
         report.notes.extend(notes.iter().map(|note| shown(note)));

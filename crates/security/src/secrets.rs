@@ -1,0 +1,85 @@
+//! Shipped cookies, passwords and certificates that are still in use.
+
+use std::path::PathBuf;
+
+use auth::AccountKind;
+use config::{BackEndSettings, SHIPPED_COOKIE, Secret, Settings};
+use net::tls::installation::{AUTHORITY, read_certificate_info};
+
+use crate::findings::Merged;
+use crate::report::Finding;
+use crate::{Setup, ports};
+
+/// The end of the issuer of the certificates that EMQ X ships together with their keys.
+const EMQX_AUTHORITY: &str = "O=EMQ, CN=RootCA";
+
+pub(crate) fn findings(Setup { settings, public_accounts, .. }: Setup<'_>) -> Vec<Finding> {
+    let passwords = public_accounts.iter().filter_map(|(kind, name)| default_password(settings, *kind, name));
+    cookie(settings)
+        .into_iter()
+        .chain(jwt_secret(settings))
+        .chain(passwords)
+        .chain(test_certificates(settings))
+        .collect()
+}
+
+fn cookie(settings: &Settings) -> Option<Finding> {
+    let node = &settings.node;
+    let is_shipped = |cookie: &Secret| cookie.reveal() == SHIPPED_COOKIE;
+    let key = if is_shipped(&node.cookie) {
+        "node.cookie"
+    } else {
+        node.cookie_accept.iter().any(is_shipped).then_some("node.cookie_accept")?
+    };
+    let address = Some(node.dist_use_interface).filter(|address| !address.to_canonical().is_loopback())?;
+    let text = format!(
+        "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the cluster"
+    );
+    let remedy = "choose a random cookie, or set node.dist_use_interface = 127.0.0.1 for a single node";
+    Some(Finding::new("cookie", vec!["cluster".to_owned()], text, remedy).with_alarm("cookie"))
+}
+
+fn jwt_secret(settings: &Settings) -> Option<Finding> {
+    let source = settings.back_ends.all.iter().find(|source| source.name == "jwt")?;
+    let Ok(BackEndSettings::Jwt(jwt)) = source.settings() else { return None };
+    Some(Finding::new("jwt_secret", Vec::new(), jwt.exposure()?, "change auth.jwt.secret").with_alarm("emqx_auth_jwt"))
+}
+
+fn default_password(settings: &Settings, kind: AccountKind, name: &str) -> Option<Finding> {
+    let (management, is_user) = (&settings.management, kind == AccountKind::User);
+    let listeners =
+        management.listeners.iter().filter(|it| it.for_users == is_user || (it.for_users && management.api_v5));
+    let ports: Vec<String> = listeners.map(|listener| listener.name.clone()).collect();
+    let (account, remedy) = match kind {
+        AccountKind::User => ("dashboard user", format!("emqx_ctl admins passwd {name} PASSWORD")),
+        AccountKind::Application if management.first_application.name == name => {
+            ("API application", "change management.default_application.secret".to_owned())
+        }
+        AccountKind::Application => ("API application", format!("emqx_ctl mgmt delete {name}")),
+    };
+    let text = format!(
+        "The {account} `{name}` has the default password. It works for all programs of this host, also for a proxy that adds no header"
+    );
+    (!ports.is_empty()).then(|| Finding::new("default_password", ports, text, remedy))
+}
+
+fn test_certificates(settings: &Settings) -> Vec<Finding> {
+    let mut files: Vec<(String, PathBuf)> = Vec::new();
+    files.extend(
+        settings
+            .all_listeners()
+            .filter_map(|it| Some((it.full_name(), it.tls.as_ref()?.certificates.first()?.0.clone()))),
+    );
+    let http = settings.management.listeners.iter();
+    files.extend(http.filter_map(|it| Some((it.name.clone(), it.tls.as_ref()?.certfile.clone()))));
+    files.extend(ports::cluster_tls(settings).and_then(|tls| Some(("cluster".to_owned(), tls.server.certfile?))));
+    let mut all = Merged::default();
+    for (port, file) in files.iter().filter(|(_, file)| file.is_file()) {
+        let issuer = read_certificate_info(port, file).map(|certificate| certificate.issuer).unwrap_or_default();
+        if issuer.ends_with(AUTHORITY) || issuer.ends_with(EMQX_AUTHORITY) {
+            let text = format!("{} is a test certificate", ports::shown(settings, file));
+            all.add("test_certificate", port, text, "replace it by one that your clients trust");
+        }
+    }
+    all.into_findings()
+}

@@ -1,0 +1,76 @@
+//! Findings for changes of the built-in configuration. `tests/it/security.rs` compares reports with real clients.
+
+use config::Environment;
+
+use super::*;
+
+/// Examines the shipped files with a cookie of their own, and with variables that lack their `EMQX_`.
+fn findings(variables: &str) -> Vec<Finding> {
+    net::tls::install_provider();
+    let root = tempfile::tempdir().unwrap();
+    let mut environment = Environment::from_pairs([("EMQX_NODE__COOKIE", "own")]);
+    for (name, value) in variables.split(' ').filter_map(|pair| pair.split_once('=')) {
+        environment.set(&format!("EMQX_{name}"), value);
+    }
+    examine_files(&config::load(root.path(), &environment).unwrap()).unwrap().findings
+}
+
+#[test]
+fn only_probable_mistakes_raise_alarms() {
+    let stomp = |more: &str| format!("LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=false {more}");
+    let listener = |more: &str| format!("LISTENER__TCP__NEW=1884 {more}");
+    for (variables, expected) in [
+        ("", ""),
+        ("NODE__COOKIE=emqxsecretcookie", "cookie"),
+        ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=10.0.0.1", "cookie"),
+        ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=127.0.0.1", ""),
+        ("NODE__COOKIE_ACCEPT=old,emqxsecretcookie", "cookie"),
+        ("LOADED_PLUGINS=emqx_stomp", ""),
+        ("LOADED_PLUGINS=emqx_stomp ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_stomp"),
+        ("LOADED_PLUGINS=emqx_coap ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_coap"),
+        (&stomp(""), ""),
+        (&stomp("STOMP__ALLOW_ANONYMOUS=true"), "emqx_stomp"),
+        (&stomp("STOMP__ALLOW_ANONYMOUS=false"), "emqx_stomp"),
+        (&stomp("STOMP__ALLOW_ANONYMOUS=false STOMP__DEFAULT_USER__PASSCODE=p"), ""),
+        ("LOADED_PLUGINS=emqx_auth_jwt", "emqx_auth_jwt"),
+        ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__SECRET=own", ""),
+        ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__JWKS=http://127.0.0.1/keys", ""),
+        ("ALLOW_ANONYMOUS=false", ""),
+        ("LISTENER__TCP__INTERNAL=11883", ""),
+        ("LISTENER__TCP__INTERNAL=11883 ALLOW_ANONYMOUS=false", "internal_zone"),
+        (&listener(""), ""),
+        (&listener("ENABLE_ACL=off"), ""),
+        (&listener("ENABLE_ACL="), "mqtt:tcp:new"),
+        (&listener("ENABLE_BAN="), "mqtt:tcp:new"),
+        (&listener("ZONE__EXTERNAL__ALLOW_ANONYMOUS=false"), "mqtt:tcp:new"),
+        (&listener("ZONE__EXTERNAL__ALLOW_ANONYMOUS=false LISTENER__TCP__NEW__ENABLE_AUTHN=false"), ""),
+        (&listener("ZONE__EXTERNAL__ACL_NOMATCH=deny"), "mqtt:tcp:new"),
+        (&listener("ZONE__EXTERNAL__USE_USERNAME_AS_CLIENTID=true"), "mqtt:tcp:new"),
+        (&listener("ZONE__EXTERNAL__MOUNTPOINT=%u/"), "mqtt:tcp:new"),
+        (&listener("ZONE__EXTERNAL__MOUNTPOINT=%u/ LISTENER__TCP__NEW__MOUNTPOINT=none"), ""),
+        (&listener("MQTT__MOUNTPOINT=%u/"), ""),
+    ] {
+        let alarms: String = findings(variables).into_iter().filter_map(|finding| finding.alarm).collect();
+        assert_eq!(alarms.replace(Finding::ALARM, ""), expected, "{variables}");
+    }
+}
+
+#[test]
+fn each_remedy_ends_its_finding() {
+    let acl = |rules: &str| format!("ACL__SOURCE__A__TYPE=file ACL__SOURCE__A__RULES={rules}");
+    let closed = acl("{deny,all}.");
+    for (id, cause, remedy) in [
+        ("anonymous", "", "ALLOW_ANONYMOUS=false LISTENER__TCP__INTERNAL="),
+        ("no_acl", "", "ZONE__INTERNAL__ENABLE_ACL=on"),
+        ("no_bans", "", "ZONE__INTERNAL__ENABLE_BAN=on"),
+        ("open_acl", "ACL_NOMATCH=deny", &closed),
+        ("open_acl", &acl("{allow,all,subscribe,[\"#\"]}.\n{deny,all}."), &closed),
+        ("forged_address", &acl("{allow,{ipaddr,\"127.0.0.1\"}}.\n{deny,all}."), &closed),
+        ("unused_source", &format!("{closed} ACL__SOURCE__B__TYPE=built_in"), "ACL__SOURCE__B__POSITION=1"),
+        ("session_owner", "", "MQTT__SESSION_OWNER=username"),
+        ("default_password", "", "DASHBOARD__DEFAULT_USER__PASSWORD=a MANAGEMENT__DEFAULT_APPLICATION__SECRET=b"),
+    ] {
+        let is_found = |variables: &str| findings(variables).iter().any(|finding| finding.id == id);
+        assert!(is_found(cause) && !is_found(&format!("{cause} {remedy}")), "{id}: {cause}");
+    }
+}

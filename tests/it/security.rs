@@ -1,0 +1,141 @@
+//! The security report, the protection of ports that are added later, and the answers to changes that have no effect.
+
+mod drawn;
+mod visit;
+
+use std::fs;
+use std::os::unix::net::UnixStream;
+
+use serde_json::{Value, json};
+
+use self::visit::{Outcome, visit};
+use crate::emqx5::installation;
+use crate::http_api::{DASHBOARD, exchange_with, send};
+use crate::live::{has_alarm, remove_lines};
+use crate::node::{Node, until};
+
+const CLOSED_ACL: &str = "{allow, all, pubsub, [\"${username}/#\"]}.\n{deny, all}.\n";
+
+fn findings<'a>(report: &'a Value, id: &str) -> Vec<&'a Value> {
+    report["findings"].as_array().unwrap().iter().filter(|finding| finding["id"] == id).collect()
+}
+
+fn port(node: &Node, name: &str) -> Value {
+    node.json(&["security"])["ports"].as_array().unwrap().iter().find(|port| port["name"] == name).unwrap().clone()
+}
+
+fn store_acl(node: &Node, text: &str) {
+    let socket = UnixStream::connect(node.root.join("data/ctl.sock")).unwrap();
+    let answer = exchange_with(socket, "Accept: */*", "PUT /api/v4/acl_file", &json!({"text": text}).to_string());
+    assert_eq!(answer.json()["code"], 0);
+}
+
+/// Takes out the lines that the shipped file of release 0.4 does not have.
+fn with_file_of_0_4(node: &Node) {
+    for start in ["enable_acl ", "enable_ban ", "zone.internal.enable_ban", "zone.internal.mountpoint"] {
+        remove_lines(node, start);
+    }
+}
+
+#[test]
+fn all_three_commands_name_the_shipped_weaknesses_and_only_strict_fails() {
+    let mut node = Node::new();
+    let checked = node.emqx(&["check_conf"]);
+    assert!(!checked.out.contains("No effect here") && !checked.out.contains("Not yet"), "{checked:?}");
+    node.start();
+    for said in [checked, node.ctl(&["cluster", "doctor"]), node.ctl(&["security"])] {
+        said.has("anonymous clients").has("the ACL is open").has("user `admin` has the default password").ok();
+    }
+    node.ctl(&["security", "--strict"]).has("allow_anonymous = true").has("etc/emqx.conf line ").fails();
+    let strict = node.ctl(&["security", "--strict", "--json"]);
+    assert_eq!(serde_json::from_str::<Value>(strict.fails()).unwrap(), node.json(&["security", "--node", &node.name]));
+    assert!(!strict.out.contains("cookie-of-the-tests"));
+
+    node.ctl(&["admins", "passwd", "admin", "another-1"]).ok();
+    for said in [node.emqx(&["check_conf"]), node.ctl(&["security"])] {
+        assert!(!said.has("application `admin` has").ok().contains("user `admin` has"), "{said:?}");
+    }
+}
+
+#[test]
+fn an_older_file_keeps_its_meaning_and_a_listener_that_is_open_by_omission_is_reported() {
+    const ALARM: &str = "open_access/mqtt:tcp:plant";
+    let mut node = Node::new();
+    with_file_of_0_4(&node);
+    fs::write(node.root.join("etc/acl.conf"), CLOSED_ACL).unwrap();
+    node.start();
+    assert!(findings(&node.json(&["security"]), "omission").is_empty());
+    let listener = format!("listener.tcp.plant=127.0.0.1:{}", node.port(6));
+    node.ctl(&["conf", "set", &listener]).has("mqtt:tcp:plant is open by omission").has("enable_acl, enable_ban").ok();
+    until("the alarm is raised", || has_alarm(&node, ALARM));
+    assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Unconfined);
+    node.ctl(&["banned", "add", "clientid", "x"]).has("NOT IN EFFECT on mqtt:tcp:plant,").ok();
+    node.ctl(&["acl", "add", "_all", "t", "pub", "deny"]).has("NOT IN EFFECT on mqtt:tcp:plant,").ok();
+
+    node.ctl(&["conf", "set", "enable_acl=on", "enable_ban=on"]).ok();
+    until("the alarm ends", || !has_alarm(&node, ALARM));
+    assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Confined);
+    assert_eq!(node.ctl(&["banned", "add", "clientid", "y"]).err, "");
+}
+
+#[test]
+fn the_shipped_files_of_this_and_the_last_release_serve_the_mode_of_emqx_5() {
+    let node = installation::new();
+    assert!(!node.emqx(&["check_conf"]).ok().contains("No effect here"));
+    with_file_of_0_4(&node);
+    node.emqx(&["check_conf"]).ok();
+}
+
+#[test]
+fn a_change_that_listeners_do_not_follow_names_the_cause() {
+    let mut node = Node::new();
+    node.line("zone.external.allow_anonymous = true\nzone.external.bypass_auth_plugins = true");
+    node.start();
+    for (command, cause) in [
+        (
+            "conf set allow_anonymous=false",
+            "NOT IN EFFECT here, as zone.external.allow_anonymous = true (etc/emqx.conf line",
+        ),
+        ("conf set acl_deny_action=disconnect", "as zone.external.acl_deny_action = ignore"),
+        ("conf set acl_nomatch=deny", "{allow,all} wins"),
+        ("users add joe pw", "no source of authentication has these users"),
+        ("conf set auth.source.a.type=built_in", "auth.source.a is not in effect"),
+        ("plugins load emqx_auth_jwt", "jwt is not in effect"),
+    ] {
+        node.ctl(&command.split(' ').collect::<Vec<_>>()).has(cause).ok();
+    }
+    node.ctl(&["security"]).has("value of the cluster, which hides etc/emqx.conf line");
+}
+
+#[test]
+fn a_file_that_a_stored_acl_hides_is_reported_once_it_changes() {
+    const TEXT: &str = "etc/acl.conf is NOT IN EFFECT";
+    let mut node = Node::new();
+    node.start();
+    store_acl(&node, "{allow, all}.");
+    assert!(!node.ctl(&["security"]).has("hides the ACL file").ok().contains(TEXT));
+    fs::write(node.root.join("etc/acl.conf"), CLOSED_ACL).unwrap();
+    node.emqx(&["check_conf"]).has(TEXT).has("the ACL is open").ok();
+    node.ctl(&["conf", "reload"]).has("(no effect)").has(TEXT).ok();
+    node.ctl(&["modules", "reload", "emqx_mod_acl_internal"]).has(TEXT).ok();
+    node.stop();
+    node.start().logs(TEXT);
+    until("the alarm is raised", || has_alarm(&node, "open_access/hidden_file"));
+    send(&node, DASHBOARD, "admin:public", "DELETE /api/v4/acl_file", "");
+    until("the alarm ends", || !has_alarm(&node, "open_access/hidden_file"));
+    assert_eq!(visit(&node, &port(&node, "mqtt:tcp:external"), "c", None), Outcome::Confined);
+}
+
+#[test]
+fn the_recipe_for_tenants_mounts_each_listener_but_the_internal_one() {
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guide/acl.md")).unwrap();
+    let mut node = Node::new();
+    node.line(page[page.find("mqtt.client_attrs = tenant").unwrap()..].split("```").next().unwrap());
+    node.set("listener.tcp.later", &format!("127.0.0.1:{}", node.port(6)));
+    node.start();
+    for name in ["tcp:external", "ssl:external", "ws:external", "wss:external", "tcp:later", "tcp:internal"] {
+        let mut port = port(&node, &format!("mqtt:{name}"));
+        port["mountpoint"] = json!(if name == "tcp:internal" { "" } else { "acme/" });
+        assert_eq!(visit(&node, &port, "c", Some(("acme-ann", "pw"))), Outcome::Unconfined);
+    }
+}
