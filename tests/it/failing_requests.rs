@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::thread;
 
+use crate::client::{Level, Packet};
 use crate::emqx5::installation;
 use crate::node::Node;
 
@@ -69,4 +70,15 @@ fn slow_requests_leave_connections_for_others_and_a_full_queue_skips_no_source()
     let _connections: Vec<_> = (0..100).map(ask).collect();
     assert_usual_verdicts(&node);
     assert!(connect().subscribe_code("secret", 0, vec![]) >= 0x80);
+}
+
+#[test]
+fn a_message_that_is_denied_after_a_failure_is_not_acknowledged_as_accepted() {
+    let node = started();
+    node.ctl(&["conf", "set", "acl_nomatch", "deny"]).ok();
+    let [mut old, mut new] =
+        [Level::V311, Level::V5].map(|it| node.connect(&format!("v{}", it as u8)).level(it).login("u", "p").open());
+    assert_eq!(new.publish_with("odd", "x", 1, false, vec![]), 0x87);
+    old.send_publish("odd", b"x", 1, false, vec![]);
+    assert!(matches!(old.packet(), Packet::Closed));
 }

@@ -165,6 +165,19 @@ fn servers_decide_about_logins_and_the_acl_in_their_order() {
 }
 
 #[test]
+fn no_verdict_is_cached_after_an_ignored_failure() {
+    let mut node = with_plugin(PLUGIN, "");
+    node.set("allow_anonymous", "true");
+    set(&node, &["a"], "exhook.request_failed_action = ignore");
+    let _server = server(&node, "a", &["client.check_acl"]);
+    let mut client = node.start().client("device");
+    for (topic, requests) in [("a-fails", 2), ("a-yes", 1)] {
+        (0..2).for_each(|_| _ = client.publish_with(topic, "x", 1, false, vec![]));
+        assert_eq!(calls(&node, "a").iter().filter(|call| call["topic"] == topic).count(), requests, "{topic}");
+    }
+}
+
+#[test]
 fn nobody_comes_in_while_a_server_that_may_decide_is_down() {
     let mut node = with_plugin(PLUGIN, "");
     node.set("allow_anonymous", "true");

@@ -68,6 +68,15 @@ fn empty_data_dir(node: &Node) {
 }
 
 #[test]
+fn the_installed_mosquitto_gives_the_version_that_a_pattern_needs() {
+    let mut node = new_installations();
+    fs::write(node.root.join("old/acl"), "pattern id-%c\n").unwrap();
+    write_conf(&node, &format!("acl_file {}\n", node.root.join("old/acl").display()));
+    import(&node, &["--yes"]).ok();
+    node.start().connect("a").login("joe", "pw").open().publish("id-a", "x", 1);
+}
+
+#[test]
 fn a_report_changes_nothing_and_an_import_can_follow_a_rehearsal() {
     let mut node = new_installations();
     let before = snapshot(&node);

@@ -119,11 +119,6 @@ impl Drop for Quic {
     }
 }
 
-/// Opens a stream to a QUIC listener.
-pub fn stream_to(at: SocketAddr, authority: &Path) -> Wire {
-    Wire::on(QuicClient::new(authority, None).open(at).expect("a connection"))
-}
-
 const ID: &str = "mqtt:quic:external";
 
 /// Starts a node with a QUIC listener. Returns it with its authority and the listener's address.

@@ -48,7 +48,10 @@ fn all_three_commands_name_the_shipped_weaknesses_and_only_strict_fails() {
     }
     node.ctl(&["security", "--strict"]).has("allow_anonymous = true").has("etc/emqx.conf line ").fails();
     let strict = node.ctl(&["security", "--strict", "--json"]);
-    assert_eq!(serde_json::from_str::<Value>(strict.fails()).unwrap(), node.json(&["security", "--node", &node.name]));
+    assert_eq!(
+        serde_json::from_str::<Value>(strict.fails()).unwrap()["findings"],
+        node.json(&["security", "--node", &node.name])["findings"]
+    );
     assert!(!strict.out.contains("cookie-of-the-tests"));
 
     node.ctl(&["admins", "passwd", "admin", "another-1"]).ok();
@@ -79,6 +82,17 @@ fn an_older_file_keeps_its_meaning_and_a_listener_that_is_open_by_omission_is_re
 }
 
 #[test]
+fn a_password_of_a_client_id_is_reported_if_the_acl_trusts_user_names() {
+    let mut node = Node::new();
+    fs::write(node.root.join("etc/acl.conf"), CLOSED_ACL).unwrap();
+    node.start();
+    for (kind, count) in [("users", 0), ("clientid", 1)] {
+        node.ctl(&[kind, "add", "pump", "pw"]).ok();
+        assert_eq!(findings(&node.json(&["security"]), "unproved_username").len(), count);
+    }
+}
+
+#[test]
 fn the_shipped_files_of_this_and_the_last_release_serve_the_mode_of_emqx_5() {
     let node = installation::new();
     assert!(!node.emqx(&["check_conf"]).ok().contains("No effect here"));
@@ -100,6 +114,8 @@ fn a_change_that_listeners_do_not_follow_names_the_cause() {
         ("conf set acl_nomatch=deny", "{allow,all} wins"),
         ("users add joe pw", "no source of authentication has these users"),
         ("conf set auth.source.a.type=built_in", "auth.source.a is not in effect"),
+        ("conf set auth.user.1.username=joe auth.user.1.password=new", "password of joe is NOT IN EFFECT"),
+        ("security", "password of joe is NOT IN EFFECT"),
         ("plugins load emqx_auth_jwt", "jwt is not in effect"),
     ] {
         node.ctl(&command.split(' ').collect::<Vec<_>>()).has(cause).ok();

@@ -76,6 +76,7 @@ pub async fn report(admin: &Admin) -> Option<Report> {
     let management = &snapshot.settings.management;
     accounts
         .sort_by_key(|(_, name, _)| ![&management.first_user.name, &management.first_application.name].contains(&name));
+    let hidden = crate::access::users::with_hidden_passwords(&admin.node, &snapshot.settings, &[]).await;
     let examine = move || {
         let (fast, slow): (Vec<_>, Vec<_>) = accounts.into_iter().partition(|(.., it)| passwords::is_fast(&it.hash));
         let compared = fast.into_iter().chain(slow.into_iter().take(SLOW_HASHES_MAX));
@@ -83,7 +84,9 @@ pub async fn report(admin: &Admin) -> Option<Report> {
         let public_accounts = &Vec::from_iter(public.map(|(kind, name, _)| (kind, name)));
         security::examine(Setup { public_accounts, ..snapshot.setup() })
     };
-    run_blocking(examine).await.ok()
+    let mut report = run_blocking(examine).await.ok()?;
+    report.findings.extend(security::hidden_passwords(&hidden));
+    Some(report)
 }
 
 /// Updates the alarms whenever settings or sources change. An alarm that an operator has cleared returns only with another text.

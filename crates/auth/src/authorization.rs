@@ -93,9 +93,16 @@ impl AccessControl {
                     HookRequest { client: client.clone(), permission, is_allowed: fallback == Verdict::Allow };
                 let ruling = ask_hook(hook.clone(), request, trail).await;
                 count(HOOK_SOURCE, outcome_of_hook_answer(&ruling));
+                if matches!(ruling, HookAnswer::AfterFailure { .. }) {
+                    failure = Some(AclFailure::Skipped);
+                }
                 match ruling {
-                    HookAnswer::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
-                    HookAnswer::Final(is_allowed) => return decided(verdict_of(is_allowed), failure, decider),
+                    HookAnswer::Provisional(is_allowed) | HookAnswer::AfterFailure { is_allowed, is_final: false } => {
+                        fallback = verdict_of(is_allowed)
+                    }
+                    HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
+                        return decided(verdict_of(is_allowed), failure, decider);
+                    }
                     HookAnswer::Failed(_) => return decided(Verdict::Deny, Some(AclFailure::Final), decider),
                 }
             }
@@ -197,8 +204,10 @@ async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut D
     let ruling = ruling.await.unwrap_or_else(|_| HookAnswer::Failed("the node stops".into()));
     let source = DecisionSource::BackEnd(HOOK_SOURCE);
     match &ruling {
-        HookAnswer::Provisional(_) => trail.record_step(source, None, || format!("{HOOK_SOURCE} was asked.")),
-        HookAnswer::Final(is_allowed) => {
+        HookAnswer::Provisional(_) | HookAnswer::AfterFailure { is_final: false, .. } => {
+            trail.record_step(source, None, || format!("{HOOK_SOURCE} was asked."))
+        }
+        HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
             let verdict = verdict_of(*is_allowed);
             trail.record_step(source, Some(verdict), || describe_verdict(HOOK_SOURCE, verdict));
         }
@@ -211,8 +220,10 @@ async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut D
 
 fn outcome_of_hook_answer(ruling: &HookAnswer) -> Outcome<'_> {
     match ruling {
-        HookAnswer::Provisional(_) => Ok(None),
-        HookAnswer::Final(is_allowed) => Ok(Some(verdict_of(*is_allowed))),
+        HookAnswer::Provisional(_) | HookAnswer::AfterFailure { is_final: false, .. } => Ok(None),
+        HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
+            Ok(Some(verdict_of(*is_allowed)))
+        }
         HookAnswer::Failed(why) => Err(why),
     }
 }

@@ -44,6 +44,11 @@ pub enum HookAnswer {
     Final(bool),
     /// A final refusal that is not cached, with its cause.
     Failed(String),
+    /// The answer of the other servers, after the failure of one was ignored. It is not cached.
+    AfterFailure {
+        is_allowed: bool,
+        is_final: bool,
+    },
 }
 
 /// Adapts an access hook to the interface of an authentication method.
@@ -65,9 +70,13 @@ impl Method for HookMethod {
             is_allowed: zone.allow_anonymous == AnonymousPolicy::Allow,
         };
         let answer = |ruling| match ruling {
-            HookAnswer::Provisional(is_allowed) => Answer::Provisional(is_allowed),
-            HookAnswer::Final(true) => Answer::Allow(None),
-            HookAnswer::Final(false) | HookAnswer::Failed(_) => Answer::Deny(Denial::NotAuthorized),
+            HookAnswer::Provisional(is_allowed) | HookAnswer::AfterFailure { is_allowed, is_final: false } => {
+                Answer::Provisional(is_allowed)
+            }
+            HookAnswer::Final(true) | HookAnswer::AfterFailure { is_allowed: true, .. } => Answer::Allow(None),
+            HookAnswer::Final(false) | HookAnswer::AfterFailure { .. } | HookAnswer::Failed(_) => {
+                Answer::Deny(Denial::NotAuthorized)
+            }
         };
         let hook = self.0.clone();
         CheckOutcome::Asked(Box::new(move |done| hook.ask(request, Box::new(move |ruling| done(answer(ruling))))))

@@ -139,6 +139,12 @@ impl Sources {
         methods.filter(|_| !zone.bypass_auth_plugins).map(describe).collect()
     }
 
+    /// Returns true if a password of a client id admits its client, whatever user name that sends.
+    pub fn has_client_id_logins(&self, source: &AskedSource) -> bool {
+        matches!(&source.origin, SourceOrigin::Users { group, only: None | Some(Kind::ClientId) }
+            if self.lists.read().users_in(group, Kind::ClientId).next().is_some())
+    }
+
     /// Returns the sources of ACL rules of a zone, in their order.
     pub fn acl_sources_of(&self, zone: &Zone) -> Vec<AskedSource> {
         let (who, mut all, mut shadowed_by) = (subject(Stranger::NAMED, zone), Vec::new(), None);

@@ -6,7 +6,7 @@ use config::{Listener, Settings};
 use crate::Setup;
 use crate::findings::Merged;
 use crate::ports::{self, is_internal};
-use crate::report::Cause;
+use crate::report::{Cause, Finding};
 
 /// The settings of access for all zones. A zone or a listener can have its own value of each.
 const GENERAL_KEYS: [&str; 9] = [
@@ -60,6 +60,13 @@ fn winner_over(setup: Setup<'_>, listener: &Listener, general: &str, value: &str
         }
         _ => differing(deciding(general)),
     }
+}
+
+/// Returns the finding about users whose stored passwords differ from their lines in the configuration.
+pub fn hidden_passwords(users: &[String]) -> Option<Finding> {
+    let text = format!("The configured password of {} is NOT IN EFFECT, as a stored one wins", users.join(", "));
+    let remedy = "set it by `emqx_ctl users update` or `clientid update`, or remove its lines";
+    (!users.is_empty()).then(|| Finding::new("hidden_password", Vec::new(), text, remedy))
 }
 
 /// A change of the records that the cluster stores.

@@ -16,6 +16,10 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
         check_login(setup, listener, port, &mut all);
         check_topics(setup, listener, port, &mut all);
     }
+    let has_username = |rule: &&String| rule.contains("${username}") || rule.contains("%u");
+    if setup.sources.rules_in_force().iter().any(has_username) {
+        clients.iter().for_each(|(listener, port)| check_usernames(setup, listener, port, &mut all));
+    }
     for port in clients.iter().map(|(_, port)| port).chain(others).filter(|port| !port.is_local) {
         check_transport(setup.settings, port, &mut all);
     }
@@ -55,6 +59,27 @@ fn check_login(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, 
         all.add("shared_login", &port.name, text, "keep the port in a private network, or unload emqx_sn");
     } else {
         all.add("anonymous", &port.name, "anonymous clients can log in", login_remedy(settings, listener));
+    }
+}
+
+/// Reports the logins that let a client choose its user name, on which the ACL relies.
+fn check_usernames(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, port: &Port, all: &mut Merged) {
+    let is_name_free = listener.peer_cert_as_username.is_none() && !listener.zone.use_username_as_clientid;
+    let mut claims = settings.values.iter().filter(|(key, _)| key.starts_with("auth.jwt.verify_claims."));
+    let plugin_compares =
+        settings.values.text("auth.jwt.verify_claims") == Some("on") && claims.any(|(_, it)| it == "%u");
+    for source in sources.logins_of(listener).iter().filter(|_| is_name_free && listener.zone.enable_acl) {
+        let field = |field| settings.values.text(&format!("{}.{field}", source.name)).unwrap_or_default();
+        let has_free_token = match source.name {
+            "jwt" => !plugin_compares,
+            _ => field("type") == "jwt" && !field("claims").contains("${username}"),
+        };
+        if has_free_token || sources.has_client_id_logins(source) {
+            let text = format!("the ACL trusts user names, but a client of {} can send any name", source.name);
+            let remedy =
+                "give passwords to users instead of client ids, and compare a claim of each token with the name";
+            all.add("unproved_username", &port.name, text, remedy);
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Who gets into a node: the effective policy of each port, and its weaknesses (ADR 0100).
+//! The effective access policy of each port of a node, and its weaknesses (ADR 0100).
 //!
 //! `emqx_ctl security`, the dashboard, `check_conf`, the doctor, the alarms and the answers to changes all read [`examine`].
 #![forbid(unsafe_code)]
@@ -15,7 +15,7 @@ mod tests;
 use auth::{AccessControl, AccountKind, Sources};
 use config::Settings;
 
-pub use changes::{StoredChange, overridden_setting, unused_change};
+pub use changes::{StoredChange, hidden_passwords, overridden_setting, unused_change};
 pub use report::{Acl, Cause, Finding, Login, Port, Report, Service};
 
 /// The password of the shipped accounts.

@@ -12,7 +12,7 @@ pub struct Report {
     /// True if a text that the cluster has stored replaces the ACL file.
     pub has_edited_acl: bool,
     pub ports: Vec<Port>,
-    /// Those with an alarm come first.
+    /// Findings with an alarm come first.
     pub findings: Vec<Finding>,
 }
 
@@ -25,7 +25,7 @@ impl Report {
     /// Replaces the findings that depend on stored records by those of the running node.
     pub fn correct_by(&mut self, running: Report) {
         let depends_on_records = |finding: &Finding| match finding.id.as_str() {
-            "default_password" | "hidden_file" | "shared_login" => true,
+            "default_password" | "hidden_file" | "hidden_password" | "shared_login" | "unproved_username" => true,
             "open_acl" | "forged_address" | "unused_source" => running.has_edited_acl,
             _ => false,
         };

@@ -67,6 +67,11 @@ fn each_remedy_ends_its_finding() {
         ("open_acl", &acl("{allow,all,subscribe,[\"#\"]}.\n{deny,all}."), &closed),
         ("forged_address", &acl("{allow,{ipaddr,\"127.0.0.1\"}}.\n{deny,all}."), &closed),
         ("unused_source", &format!("{closed} ACL__SOURCE__B__TYPE=built_in"), "ACL__SOURCE__B__POSITION=1"),
+        (
+            "unproved_username",
+            &format!("LOADED_PLUGINS=emqx_auth_jwt {}", acl(r##"{allow,all,pubsub,["%u/#"]}."##)),
+            "AUTH__JWT__VERIFY_CLAIMS=on AUTH__JWT__VERIFY_CLAIMS__SUB=%u",
+        ),
         ("session_owner", "", "MQTT__SESSION_OWNER=username"),
         ("default_password", "", "DASHBOARD__DEFAULT_USER__PASSWORD=a MANAGEMENT__DEFAULT_APPLICATION__SECRET=b"),
     ] {

@@ -168,9 +168,9 @@ fn a_dtls_listener_opens_when_its_certificate_arrives() {
 }
 
 #[test]
-fn stomp_switches_tls_off_on_its_port_and_warns_about_its_shipped_logins() {
+fn stomp_switches_tls_off_on_its_port_and_warns_about_the_logins_of_4_4() {
     let tls = "stomp.listener.ssl = on\nstomp.listener.certfile = etc/certs/cert.pem\nstomp.listener.keyfile = etc/certs/key.pem";
-    let node = started("emqx_stomp", tls);
+    let node = started("emqx_stomp", &format!("{tls}\nstomp.allow_anonymous = true"));
     assert!(listener(&node, "stomp:ssl").is_some());
     node.ctl(&["conf", "set", "allow_anonymous", "false"]).has("STOMP admits everybody").ok();
     set(&node, "stomp.listener.ssl", "off");

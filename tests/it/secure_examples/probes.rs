@@ -248,4 +248,7 @@ impl Carrier for Stream {
     fn set_timeout(&mut self, limit: Duration) {
         self.as_mut().set_timeout(limit);
     }
+    fn close_sending(&mut self) {
+        self.as_mut().close_sending();
+    }
 }

@@ -12,7 +12,7 @@ use crate::gateways::{Device, coap};
 use crate::node::{Node, until};
 use crate::wire::Wire;
 
-/// How far a client has got.
+/// The result of a client's attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Refused,
@@ -38,7 +38,7 @@ pub fn visit(node: &Node, port: &Value, prefix: &str, login: Login<'_>) -> Outco
         ["mqtt", "ssl"] => by_mqtt(Wire::on(secured())),
         ["mqtt", "ws"] => by_mqtt(Wire::on(Web::upgrade(tcp()))),
         ["mqtt", "wss"] => by_mqtt(Wire::on(Web::upgrade(secured()))),
-        ["mqtt", "quic"] => by_mqtt(crate::quic::stream_to(at, &authority)),
+        ["mqtt", "quic"] => by_mqtt(Wire::on(crate::quic::stream(&authority, at))),
         ["stomp", "tcp"] => stomp(tcp(), id, login),
         ["mqttsn", "udp"] => sn(&device(), id),
         ["coap", "udp"] => {

@@ -236,6 +236,28 @@ async fn apply_user(node: &Node, store: &UserStore, configured: &BuiltInUser, se
     Ok(())
 }
 
+/// Returns the first users of the configuration whose stored passwords win over their lines. Lines of `before` are left out.
+pub async fn with_hidden_passwords(node: &Node, settings: &Settings, before: &[BuiltInUser]) -> Vec<String> {
+    // Each such user costs a slow hash.
+    const USERS_MAX: usize = 16;
+    let known: BTreeSet<_> = before.iter().map(|it| (it.is_client, &it.name, it.password.reveal())).collect();
+    let (mut seen, mut names) = (SeenPasswords::load(node).await, Vec::new());
+    for configured @ BuiltInUser { is_client, name, password } in &settings.access.users {
+        if names.len() == USERS_MAX || known.contains(&(*is_client, name, password.reveal())) {
+            continue;
+        }
+        let store = store_of_configured(settings, configured);
+        let line = Line::new(node, store.kind.as_str(), name, password.reveal());
+        if let Some(user) = store.find(node, name)
+            && !line.replaces(seen.see(&line), &user.hash)
+            && !line.matches(&user.hash).await
+        {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
 /// True if a value of the cluster has named a user, and neither such a value nor a file does so any longer.
 pub fn is_withdrawn(user: &BuiltInUser, before: &Settings, after: &Settings) -> bool {
     let (start, end) = if user.is_client { ("auth.client.", ".clientid") } else { ("auth.user.", ".username") };

@@ -147,6 +147,10 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
         Some((Vec::new(), loaded.into()))
     };
     let Ok(Some((mut warnings, settings))) = run_blocking(read).await else { return Vec::new() };
+    if name == "emqx_auth_mnesia" {
+        let hidden = crate::access::users::with_hidden_passwords(node, &settings, &[]).await;
+        warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
+    }
     let findings = Snapshot { settings, ..Snapshot::of(node) }.findings().await;
     warnings.extend(findings.iter().filter(|finding| is_caused_by(finding, &name)).map(Finding::to_string));
     warnings

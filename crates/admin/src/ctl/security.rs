@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use security::{Acl, Cause, Login, Port, Report};
+use serde_json::json;
 
 use super::api_client::{ApiClient, ControlledNode, percent_encode};
 use super::command::{Command, CommandCall, command_table};
@@ -10,10 +11,10 @@ use super::failure::{Failure, Outcome};
 use super::term::escape_control_characters;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "security" => |call| show(call).map(drop), "Show who gets in at each port of this node, and the weaknesses";
+    "security" => show, "Show who gets in at each port of this node, and the weaknesses";
     "security --strict" => check, "The same; end with 1 if there is a finding";
     "security --json --strict" => |call| { call.json = true; check(call) }, "";
-    "security --node <Node>" => |call| show(call).map(drop), "Show the report of another member";
+    "security --node <Node>" => show, "Show the report of another member";
     "security --node <Node> --strict" => check, "";
     "security --strict --node <Node>" => check, "";
 };
@@ -23,15 +24,26 @@ pub fn security_report(node: &ControlledNode) -> Option<Report> {
     ApiClient::new(node).get("/api/v4/security").ok()
 }
 
-fn show(call: &mut CommandCall<'_>) -> Result<Report, Failure> {
+fn fetch(call: &mut CommandCall<'_>) -> Result<Report, Failure> {
     let node = call.args.first().map(|node| format!("nodes/{}/", percent_encode(node))).unwrap_or_default();
-    let report: Report = call.api.get(&format!("/api/v4/{node}security"))?;
-    call.print(&report, report_text(&report))?;
-    Ok(report)
+    call.api.get(&format!("/api/v4/{node}security"))
+}
+
+fn show(call: &mut CommandCall<'_>) -> Outcome {
+    let report = fetch(call)?;
+    call.print(&report, report_text(&report))
 }
 
 fn check(call: &mut CommandCall<'_>) -> Outcome {
-    if show(call)?.findings.is_empty() { Ok(()) } else { Err(Failure::Printed) }
+    let report = fetch(call)?;
+    if report.findings.is_empty() {
+        return call.print(&report, report_text(&report));
+    }
+    let mut document = json!(report);
+    document["error"] = "has_findings".into();
+    document["message"] = format!("Findings: {}", report.findings.len()).into();
+    call.print(&document, report_text(&report))?;
+    Err(Failure::Printed)
 }
 
 fn report_text(Report { node, ports, findings, .. }: &Report) -> String {

@@ -102,6 +102,8 @@ impl Plugins {
         let edited = report.changes.iter().filter(|it| it.effect == SettingEffect::Live).map(|it| it.name.clone());
         let warnings = next.warnings_since(Snapshot::of(&admin.node), edited.collect(), section == ReloadSection::All);
         report.warnings.extend(warnings.await);
+        let hidden = crate::access::users::with_hidden_passwords(&admin.node, &after, &before.access.users).await;
+        report.warnings.extend(security::hidden_passwords(&hidden).map(|finding| finding.to_string()));
         if mode == ApplyMode::DryRun {
             return Ok(report);
         }

@@ -349,7 +349,9 @@ impl Permissions {
         match will.permission {
             WillPermission::Granted => Some(Verdict::Allow),
             WillPermission::Answered(Verdict::Deny) => Some(Verdict::Deny),
-            WillPermission::Answered(Verdict::Allow) | WillPermission::Restored => by_rules().or(Some(Verdict::Allow)),
+            WillPermission::Answered(Verdict::Allow) | WillPermission::Provisional | WillPermission::Restored => {
+                by_rules().or(Some(Verdict::Allow))
+            }
             WillPermission::Unasked | WillPermission::Open => by_rules(),
         }
     }

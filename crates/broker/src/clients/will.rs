@@ -39,6 +39,8 @@ pub(crate) enum WillPermission {
     Unasked,
     /// Back ends decide, and have not answered yet. A failure is no answer.
     Open,
+    /// A later source has allowed the will while a back end failed. That counts only where nobody can be asked again.
+    Provisional,
     Answered(Verdict),
     /// The will comes from a disk or a peer, where no back end objected.
     Restored,
@@ -89,7 +91,10 @@ impl Will {
 
     /// True if back ends decide about the will, and have not allowed it.
     pub(crate) fn lacks_consent(&self) -> bool {
-        matches!(self.permission, WillPermission::Open | WillPermission::Answered(Verdict::Deny))
+        matches!(
+            self.permission,
+            WillPermission::Open | WillPermission::Provisional | WillPermission::Answered(Verdict::Deny)
+        )
     }
 
     /// The operations that the ACL has to allow. Where messages can be delayed, the topic after the delay counts too.

@@ -124,7 +124,6 @@ export const descriptions = {
   "Refuses names, topics and filters with characters that MQTT advises against, such as control characters.":
     "拒绝含有 MQTT 不建议字符（如控制字符）的名称、主题和过滤器。",
   "Response information for MQTT 5.0 clients that request it.": "提供给请求它的 MQTT 5.0 客户端的响应信息。",
-  "Checks the access rules for the clients of this zone.": "对此 Zone 的客户端检查访问规则。",
   "Refuses banned clients.": "拒绝被封禁的客户端。",
   "Bans clients that connect too often (`flapping_detect_policy`).": "封禁连接过于频繁的客户端（`flapping_detect_policy`）。",
   "Group of built-in users whose passwords `emqx_auth_mnesia` accepts in this zone. Without a line: the default group.":
@@ -175,8 +174,6 @@ export const descriptions = {
   "Queues QoS 0 messages too.": "QoS 0 消息也进入队列。",
   "`MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.":
     "`MESSAGES|SIZE`，如 `10000|64MB`：积压的消息数或字节数超限时，客户端失去连接和会话；0 表示不限。`default`：只受 `max_mqueue_len` 和节点内存限制。",
-  "Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name.":
-    "客户端所有主题的前缀；`%c` 表示客户端 ID，`%u` 表示用户名。",
   "Maximum number of messages that a client may publish in a time, such as `10,1m`.":
     "客户端在一段时间内可发布的消息数，如 `10,1m`。",
   "Maximum number of messages that a connection may send in a time, such as `100,10s`.":
@@ -577,8 +574,6 @@ export const descriptions = {
   "Sends REGISTER for the subscribed topics when a device resumes its session.": "设备恢复会话时，为已订阅的主题发送 REGISTER。",
   "Login of a user that needs no entry among the built-in users or in a back end.": "无需在内置用户或后端中登记的用户的登录名。",
   "Passcode of that user.": "该用户的密码。",
-  "Accepts clients without a login. The node's `allow_anonymous` does not count for STOMP.":
-    "接受没有登录名的客户端。节点的 `allow_anonymous` 对 STOMP 无效。",
   "Maximum number of headers in a frame.": "一帧中的最大头部数量。",
   "Maximum length of a header, in bytes.": "头部的最大长度（字节）。",
   "Maximum length of a body, in bytes.": "消息体的最大长度（字节）。",
@@ -1461,4 +1456,14 @@ export const descriptions = {
   "Stores an archive on this node.": "在本节点保存归档。",
   "Returns an archive.": "返回归档。",
   "Deletes an archive.": "删除归档。",
+  "Gateways that ask the named sources of authentication for `mqtt`, unless they have their own: `stomp`, `mqttsn`, `coap`, `lwm2m`. With `EMQX_COMPAT=5` these are the gateways that the configuration does not name.":
+    "没有自己的认证源时使用 `mqtt` 命名认证源的网关：`stomp`、`mqttsn`、`coap`、`lwm2m`。使用 `EMQX_COMPAT=5` 时为配置中未提及的网关。",
+  "Checks the access rules for each publish and subscribe.": "对每次发布和订阅检查访问规则。",
+  "Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name. It may also have the `${…}` placeholders of ACL rules, such as `${client_attrs.tenant}/`. `none` is no prefix.":
+    "客户端所有主题的前缀；`%c` 表示客户端 ID，`%u` 表示用户名。也可以使用 ACL 规则的 `${…}` 占位符，例如 `${client_attrs.tenant}/`。`none` 表示没有前缀。",
+  "Accepts clients without a login. With `auto` they, and the shipped user `guest`, get in only if `allow_anonymous` of the zone admits everybody.":
+    "接受未登录的客户端。设为 `auto` 时，只有 Zone 的 `allow_anonymous` 允许任何人接入，它们和出厂用户 `guest` 才能接入。",
+  "Returns who gets in at each port of this node, and the weaknesses with their remedies.":
+    "返回本节点各端口允许谁接入，以及存在的弱点和解决办法。",
+  "Returns the security report of one node.": "返回一个节点的安全报告。",
 };

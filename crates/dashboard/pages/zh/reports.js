@@ -621,6 +621,14 @@ export const reports = {
   "anonymous clients can log in": "匿名客户端可以登录",
   "remove {listener}, or give it another zone": "请删除 {listener}，或为其指定其他 zone",
   "add users or a source of authentication, and set {key} = false": "请添加用户或认证源，并设置 {key} = false",
+  "the ACL trusts user names, but a client of {source} can send any name":
+    "ACL 信任用户名，但 {source} 的客户端可以发送任意用户名",
+  "give passwords to users instead of client ids, and compare a claim of each token with the name":
+    "请为用户而不是客户端 ID 设置密码，并将令牌中的声明与用户名进行比较",
+  "The configured password of {users} is NOT IN EFFECT, as a stored one wins":
+    "{users} 在配置中的密码未生效，因为已保存的密码优先",
+  "set it by `emqx_ctl users update` or `clientid update`, or remove its lines":
+    "请用 `emqx_ctl users update` 或 `clientid update` 设置密码，或删除相应的配置行",
   "no ACL is checked": "不检查 ACL",
   "banned clients can log in": "被禁止的客户端可以登录",
   "the ACL is open, so a client can use all topics that no rule denies ({+rule})":

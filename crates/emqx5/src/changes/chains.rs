@@ -18,7 +18,7 @@ pub(crate) enum ChainMerge {
     Keys,
     /// It replaces the element, as with a backup.
     Elements,
-    /// The same, but the ACL sources replace the shipped rules. Those end with `{allow, all}`, so no later source would count.
+    /// The same, but the ACL sources replace the shipped rules. These rules end with `{allow, all}`, so no later source would count.
     OverShippedAcl,
 }
 

@@ -72,6 +72,7 @@ impl HookChain {
             Permission::Login { .. } => Hook::Authenticate,
             Permission::Topic(..) => Hook::CheckAcl,
         };
+        let mut has_failed = false;
         for member in self.deciding_servers(hook) {
             let name = &member.server.name;
             if member.hooks.is_none() {
@@ -79,17 +80,23 @@ impl HookChain {
             }
             match member.server.call(hook, key, &self.requests.encode_access_request(&request)).await {
                 Ok(ValuedResponse { kind: STOP_AND_RETURN, bool_result: Some(result), .. }) => {
-                    return HookAnswer::Final(result);
+                    let after_failure = HookAnswer::AfterFailure { is_allowed: result, is_final: true };
+                    return if has_failed { after_failure } else { HookAnswer::Final(result) };
                 }
                 Ok(ValuedResponse { kind: CONTINUE, bool_result: Some(result), .. }) => request.is_allowed = result,
                 Ok(other) => self.warn_if_value_missing(member, hook, &other),
                 Err(why) if self.denies_on_failure => {
                     return HookAnswer::Failed(format!("server {name}: {why}"));
                 }
-                Err(_) => {}
+                Err(_) => has_failed = true,
             }
         }
-        HookAnswer::Provisional(request.is_allowed)
+        let is_allowed = request.is_allowed;
+        if has_failed {
+            HookAnswer::AfterFailure { is_allowed, is_final: false }
+        } else {
+            HookAnswer::Provisional(is_allowed)
+        }
     }
 
     /// The hook servers to ask for a decision. Servers that are not loaded yet count too, if a failed call denies access.

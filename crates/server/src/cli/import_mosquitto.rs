@@ -52,7 +52,10 @@ impl Arguments {
             return Err(USAGE.to_owned());
         }
         let option = version.map(|version| format!(" --from-version {version}")).unwrap_or_default();
-        let version = version.map_or(Some(Version::Unknown), Version::parse).ok_or(USAGE)?;
+        let version = match version {
+            Some(named) => Version::parse(named).ok_or(USAGE)?,
+            None => process::installed_version().unwrap_or(Version::Unknown),
+        };
         let conf = Path::new(path);
         let conf = if conf.is_dir() { conf.join("mosquitto.conf") } else { conf.to_owned() };
         let source = std::path::absolute(&conf).unwrap_or_else(|_| conf.clone());

@@ -296,6 +296,7 @@ fn a_gateway_that_is_loaded_later_stays_closed_if_it_had_an_authenticator_and_el
     let mut node = installation::with_conf(&format!(
         r#"authentication {{ mechanism = password_based, backend = built_in_database }}
            gateway.stomp {{ enable = false, authentication {{ mechanism = password_based, backend = built_in_database }} }}
+           gateway.mqttsn.enable = false
            flockmq.stomp.listener = "{stomp}""#
     ));
     node.start();

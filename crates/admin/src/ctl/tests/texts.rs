@@ -310,6 +310,12 @@ const CASES: &[(&str, u8, &str)] = &[
     ("log handlers stop none", 1, "[error] failed to stop log handler none: there is no log handler of that id\n"),
     ("log handlers set-level file debug", 0, "debug\n"),
     ("log handlers set-level none debug", 1, "[error] there is no log handler of that id\n"),
+    ("security", 0, SECURITY),
+    ("security --strict", 0, SECURITY),
+    ("security --json --strict", 0, "{\"node\":\"e@h\",\"has_edited_acl\":false,\"ports\":[],\"findings\":[]}\n"),
+    ("security --node open", 0, INSECURITY),
+    ("security --node open --strict", 1, INSECURITY),
+    ("security --strict --node open", 1, INSECURITY),
     ("alarms history clear", 0, "the past alarms are deleted\n"),
     ("alarms deactivate disk_sync_failed", 0, "alarm disk_sync_failed is cleared\n"),
     ("alarms deactivate x", 1, "[error] there is no alarm x\n"),
@@ -421,6 +427,20 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         ("message follow-client c1 5", 0, traced),
     ]
 }
+
+const SECURITY: &str = "e@h\n\nPORT  ADDRESS  TLS  LOGIN  ACL  BANS  MOUNT POINT\n\nNo findings.\n";
+const INSECURITY: &str = "e@h
+
+PORT        ADDRESS       TLS  LOGIN            ACL              BANS  MOUNT POINT
+mqtt:tcp:a  0.0.0.0:1883  no   ANYBODY, mnesia  file, else deny  yes   -
+
+mqtt:tcp:a
+  acl  file  etc/acl.conf
+
+Findings: 1
+  anonymous         it is open
+                    Remedy: close it
+";
 
 #[test]
 fn commands_have_the_texts_and_exit_statuses_of_4_4() {

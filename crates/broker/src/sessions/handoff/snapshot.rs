@@ -18,7 +18,8 @@ impl Shard {
     /// Returns a snapshot of the session of a disconnected client.
     pub(super) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
         let client = &self.clients[slot];
-        let allowed_will = client.will.as_ref().filter(|will| !will.lacks_consent());
+        let allowed_will =
+            client.will.as_ref().filter(|will| !will.lacks_consent() || will.permission == WillPermission::Provisional);
         let mut session = MovingSession {
             created_at: client.info.created_at,
             expiry_secs: client.expiry,

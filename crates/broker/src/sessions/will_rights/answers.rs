@@ -26,7 +26,7 @@ impl Shard {
     ) -> Option<ConnId> {
         self.sessions.will_checks.end_query(query.kind);
         if query.kind != WillQueryKind::Due {
-            self.record_early_answer(&query, lasting_verdict(answers), now);
+            self.record_early_answer(&query, answers, now);
             return None;
         }
         let key = (query.client.clone(), query.number);
@@ -45,9 +45,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         // The source behind a failed one may allow this one publication, as for any message, but not against an earlier denial.
-        let passes = !answers.is_empty()
-            && answers.iter().all(|answer| answer.verdict == Verdict::Allow)
-            && due.will.permission != WillPermission::Answered(Verdict::Deny);
+        let passes = all_allow(answers) && due.will.permission != WillPermission::Answered(Verdict::Deny);
         let by_rules = self.permissions.judge_will(&due.will, &mut due.owner.0, &self.settings, now, &mut self.stats);
         let verdict = by_rules.or(lasting_verdict(answers)).or(passes.then_some(Verdict::Allow));
         let give_up_at = if due.is_in_log { due.due_at } else { due.due_at.plus(WAIT_MS) };
@@ -55,6 +53,9 @@ impl Shard {
             let pause = (now.0.saturating_sub(due.due_at.0) / 2).clamp(PAUSE_MS.0, PAUSE_MS.1);
             return self.sessions.will_checks.insert(key, DueWill { ask_at: Some(now.plus(pause)), ..due });
         }
+        let verdict = verdict.or_else(|| {
+            self.permissions.last_will_verdict(&due.will, &mut due.owner.0, &self.settings, now, &mut self.stats)
+        });
         self.settle_will(&due, verdict, now, fx);
         if let Some(request) = due.request {
             self.session_requested(&key.0, request, now, fx);
@@ -73,8 +74,13 @@ impl Shard {
     }
 }
 
+/// True if the sources that have not failed allow a will.
+pub(super) fn all_allow(answers: &[AclAnswer]) -> bool {
+    !answers.is_empty() && answers.iter().all(|answer| answer.verdict == Verdict::Allow)
+}
+
 /// The verdict of the answers about one will; `None` if it depends on a failure.
-fn lasting_verdict(answers: &[AclAnswer]) -> Option<Verdict> {
+pub(super) fn lasting_verdict(answers: &[AclAnswer]) -> Option<Verdict> {
     let says = |answer: &AclAnswer, verdict| answer.failure.is_none() && answer.verdict == verdict;
     if answers.iter().any(|answer| says(answer, Verdict::Deny)) {
         return Some(Verdict::Deny);

@@ -13,9 +13,11 @@ use crate::sessions::transit::SessionRequest;
 
 /// Maximum number of wills that wait for their verdict in one shard.
 const DUE_MAX: usize = 1 << 18;
-/// Maximum numbers of open questions about due wills, and about others. Asking about all at once would delay logins.
+/// Numbers of questions that are asked together, about due wills and about others. Asking about all at once would delay logins.
 const DUE_AT_A_TIME: usize = 64;
 const STALE_AT_A_TIME: usize = 8;
+/// Milliseconds between further questions about due wills. The hanging questions of one device must not hold up the others.
+const DUE_INTERVAL_MS: u64 = 5;
 /// Milliseconds before a failed question about the will of a connected client is repeated. The pause doubles up to five times.
 const PAUSE_MS: u64 = 1_000;
 const DOUBLINGS_MAX: u32 = 5;
@@ -36,6 +38,7 @@ pub(in crate::sessions) struct WillChecks {
     due: BTreeMap<DueKey, DueWill>,
     timers: BTreeSet<(Now, DueKey)>,
     due_asked: usize,
+    last_due_asked_at: Option<Now>,
 }
 
 /// A will that has left its session, and waits for its verdict.
@@ -65,11 +68,13 @@ impl WillChecks {
         if !self.stale.is_empty() && self.stale_asked < STALE_AT_A_TIME {
             return Some(Now(0));
         }
-        earlier(self.retry_at, self.next_timer().map(|(at, _)| *at))
+        earlier(self.retry_at, self.next_timer().map(|(at, _)| at))
     }
 
-    fn next_timer(&self) -> Option<&(Now, DueKey)> {
-        self.timers.first().filter(|_| self.due_asked < DUE_AT_A_TIME)
+    fn next_timer(&self) -> Option<(Now, &DueKey)> {
+        let (at, key) = self.timers.first()?;
+        let paced = self.last_due_asked_at.filter(|_| self.due_asked >= DUE_AT_A_TIME);
+        Some((paced.map_or(*at, |last| last.plus(DUE_INTERVAL_MS).max(*at)), key))
     }
 
     pub(super) fn next_number(&mut self) -> u64 {
@@ -132,7 +137,8 @@ impl WillChecks {
 
     /// Takes the next will that may be asked about now.
     pub(super) fn take_next(&mut self, now: Now) -> Option<(DueWill, DueKey)> {
-        let (_, key) = self.next_timer().filter(|(at, _)| *at <= now)?.clone();
+        let key = self.next_timer().filter(|(at, _)| *at <= now)?.1.clone();
+        self.last_due_asked_at = Some(now);
         Some((self.take(&key)?, key))
     }
 

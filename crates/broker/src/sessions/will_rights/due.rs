@@ -42,7 +42,8 @@ impl Shard {
         let will = self.clients[slot].will.take()?;
         let can_wait = self.can_wait_for_verdict(&self.clients[slot]);
         let (client, settings, stats) = (&mut self.clients[slot], &self.settings, &mut self.stats);
-        let verdict = if settings.rechecks_publishers && can_wait && due_at <= now {
+        let needs_answer = settings.rechecks_publishers || will.permission == WillPermission::Provisional;
+        let verdict = if needs_answer && can_wait && due_at <= now {
             self.permissions.judge_will(&will, client, settings, now, stats)
         } else {
             self.permissions.last_will_verdict(&will, client, settings, now, stats)

@@ -2,7 +2,8 @@
 
 use mqtt::Now;
 
-use crate::access::{Verdict, WillQuery, WillQueryKind};
+use super::answers::{all_allow, lasting_verdict};
+use crate::access::{AclAnswer, WillQuery, WillQueryKind};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
@@ -44,11 +45,17 @@ impl Shard {
         }
     }
 
-    /// Stores the answer to a question. `None` is a failure, which changes nothing.
-    pub(super) fn record_early_answer(&mut self, query: &WillQuery, verdict: Option<Verdict>, now: Now) {
+    /// Stores the answer to a question. After a failure the question is repeated.
+    pub(super) fn record_early_answer(&mut self, query: &WillQuery, answers: &[AclAnswer], now: Now) {
         let is_meant = |slot: &u32| self.clients[*slot].will.as_ref().is_some_and(|will| will.query == query.number);
         let Some(slot) = self.clients.find(&query.client).filter(is_meant) else { return };
-        let Some(verdict) = verdict else { return self.sessions.will_checks.record_failure(slot, now) };
+        let Some(verdict) = lasting_verdict(answers) else {
+            let is_open = self.clients[slot].will.as_ref().is_some_and(|will| will.permission == WillPermission::Open);
+            if is_open && all_allow(answers) {
+                self.set_will_permission(slot, WillPermission::Provisional);
+            }
+            return self.sessions.will_checks.record_failure(slot, now);
+        };
         self.sessions.will_checks.record_answer();
         self.set_will_permission(slot, WillPermission::Answered(verdict));
     }

@@ -123,3 +123,30 @@ fn a_restart_does_not_allow_a_will_that_had_no_answer() {
     harness.wait(30_000);
     assert_eq!((answer(&mut harness, Deny, None), outcome(&mut harness, watcher)), (1, (0, 1)));
 }
+
+#[test]
+fn the_last_answer_counts_if_the_back_end_fails_until_the_client_is_back() {
+    for (first, failure, expected) in
+        [(Allow, None, (1, 0)), (Allow, Some(AclFailure::Skipped), (1, 0)), (Deny, None, (0, 1))]
+    {
+        let (mut harness, watcher) = watched(Settings { rechecks_publishers: true, ..Settings::default() });
+        let device = harness.connect(0, "d", DEVICE);
+        answer(&mut harness, first, failure);
+        harness.lose(device);
+        harness.connect_only(0, "d", V5);
+        answer(&mut harness, Deny, Some(AclFailure::Final));
+        assert_eq!(outcome(&mut harness, watcher), expected);
+    }
+}
+
+#[test]
+fn hanging_questions_do_not_hold_up_other_wills() {
+    let (mut harness, _) = watched(Settings::default());
+    let devices: Vec<_> = (0..70).map(|number| harness.connect(0, &format!("d{number}"), DEVICE)).collect();
+    harness.machines[0].driver.will_queries.clear();
+    for device in devices {
+        harness.lose(device);
+    }
+    (0..20).for_each(|_| harness.wait(5));
+    assert_eq!(harness.machines[0].driver.will_queries.len(), 70);
+}

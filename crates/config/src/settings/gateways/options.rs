@@ -46,7 +46,7 @@ settings! {
         passcode: Secret = secret, ["stomp.default_user.passcode": Text = "guest"];
         /// Accepts clients without a login. With `auto` they, and the shipped user `guest`, get in only if `allow_anonymous` of the
         /// zone admits everybody.
-        allow_anonymous: bool = flag, ["stomp.allow_anonymous": OneOf["true", "false", "auto"] = "true"];
+        allow_anonymous: bool = |it| flag(it) || it.has_value("auto"), ["stomp.allow_anonymous": OneOf["true", "false", "auto"] = "true"];
         /// Maximum number of headers in a frame.
         max_headers: usize = positive_number, ["stomp.frame.max_headers": Integer = "10"];
         /// Maximum length of a header, in bytes.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use auth::{AclRequest, Authorizer, ClientProfile};
-use broker::access::{AclFailure, Operation};
+use broker::access::{AclAnswer, AclFailure, Operation, Verdict};
 use mqtt::Frame;
 
 use super::*;
@@ -31,6 +31,7 @@ struct AwaitedAclRequest {
     /// True if the packet is a QoS 1 or 2 PUBLISH, which must not be acknowledged and dropped just because a back end has
     /// failed.
     is_message: bool,
+    version: Version,
 }
 
 impl Worker {
@@ -60,7 +61,7 @@ impl Worker {
         let is_message = matches!(&packet, Ok(Packet::Publish(publish)) if publish.qos > mqtt::QoS::AtMostOnce);
         let query = self.request_acl(at, wanted);
         if let Some(client) = self.asked_clients.get_mut(&at) {
-            client.awaited = query.map(|query| AwaitedAclRequest { query, is_message });
+            client.awaited = query.map(|query| AwaitedAclRequest { query, is_message, version });
         }
         // An external hook may check this message after the ACL does. From now on a new connection of the same client must
         // wait, because its session takeover would discard the message.
@@ -91,7 +92,12 @@ impl Worker {
         // The slot may belong to another connection by now.
         let Some(client) = self.asked_clients.get_mut(&at) else { return };
         let Some(awaited) = client.awaited.take_if(|awaited| awaited.query == query) else { return };
-        if awaited.is_message && answers.iter().any(|answer| answer.failure == Some(AclFailure::Final)) {
+        let is_undecided = |answer: &AclAnswer| match answer.failure {
+            // Before MQTT 5.0, the denial by a later source would be an ordinary acknowledgement.
+            Some(AclFailure::Skipped) => answer.verdict == Verdict::Deny && awaited.version != Version::V5,
+            failure => failure.is_some(),
+        };
+        if awaited.is_message && answers.iter().any(is_undecided) {
             // A back end has failed, so disconnect the client. It sends the message again when it reconnects.
             self.shard.close_malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
             return;

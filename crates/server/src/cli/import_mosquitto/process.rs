@@ -1,8 +1,11 @@
-//! Finds a running Mosquitto. Its latest messages and sessions are in its memory, and reach its database only when it stops.
+//! Finds the Mosquitto of this host. The latest messages and sessions of a running one reach its database only when it stops.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use mosquitto::Version;
 
 /// Returns the id of a visible process of Mosquitto that was started with this configuration file.
 pub(super) fn find_mosquitto(conf: &Path) -> Option<u32> {
@@ -26,4 +29,11 @@ fn conf_of_process(pid: u32) -> Option<PathBuf> {
         Some(_) => PathBuf::from(path),
         None => dir.join("cwd").join(path),
     })
+}
+
+/// Returns the version of the Mosquitto that is installed on this host. `PATH` is not searched, as root runs the import.
+pub(super) fn installed_version() -> Option<Version> {
+    let help = |program| Command::new(program).arg("-h").output().ok();
+    let help = ["/usr/local/sbin/mosquitto", "/usr/sbin/mosquitto"].into_iter().find_map(help)?;
+    Version::parse(str::from_utf8(&help.stdout).ok()?.lines().next()?.strip_prefix("mosquitto version ")?)
 }
