@@ -5,7 +5,7 @@ import { a, act, b, card, cells, click, confirm, connect, dialog, fill, get, gro
 const main = page.locator("main");
 
 await step("the navigation has groups, and earlier addresses still lead to their pages", async () => {
-  assert.deepEqual(await group("Access control").getByRole("link").allTextContents(), ["Authentication", "Authorization", "Bans"]);
+  assert.deepEqual(await group("Access control").getByRole("link").allTextContents(), ["Security report", "Authentication", "Authorization", "Bans"]);
   for (const [at, title, part] of [
     ["access", "Authentication", "Users"],
     ["access/rights", "Authorization", "Built-in rules"],
