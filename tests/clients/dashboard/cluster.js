@@ -19,7 +19,10 @@ await step("the replicas are shown with their roles, and the doctor examines the
   // The alarm about the messages that an earlier step has dropped lasts for some seconds.
   await until(async () => !JSON.stringify(await get("alarms/activated")).includes("messages_"));
   await click("Examine");
-  await shows(/All \d+ checks are fine/);
+  await shows(/Show the checks that are fine: [1-9]/);
+  // The shipped settings are open, and nothing else is wrong.
+  const expected = (await get("security")).findings.map((one) => `${a.name}: ${one.id}`);
+  assert.deepEqual((await page.locator("[role=status] .message h3").allTextContents()).sort(), expected.sort());
 });
 
 await step("a silent node, the missing quorum and refused messages are shown, and nothing is stated about its clients", async () => {
