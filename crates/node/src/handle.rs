@@ -233,3 +233,17 @@ async fn collect_answers<T>(asked: Vec<oneshot::Receiver<T>>) -> Vec<T> {
     }
     all
 }
+
+impl control::Timer for Node {
+    fn now(&self) -> mqtt::Now {
+        self.shared.clock.now()
+    }
+
+    fn epoch(&self) -> mqtt::Epoch {
+        platform::Clock::epoch()
+    }
+
+    async fn sleep(&self, time: std::time::Duration) {
+        tokio::time::sleep(time).await;
+    }
+}

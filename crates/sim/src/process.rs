@@ -104,6 +104,7 @@ pub struct Process {
     pub control: Control,
     pub workers: Vec<Worker>,
     pub replicated: Option<Box<Replicated>>,
+    pub tasks: crate::world::Tasks,
     /// Time of the next scheduled wake-up.
     pub wake: Option<u64>,
     pub incarnation: Incarnation,
@@ -158,7 +159,7 @@ impl Process {
             Box::new(replicated)
         });
         let incarnation = node.identity().incarnation;
-        Self { run: *run, node, control, workers, replicated, wake: None, incarnation }
+        Self { run: *run, node, control, workers, replicated, tasks: Default::default(), wake: None, incarnation }
     }
 
     /// Gives one input to a shard.

@@ -17,6 +17,8 @@ pub enum Event {
     Dialled { host: usize, run: u64, dial: DialId, name: NodeName, timed_out: bool },
     /// The dial of a data lane ends.
     LaneDialled { host: usize, run: u64, shard: usize, slot: u16, timed_out: bool },
+    /// A step of a procedure, on the control thread or in a shard.
+    Call { host: usize, run: u64, shard: Option<usize>, call: super::tasks::Call },
     /// A timer of a node may be due.
     Wake { host: usize, run: u64 },
     /// Messages of a shard reach control.

@@ -12,6 +12,7 @@ mod replica;
 mod report;
 mod stopping;
 mod streams;
+mod tasks;
 mod wipe;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +35,7 @@ pub use event::Event;
 use event::{EventKey, Priority};
 pub use report::Report;
 pub use stopping::AfterStop;
+pub use tasks::{Handle, Tasks};
 
 /// Wall clock at the start of a run, in milliseconds since 1970.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -235,6 +237,7 @@ impl World {
                 };
                 Some((end.host, shard))
             }
+            Event::Call { host, shard, .. } => Some((*host, *shard)),
             Event::Broken { end } => Some((end.host, None)),
             Event::Dialled { host, .. }
             | Event::LaneDialled { host, .. }
@@ -260,6 +263,12 @@ impl World {
             }
             Event::LaneDialled { host, run, shard, slot, timed_out } => {
                 self.lane_dialled(host, run, shard, slot, timed_out);
+            }
+            Event::Call { host, run, call, .. } => {
+                if self.runs(host, run) {
+                    call(self, host);
+                    self.drain(host);
+                }
             }
             Event::Wake { host, run } => self.wake(host, run),
             Event::ToControl { host, run, shard, messages } => {

@@ -1,0 +1,15 @@
+//! The decisions about a whole node (ADR 0107). This crate joins the machines of `cluster`, `broker` and `consensus`. The program and
+//! the simulation both run it, and supply only sockets, disks, threads and time.
+//!
+//! A part that reacts to inputs is a machine with effects. A sequence of steps is a *procedure*: an `async fn` without a runtime,
+//! which waits only in the methods of its driver.
+
+#![forbid(unsafe_code)]
+#![allow(async_fn_in_trait, reason = "a procedure stays on one thread, so its future needs no `Send`")]
+
+mod timer;
+
+pub use timer::{Timer, race};
+
+/// The target of log lines that tell of routine events at the level of a warning. It equals `platform::log::NOTICE`.
+pub const NOTICE: &str = "notice";
