@@ -9,6 +9,7 @@
 //! All runs share the [`world`]. [`quorum`] plays the shipped mode in it. [`run`] plays sessions in memory and on the disk of their
 //! node, with `traffic`, `faults`, `oracle` and `check`.
 
+pub mod actions;
 pub mod check;
 pub mod client;
 pub mod control;
@@ -17,6 +18,7 @@ pub mod delivery;
 pub mod evacuations;
 pub mod failure;
 pub mod faults;
+pub mod flow;
 pub mod journal;
 pub mod journals;
 pub mod network;

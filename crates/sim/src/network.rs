@@ -57,6 +57,7 @@ pub struct Conditions {
 
 impl Conditions {
     pub const GOOD: Conditions = Conditions { delay: (1, 3), loss: 0 };
+    pub const INSTANT: Conditions = Conditions { delay: (0, 0), loss: 0 };
 }
 
 impl Default for Conditions {
@@ -140,7 +141,8 @@ impl Network {
                 if self.cuts.contains(&(stream.ends[1 - to].host, stream.ends[to].host)) {
                     continue;
                 }
-                let at = (now + rng.random_range(1..400)).max(stream.last_arrival[to]);
+                let pause = if self.conditions == Conditions::INSTANT { 0 } else { rng.random_range(1..400) };
+                let at = (now + pause).max(stream.last_arrival[to]);
                 stream.last_arrival[to] = at;
                 for segment in stream.interrupted[to].drain(..).chain(stream.unsent[to].drain(..)) {
                     sent.push(InFlight { at, stream: *id, to, segment });

@@ -67,6 +67,7 @@ pub struct Socket {
     pub input: Vec<u8>,
     pub out: OutputBuffer,
     pub paused: bool,
+    pub flow: crate::flow::Flow,
     /// Its next PUBLISH has waited for a buffer since then, and is refused after so many milliseconds.
     pub blocked_since: Option<u64>,
     pub quorum_wait: Option<std::time::Duration>,
@@ -134,6 +135,7 @@ pub struct ShardIo {
     /// New delayed messages.
     pub delayed: Vec<(delayed::Key, Message)>,
     pub rule: Option<Rule>,
+    pub actions: crate::actions::Actions,
     /// Forwarded frames that a full lane has refused.
     pub refused: u64,
 }
@@ -151,6 +153,7 @@ impl ShardIo {
             storing: Vec::new(),
             delayed: Vec::new(),
             rule: None,
+            actions: Default::default(),
             refused: 0,
         }
     }
@@ -220,9 +223,13 @@ impl ConnectionEffects for ShardEffects<'_> {
         self.io.socket(conn).paused = true;
     }
 
-    fn hold_back_input(&mut self, _: ConnId, _: AllowedPackets) {}
+    fn hold_back_input(&mut self, conn: ConnId, but: AllowedPackets) {
+        self.io.socket(conn).flow.passing = Some(but);
+    }
 
-    fn let_pings_pass(&mut self, _: ConnId) {}
+    fn let_pings_pass(&mut self, conn: ConnId) {
+        self.io.socket(conn).flow.let_pings_pass();
+    }
 
     fn hold_until_routed(&mut self, _: ConnId) {}
 
@@ -230,14 +237,16 @@ impl ConnectionEffects for ShardEffects<'_> {
 
     fn resume(&mut self, conn: ConnId) {
         self.io.socket(conn).paused = false;
+        self.io.socket(conn).flow.passing = None;
     }
 
     fn try_consume_quota(&mut self, _: ConnId) -> bool {
         true
     }
 
-    fn is_being_read(&self, _: ConnId, _: mqtt::Now) -> bool {
-        true
+    fn is_being_read(&self, conn: ConnId, _: mqtt::Now) -> bool {
+        let socket = self.io.sockets[conn.0 as usize].as_ref();
+        socket.is_some_and(|it| !it.paused && it.flow.passing.is_none()) && self.accepts_client_messages()
     }
 }
 
@@ -361,6 +370,7 @@ impl StorageEffects for ShardEffects<'_> {
 impl ObserverEffects for ShardEffects<'_> {
     fn report_event(&mut self, event: Event<'_>) {
         self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
+        self.io.actions.observe(&event);
     }
 
     fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
@@ -378,11 +388,12 @@ impl ObserverEffects for ShardEffects<'_> {
     fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
 
     fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
-        None
+        self.io.actions.republished.pop_front()
     }
 
     fn drain_records(&mut self, take: impl FnMut(&mut broker::replica::Records)) {
-        self.io.rule.iter_mut().map(|rule| &mut rule.records).for_each(take);
+        let of_actions = Some(&mut self.io.actions.records).filter(|records| !records.is_empty());
+        self.io.rule.iter_mut().map(|rule| &mut rule.records).chain(of_actions).for_each(take);
     }
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}

@@ -6,7 +6,6 @@ use broker::{ConnId, ConnInfo, ConnectionEndCause, DropReason, PacketInput, Zone
 use mqtt::packet::{Ack, AckKind};
 use mqtt::session::OutputBuffer;
 use mqtt::{Packet, Version};
-use rand::RngExt;
 
 use super::{ClientStream, Event, EventKey, Report, World};
 use crate::process::Worker;
@@ -35,10 +34,19 @@ impl World {
         self.open_stream(self.last_id, host, None, zone, connect(self.last_id));
     }
 
+    /// The same for a client with its own listener or login. Returns the number of the attempt.
+    pub fn open_as(&mut self, host: usize, info: ConnInfo, connect: Vec<u8>) -> u64 {
+        let attempt = self.last_id + 1;
+        self.open(host, info.zone.clone(), |_| connect);
+        self.client_streams.entry(attempt).and_modify(|stream| stream.info = Some(info));
+        attempt
+    }
+
     fn open_stream(&mut self, attempt: u64, host: usize, client: Option<usize>, zone: Arc<Zone>, connect: Vec<u8>) {
         let run = self.hosts[host].run;
         let (greeting, last_arrival, unanswered) = Default::default();
-        let stream = ClientStream { client, zone, host, run, shard: None, greeting, last_arrival, unanswered };
+        let stream =
+            ClientStream { client, zone, host, run, shard: None, greeting, info: None, last_arrival, unanswered };
         self.client_streams.insert(attempt, stream);
         if self.hosts[host].process.is_none() {
             return self.break_client_stream(attempt);
@@ -48,7 +56,7 @@ impl World {
 
     /// Sends bytes of a client, after a pause.
     pub fn client_sends(&mut self, attempt: u64, bytes: Vec<u8>, end: bool, pause: u64) {
-        let delay = self.rng.random_range(1..4) + pause;
+        let delay = self.draw_ms(1..=3) + pause;
         let now = self.now;
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         stream.last_arrival[0] = stream.last_arrival[0].max(now + delay);
@@ -58,7 +66,7 @@ impl World {
 
     /// Sends bytes of a node to a client.
     pub(super) fn node_sends(&mut self, attempt: u64, bytes: Vec<u8>, cause: Option<ConnectionEndCause>) {
-        let delay = self.rng.random_range(1..4);
+        let delay = self.draw_ms(1..=3);
         let now = self.now;
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         stream.last_arrival[1] = stream.last_arrival[1].max(now + delay);
@@ -79,12 +87,12 @@ impl World {
 
     /// Breaks a client's connection. Bytes in flight are lost.
     pub fn break_client_stream(&mut self, attempt: u64) {
-        let now = self.now;
+        let at = self.now + u64::from(!self.is_instant);
         for key in self.events_of(attempt) {
             self.events.remove(&key);
         }
-        self.push(now + 1, Event::ToNode { attempt, bytes: Vec::new(), end: true });
-        self.push(now + 1, Event::ToClient { attempt, bytes: Vec::new(), end: true });
+        self.push(at, Event::ToNode { attempt, bytes: Vec::new(), end: true });
+        self.push(at, Event::ToClient { attempt, bytes: Vec::new(), end: true });
     }
 
     fn events_of(&self, attempt: u64) -> Vec<EventKey> {
@@ -111,19 +119,28 @@ impl World {
                 self.accept(attempt);
             }
             Some(shard) => {
-                let Some((process, now)) = self.process(host) else { return };
+                let Some((process, _)) = self.process(host) else { return };
                 let io = &mut process.workers[shard].io;
                 let Some(conn) = io.conn_of(attempt) else { return };
-                if end {
-                    process.shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
-                    process.workers[shard].io.sockets[conn.0 as usize] = None;
-                    self.reports.push_back(Report::EndSeen { attempt });
-                } else if let Some(socket) = &mut io.sockets[conn.0 as usize] {
+                if let Some(socket) = &mut io.sockets[conn.0 as usize] {
                     socket.input.extend_from_slice(bytes);
+                    socket.flow.has_eof |= end;
                 }
+                self.notice_eof(host, shard, conn);
             }
         }
         self.drain(host);
+    }
+
+    /// Ends a connection that its client has closed, once the shard has taken all its packets.
+    fn notice_eof(&mut self, host: usize, shard: usize, conn: ConnId) {
+        let Some((process, now)) = self.process(host) else { return };
+        let socket = process.workers[shard].io.sockets[conn.0 as usize].as_ref();
+        let closed = socket.filter(|it| it.flow.has_eof && it.input.is_empty() && it.ended.is_none());
+        let Some(attempt) = closed.map(|socket| socket.attempt) else { return };
+        process.shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
+        process.workers[shard].io.sockets[conn.0 as usize] = None;
+        self.reports.push_back(Report::EndSeen { attempt });
     }
 
     /// Decodes the CONNECT of a new connection, and passes the connection to the client's home shard.
@@ -132,7 +149,7 @@ impl World {
         let (host, greeting) = (stream.host, std::mem::take(&mut stream.greeting));
         let frame = mqtt::frame(&greeting, 1 << 20).expect("clients send packets").expect("in one piece");
         let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else { unreachable!("the CONNECT is valid") };
-        let (id, zone) = (connect.client_id, stream.zone.clone());
+        let (id, zone, info) = (connect.client_id, stream.zone.clone(), stream.info.take());
         let Some((process, now)) = self.process(host) else { return };
         let shard = process.home_shard(id);
         let conn = process.workers[shard].io.add_socket(Socket {
@@ -142,11 +159,12 @@ impl World {
             input: greeting[frame.length..].to_vec(),
             out: OutputBuffer::default(),
             paused: false,
+            flow: Default::default(),
             blocked_since: None,
             quorum_wait: zone.session_quorum_wait,
             ended: None,
         });
-        let info = ConnInfo {
+        let info = info.unwrap_or_else(|| ConnInfo {
             client_id: id.to_owned(),
             assigned: false,
             peer: std::net::SocketAddr::from(([127, 0, 0, 1], 1)),
@@ -154,7 +172,7 @@ impl World {
             zone,
             grant: None,
             proof: None,
-        };
+        });
         process.shard_input(shard, now, |shard, now, fx| shard.connect(conn, &connect, info, now, fx));
         if let Some(stream) = self.client_streams.get_mut(&attempt) {
             stream.shard = Some(shard);
@@ -169,16 +187,18 @@ impl World {
             let slot = process.workers[shard].io.sockets.get_mut(conn.0 as usize);
             let Some(socket) = slot.and_then(Option::as_mut) else { return any };
             if socket.paused || socket.ended.is_some() {
+                self.notice_eof(host, shard, conn);
                 return any;
             }
             let (input, version) = (std::mem::take(&mut socket.input), socket.version);
             let attempt = socket.attempt;
-            let Some(frame) = mqtt::frame(&input, 1 << 20).expect("clients send packets") else {
+            let Some(frame) = mqtt::frame(&input, usize::MAX).expect("clients send packets") else {
                 socket.input = input;
+                self.notice_eof(host, shard, conn);
                 return any;
             };
             let packet = Packet::decode(version, &frame).expect("clients send valid packets");
-            if self.awaits_buffer(host, shard, conn, &packet) {
+            if !socket.flow.passes(&packet) || self.awaits_buffer(host, shard, conn, &packet) {
                 self.keep_input(host, shard, conn, &input);
                 return any;
             }

@@ -5,6 +5,7 @@ mod clients;
 mod control;
 mod event;
 mod exclusive;
+mod holds;
 mod hosts;
 mod journals;
 mod node;
@@ -33,6 +34,7 @@ use crate::process::{Host, Process};
 use crate::traffic;
 pub use event::Event;
 use event::{EventKey, Priority};
+pub use holds::HELD;
 pub use report::Report;
 pub use stopping::AfterStop;
 pub use tasks::{Handle, Tasks};
@@ -55,6 +57,8 @@ struct ClientStream {
     shard: Option<usize>,
     /// Bytes before the CONNECT is complete.
     greeting: Vec<u8>,
+    /// The result of the login, if it is not that of an anonymous client of MQTT.
+    info: Option<broker::ConnInfo>,
     /// Arrival times of the last bytes at the node and at the client.
     last_arrival: [u64; 2],
     /// The payloads of the messages of MQTT 5.0 that the node has read and not answered, by packet identifier.
@@ -82,6 +86,8 @@ pub struct World {
     pub shards: usize,
     /// A shard takes the packets that have arrived together as bursts.
     pub has_bursts: bool,
+    /// Queues, threads and the links of clients take no time.
+    pub is_instant: bool,
     pub reports: VecDeque<Report>,
     pub trace: Option<VecDeque<String>>,
     pub steps: u64,
@@ -147,6 +153,7 @@ impl World {
             zone: Arc::default(),
             shards,
             has_bursts: false,
+            is_instant: false,
             reports: VecDeque::new(),
             trace: is_traced.then(VecDeque::new),
             steps: 0,

@@ -38,7 +38,7 @@ impl World {
 
     /// Draws the time at which a message arrives in a queue of a node. Messages of a queue keep their order.
     pub(super) fn queue_time(&mut self, host: usize, from: usize, to: usize) -> u64 {
-        let at = self.now + self.rng.random_range(0..2);
+        let at = self.now + self.draw_ms(0..=1);
         let last = self.queues.entry((host, from, to)).or_default();
         *last = at.max(*last);
         *last
@@ -120,10 +120,12 @@ impl World {
             let messages = std::mem::take(&mut io.to_control);
             let siblings = std::mem::take(&mut io.to_siblings);
             let (from, retained) = (io.destination, std::mem::take(&mut io.retained));
-            let (mut outputs, mut readable) = (Vec::new(), Vec::new());
+            let (mut outputs, mut readable, mut drained) = (Vec::new(), Vec::new(), Vec::new());
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };
-                if !socket.out.is_empty() || socket.ended.is_some() {
+                if (!socket.out.is_empty() && !socket.flow.is_write_blocked) || socket.ended.is_some() {
+                    let is_slow = socket.out.len() > crate::flow::SLOW_BYTES && socket.ended.is_none();
+                    drained.extend(is_slow.then_some(broker::ConnId(conn as u32)));
                     outputs.push((socket.attempt, socket.out.take_bytes(), socket.ended));
                 }
                 if socket.ended.is_some() {
@@ -149,6 +151,11 @@ impl World {
             }
             for (attempt, bytes, end) in outputs {
                 self.node_sends(attempt, bytes, end);
+            }
+            for conn in drained {
+                let Some((process, now)) = self.process(host) else { break };
+                process.shard_input(shard, now, |shard, _, fx| shard.on_writable(conn, fx));
+                any = true;
             }
             for conn in readable {
                 any |= self.read_socket(host, shard, broker::ConnId(conn));
