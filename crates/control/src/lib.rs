@@ -7,9 +7,14 @@
 #![forbid(unsafe_code)]
 #![allow(async_fn_in_trait, reason = "a procedure stays on one thread, so its future needs no `Send`")]
 
+pub mod memory;
+pub mod replica;
 mod timer;
 
 pub use timer::{Timer, race};
+
+/// The sender for the answer to a query. Dropping it tells the caller that no answer will come.
+pub type Reply<T> = futures_channel::oneshot::Sender<T>;
 
 /// The target of log lines that tell of routine events at the level of a warning. It equals `platform::log::NOTICE`.
 pub const NOTICE: &str = "notice";

@@ -9,6 +9,7 @@ mod imported;
 mod lifecycle;
 mod listeners;
 mod members;
+mod memory;
 mod messages;
 mod metrics;
 pub(crate) mod observe;
@@ -232,6 +233,12 @@ async fn collect_answers<T>(asked: Vec<oneshot::Receiver<T>>) -> Vec<T> {
         all.extend(answer.await.ok());
     }
     all
+}
+
+impl control::replica::AskReplica for Node {
+    fn tell_replica(&self, message: control::replica::ReplicaMessage) {
+        self.shards[0].tell(message);
+    }
 }
 
 impl control::Timer for Node {

@@ -63,7 +63,7 @@ pub async fn run(gauge: Arc<MemoryGauge>, control: ControlHandle) {
             rest = UsageSample::take_after_interval().await;
             // Near the memory limit, do not page out program code: paging it out and in would make the pressure level
             // oscillate.
-            if !gauge.is_near_limit() {
+            if !gauge.budget().is_near_limit() {
                 host::release_code_pages();
             }
             sample = rest;

@@ -9,6 +9,8 @@ use broker::replica::{
 };
 use broker::{Effects, Shard};
 use consensus::Now;
+use control::replica::ReplicaMessage;
+use futures_channel::oneshot;
 use mqtt::{Epoch, Message};
 
 const STEP_MS: u64 = 250;
@@ -63,6 +65,8 @@ enum Then {
 pub struct DelayedTasks {
     pub wake_at: u64,
     publishes_from: u64,
+    pub queries: Vec<ReplicaMessage>,
+    answers: BTreeMap<u64, oneshot::Receiver<DelayedCopyAnswer>>,
     number: u64,
     waiting: BTreeMap<u64, (SessionGroup, Then)>,
     groups: BTreeMap<SessionGroup, GroupTasks>,
@@ -80,7 +84,7 @@ struct GroupTasks {
 
 /// The surroundings of the tasks during one step.
 pub struct Node<'a, E> {
-    pub replica: &'a mut Replicas,
+    pub replica: &'a Replicas,
     pub store: &'a mut DelayedStore,
     pub shard: &'a mut Shard,
     pub fx: &'a mut E,
@@ -92,6 +96,8 @@ impl DelayedTasks {
         DelayedTasks {
             wake_at: now + STEP_MS,
             publishes_from: now + SETTLE_MS,
+            queries: Vec::new(),
+            answers: BTreeMap::new(),
             number: 0,
             waiting: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -129,11 +135,13 @@ impl DelayedTasks {
     /// Returns true if there were any answers.
     fn take_answers(&mut self, node: &mut Node<'_, impl Effects>) -> bool {
         let mut had_any = false;
-        while let answers = node.replica.take_copy_answers()
+        while let answers =
+            Vec::from_iter(self.answers.iter_mut().filter_map(|(n, it)| Some((*n, it.try_recv().ok()??))))
             && !answers.is_empty()
         {
             had_any = true;
             for (number, answer) in answers {
+                self.answers.remove(&number);
                 if let Some((group, then)) = self.waiting.remove(&number) {
                     self.answered(group, then, answer, node);
                 }
@@ -253,10 +261,12 @@ impl DelayedTasks {
         }
     }
 
-    fn send(&mut self, group: SessionGroup, query: DelayedCopyQuery, then: Then, node: &mut Node<'_, impl Effects>) {
+    fn send(&mut self, group: SessionGroup, query: DelayedCopyQuery, then: Then, _: &mut Node<'_, impl Effects>) {
         self.number += 1;
         self.waiting.insert(self.number, (group, then));
-        node.replica.query_copies(group, self.number, query, node.now);
+        let (reply, answer) = oneshot::channel();
+        self.answers.insert(self.number, answer);
+        self.queries.push(ReplicaMessage::Copies(group, query, reply));
     }
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker::replica::{DivergedState, Sessions, SurvivingQueues};
-use consensus::{Blob, Bytes, CheckpointStep, Effect, Fork, JournalRead, RECORD_HEADER_BYTES, Recovery};
+use broker::replica::{DivergedState, Sessions};
+use consensus::{Bytes, CheckpointStep, Effect, Fork, JournalRead, RECORD_HEADER_BYTES, Recovery};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -17,6 +17,8 @@ pub struct Journal {
     pub collected: u64,
     checkpoint: Vec<Vec<u8>>,
     unfinished: Vec<Vec<u8>>,
+    /// The size of the checkpoint, and of the blobs that it needs of the records that were given up.
+    kept_bytes: u64,
     /// The records before this address survive a power cut.
     pub synced: u64,
     /// Something unreadable follows the last record.
@@ -76,8 +78,8 @@ impl Journal {
         }
     }
 
-    /// The state that this journal has got since the fork. The entries that are applied for it may add records.
-    pub fn diverged_since(&mut self, fork: Fork) -> DivergedState {
+    /// The state that this journal has got since the fork, and whether records are missing. Applying entries may add records.
+    pub fn diverged_since(&mut self, fork: Fork) -> (DivergedState, bool) {
         let mut recovery = self.recover(1, 0);
         let state = recovery.final_state().diverged_since(fork);
         for effect in recovery.take_effects() {
@@ -85,17 +87,12 @@ impl Journal {
                 self.append(address, &record);
             }
         }
-        state
+        (state, recovery.is_damaged())
     }
 
-    /// The proposals that import the result of [`Journal::diverged_since`].
-    pub fn import(&self, state: DivergedState, known: SurvivingQueues) -> Vec<Vec<u8>> {
-        let proposals = state.into_import(known).map(|draft| {
-            let all = self.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
-            let intact = draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
-            (draft.finish)(intact.collect())
-        });
-        proposals.collect()
+    /// The space that the journal takes on its disk.
+    pub fn size(&self) -> u64 {
+        self.kept_bytes + self.records.first_key_value().map_or(0, |(first, _)| self.end() - first)
     }
 
     pub fn read(&self, read: &JournalRead) -> Vec<Bytes> {
@@ -125,6 +122,8 @@ impl Journal {
             CheckpointStep::End { before, live } => {
                 self.checkpoint = std::mem::take(&mut self.unfinished);
                 (self.records, self.collected) = (self.records.split_off(&before), self.collected.max(before));
+                let blobs = live.iter().map(|extent| extent.end.min(self.collected).saturating_sub(extent.start));
+                self.kept_bytes = blobs.chain(self.checkpoint.iter().map(|piece| piece.len() as u64)).sum();
                 let ends = live.iter().map(|extent| extent.start.min(before)).chain([before]);
                 [0].into_iter()
                     .chain(live.iter().map(|extent| extent.end))

@@ -3,7 +3,8 @@
 use std::ops::{Index, IndexMut};
 
 use broker::replica::{DivisionJob, Recoveries, SessionGroup, SessionGroups, Sessions};
-use consensus::{Fork, Recovery};
+use consensus::{Capacity, Fork, Recovery};
+use control::replica::{JournalState, disk_capacity};
 use rand::rngs::StdRng;
 
 use crate::journal::Journal;
@@ -16,11 +17,35 @@ pub struct Journals {
     pub busy_until: u64,
     /// Journals that wait for their import, the oldest first.
     pub set_aside: Vec<(Journal, Fork)>,
+    /// The journals whose import has ended. They take no space.
+    pub imported: Vec<(Journal, Fork)>,
+}
+
+/// The size of a disk. The replicas see its free space, but no write fails for lack of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskSpace {
+    pub size: Option<u64>,
+    /// The bytes of other programs.
+    pub foreign_bytes: u64,
 }
 
 impl Journals {
     pub fn groups(&self) -> SessionGroups {
         SessionGroups::all(self.is_divided)
+    }
+
+    /// The space that all journals take.
+    pub fn bytes(&self) -> u64 {
+        self.by_group.iter().chain(self.set_aside.iter().map(|(journal, _)| journal)).map(Journal::size).sum()
+    }
+
+    pub fn capacity(&self, space: DiskSpace) -> Capacity {
+        let disk = space.size.map(|size| disk_capacity(size, size.saturating_sub(self.bytes() + space.foreign_bytes)));
+        Capacity { journal_bytes: self.by_group.iter().map(Journal::size).sum(), ..disk.unwrap_or_default() }
+    }
+
+    pub fn states(&self) -> [JournalState; SessionGroup::PARTS + 1] {
+        self.by_group.each_ref().map(|journal| JournalState { bytes: journal.size(), is_failing: false })
     }
 
     /// Reads the journals at a start.

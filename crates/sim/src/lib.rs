@@ -21,6 +21,7 @@ pub mod faults;
 pub mod flow;
 pub mod journal;
 pub mod journals;
+pub mod memory;
 pub mod network;
 pub mod operations;
 pub mod oracle;

@@ -1,6 +1,7 @@
 //! A host, and one run of a node on it: the cluster machine, control, the shards and the replica.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use broker::access::AllowAll;
 use broker::replica::Replicas;
@@ -13,7 +14,8 @@ use rand::rngs::StdRng;
 
 use crate::control::{Control, DiskRecord, LanePosition, RETAINED, Round, TABLES, node_key};
 use crate::delayed::DelayedStore;
-use crate::journals::Journals;
+use crate::journals::{DiskSpace, Journals};
+use crate::memory::{Memory, MemoryGauge};
 use crate::replicated::{Replicated, Replication};
 use crate::rule::Rule;
 use crate::shard_io::{ShardEffects, ShardIo};
@@ -42,6 +44,13 @@ impl Disk {
 pub struct Host {
     pub name: NodeName,
     pub disk: Disk,
+    pub disk_space: DiskSpace,
+    pub memory: Memory,
+    /// The `backlog_max` and `memory_reserve` of [`consensus::Capacity`], for a scenario that needs exact figures. They replace
+    /// the budget for the replicas. Twice the first is all their memory.
+    pub backlog_limit: Option<(u64, u64)>,
+    /// The number of the host's boot.
+    pub boot: u64,
     pub process: Option<Process>,
     /// Number of the current or last run of the node.
     pub run: u64,
@@ -66,6 +75,10 @@ impl Host {
         Host {
             name: NodeName::parse(name).expect("it is a name"),
             disk: Disk::default(),
+            disk_space: DiskSpace::default(),
+            memory: Memory::default(),
+            backlog_limit: None,
+            boot: 1,
             process: None,
             run: 0,
             paused_until: 0,
@@ -87,7 +100,7 @@ impl Host {
     }
 
     pub fn replicas(&self) -> Option<&Replicas> {
-        self.replicated()?.replicas.as_ref()
+        self.replicated()?.replicas()
     }
 }
 
@@ -104,6 +117,7 @@ pub struct Process {
     pub control: Control,
     pub workers: Vec<Worker>,
     pub replicated: Option<Box<Replicated>>,
+    pub memory: Rc<MemoryGauge>,
     pub tasks: crate::world::Tasks,
     /// Time of the next scheduled wake-up.
     pub wake: Option<u64>,
@@ -158,8 +172,20 @@ impl Process {
             }
             Box::new(replicated)
         });
+        let memory = Rc::new(MemoryGauge { started_at: now.at, ..MemoryGauge::default() });
+        workers.iter_mut().for_each(|worker| worker.io.memory = memory.clone());
         let incarnation = node.identity().incarnation;
-        Self { run: *run, node, control, workers, replicated, tasks: Default::default(), wake: None, incarnation }
+        Self {
+            run: *run,
+            node,
+            control,
+            workers,
+            replicated,
+            memory,
+            tasks: Default::default(),
+            wake: None,
+            incarnation,
+        }
     }
 
     /// Gives one input to a shard.
@@ -195,6 +221,7 @@ impl Process {
             Some(at.max(self.busy_until(n)))
         });
         let shards = shards.chain(self.replicated.as_ref().and_then(|replicated| replicated.wake_at()));
+        let shards = shards.chain(self.memory.wake_at());
         let out = self.workers.iter().flat_map(|w| &w.io.lanes_out);
         let acks = out.clone().filter(|(_, l)| l.stream.is_some()).filter_map(|(_, l)| l.lane.wake_at());
         let serves = |peer, slot| self.control.serving.contains_key(peer) && self.control.slots.get(peer) == Some(slot);
@@ -207,7 +234,7 @@ impl Process {
         shards.chain(acks).chain(dials).chain(ins).chain(rounds).chain(self.node.wake_at()).min()
     }
 
-    /// Returns the time until which a shard takes no input. Shard 0 drives the replica, and waits while that applies entries.
+    /// Returns the time until which a shard takes no input. Shard 0 waits for the turns of the replica that it runs itself.
     pub fn busy_until(&self, shard: usize) -> u64 {
         self.replicated.as_ref().filter(|_| shard == 0).map_or(0, |replicated| replicated.busy_until)
     }

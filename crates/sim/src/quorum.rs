@@ -215,7 +215,7 @@ impl Run<'_> {
                 self.history.counts.full_buffers += 1;
                 self.troubles.full_buffer.note(self.world.now);
             }
-            Report::Group { host, event } => {
+            Report::Group { host, event, .. } => {
                 self.history.count(&event);
                 self.history.forks.note_event(host, &event);
                 if matches!(event, consensus::Event::Alone { .. }) && self.has_devices(host) {

@@ -2,51 +2,80 @@
 
 use std::time::Duration;
 
-use broker::replica::{
-    BufferQuery, DivergedState, DivisionJob, DivisionStage, Recoveries, Replicas, ReplicasOutput, RequestBatch,
-    SessionGroup,
-};
+use broker::replica::{DivisionJob, DivisionStage, Replicas, ReplicasOutput, SeatTurn, SessionGroup, Sessions};
 use broker::routing::routes::Change;
-use broker::{SessionDurability, Settings};
+use broker::{Selection, SessionDurability, Settings};
 use cluster::{NodeId, Now};
-use consensus::{Capacity, JournalRead, MemberState, NodeKey, Rack, Setup, Uptime};
+use consensus::{Bytes, JournalRead, Rack};
+use control::Reply;
+use control::replica::{ClusterView, ReplicaDriver, ReplicaMessage, ReplicaSettings};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::delayed::DelayedTasks;
-use crate::journal::Journal;
 use crate::journals::Journals;
+use crate::rule::Rule;
 use crate::sink_task::SinkTask;
 
-/// The use of memory from which the queues are limited, and their limit then, in percent of `node.max_memory`.
-const SHORT_FROM: u64 = 70;
-const SHORT_QUEUES: u64 = 10;
-/// The use from which a node refuses clients.
-const REFUSING_FROM: u64 = 80;
-
-/// The settings and the release of a node with a replica.
+/// The settings and the release of a node with a replica. [`consensus::Setup`] explains the fields of the same names.
 #[derive(Clone, Copy, Debug)]
 pub struct Replication {
     pub durability: SessionDurability,
-    /// See [`Setup::rules`].
     pub rules: u8,
     pub alone_after: Option<u64>,
     pub autoclean: Option<Duration>,
     /// The limit of the buffer, if the cluster has a rule with `at_least_once`.
     pub buffer_bytes_max: Option<u64>,
-    /// The limit of the memory. Only the replicated state counts, by the size of its image.
-    pub memory_max: Option<u64>,
+    /// All turns run on the thread of the replica, as on a node with very many sessions.
+    pub lends_always: bool,
     /// The time that it takes to add or remove one item of a queue, or one session.
     pub item_micros: u64,
-    /// See [`Setup::slice`].
+    pub voters: usize,
+    pub log_bytes: u64,
+    pub move_rate: Option<u64>,
     pub slice: u64,
     /// `mqtt.session_groups = 12`.
     pub wants_division: bool,
-    /// Without a rack here, the id of the node decides whether it has one, and which.
     pub rack: Option<&'static str>,
 }
 
 impl Replication {
+    /// The values of `release/etc/emqx.conf`, on a host whose turns take no time.
+    pub fn shipped() -> Replication {
+        Replication {
+            durability: SessionDurability::Quorum,
+            rules: Sessions::RULES,
+            alone_after: Some(3_000),
+            autoclean: None,
+            buffer_bytes_max: None,
+            lends_always: false,
+            item_micros: 0,
+            voters: 3,
+            log_bytes: ReplicaSettings::LOG_BYTES,
+            move_rate: Some(100 << 20),
+            slice: Sessions::SLICE,
+            wants_division: false,
+            rack: None,
+        }
+    }
+
+    fn of_replicas(self) -> ReplicaSettings {
+        let Replication { wants_division, voters, alone_after, move_rate, log_bytes, slice, rules, .. } = self;
+        ReplicaSettings {
+            is_wanted: self.is_quorum(),
+            wants_division,
+            awaits_discovery: self.is_quorum(),
+            voters,
+            rack: self.rack.map(Rack::from_name),
+            alone_after,
+            move_rate,
+            log_bytes,
+            slice,
+            rules,
+            zones: Default::default(),
+        }
+    }
+
     pub fn of_shard(self) -> Settings {
         Settings { delayed: true, replicates: self.is_quorum(), ..Settings::default() }
     }
@@ -56,65 +85,68 @@ impl Replication {
     }
 }
 
-/// The cluster as the control thread sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct View {
-    pub own: NodeId,
-    pub incarnation: u64,
-    pub others: Vec<(NodeId, MemberState)>,
-}
-
-/// A message of another thread to the replica.
+/// An input of another thread for shard 0.
 pub enum ReplicaInput {
-    View(View),
-    Batch(RequestBatch),
-    Synced(SessionGroup, u64),
-    Read(SessionGroup, u64, JournalRead),
-    CheckpointWritten(SessionGroup, u64, bool),
-    /// The journals of the parts are written, and become visible.
-    PartsWritten(DivisionJob),
-    PartsRead,
+    Message(ReplicaMessage),
+    TurnEnded,
+    /// The disk has done a job, which began after so many wipes.
+    Disk(DiskJob, u64),
     /// Changes of the routes become visible to the shards.
     Routes(Vec<Change>),
-    Buffer(u64, BufferQuery),
+}
+
+pub enum DiskJob {
+    Sync(SessionGroup, u64),
+    Read(SessionGroup, u64, JournalRead),
+    Checkpoint {
+        group: SessionGroup,
+        ticket: u64,
+        is_done: bool,
+        is_end: bool,
+    },
+    /// Writes the journals of the parts, which become visible together.
+    WriteParts,
+    ReadParts,
+    Wipe(Reply<()>),
+}
+
+impl DiskJob {
+    pub fn is_sync(&self) -> bool {
+        !matches!(self, DiskJob::Read(..) | DiskJob::ReadParts | DiskJob::Checkpoint { is_end: false, .. })
+    }
 }
 
 pub struct Replicated {
     pub settings: Replication,
-    /// `None` until the node knows its identity in its cluster.
-    pub replicas: Option<Replicas>,
-    /// Until then: the contents of the journal, and batches.
-    pub recovery: Option<Recoveries>,
-    pub early: Vec<RequestBatch>,
+    pub driver: ReplicaDriver,
+    /// The events that the observers of shard 0 want.
+    pub selection: Selection,
+    /// The verdict of node discovery.
+    pub may_found: bool,
     /// The last view that control has sent. `None` while the node changes its cluster.
-    pub told: Option<View>,
+    pub told: Option<ClusterView>,
     pub members_may_differ: bool,
     /// Frames that have come since the last turn, with their senders.
-    pub frames: Vec<(NodeId, Vec<u8>)>,
-    /// The time of the next turn.
-    pub turn_at: Option<u64>,
-    /// The replica applies entries until then. Its output waits.
+    pub frames: Vec<(NodeId, Bytes)>,
+    /// The output of the turn that lasts until `turn_ends_at`, and the messages that wait for its end.
+    pub turn: Option<(ReplicasOutput, Vec<ReplicaMessage>)>,
+    pub turn_ends_at: u64,
+    /// The end of the last turn that has run on shard 0.
     pub busy_until: u64,
-    pub output: Option<ReplicasOutput>,
     /// Time of applying that has not added up to a millisecond yet.
     owed_micros: u64,
-    /// Proposals of an import that are not applied yet.
-    pub importing: usize,
-    /// The oldest journal that was set aside and its state, while the import waits for the queues of another node.
-    pub prepared_import: Option<(Journal, DivergedState)>,
+    pub is_importing: bool,
+    /// The division whose journals are being written.
+    pub division: Option<DivisionJob>,
+    pub wipes: u64,
     /// The last stage of the division that the world has reported.
     pub stage: DivisionStage,
-    pub rack: Option<Rack>,
-    /// A shortage that other programs cause.
-    pub capacity: Capacity,
-    pub memory_peak: u64,
     pub started_at: u64,
     /// The node has opened its listeners.
     pub is_open: bool,
     pub stop: Option<Stop>,
     pub sink_task: Option<SinkTask>,
     pub delayed: DelayedTasks,
-    seed: u64,
 }
 
 /// The progress of an orderly stop.
@@ -146,119 +178,67 @@ impl Replicated {
         let buffer_bytes_max = settings.buffer_bytes_max.filter(|_| settings.is_quorum());
         Replicated {
             settings,
-            replicas: None,
-            recovery: Some(recovery),
-            early: Vec::new(),
+            driver: ReplicaDriver::new(settings.of_replicas(), recovery),
+            selection: settings.buffer_bytes_max.map(|_| Rule::selection()).unwrap_or_default(),
+            may_found: true,
             told: None,
             members_may_differ: true,
             frames: Vec::new(),
-            turn_at: None,
+            turn: None,
+            turn_ends_at: 0,
             busy_until: 0,
-            output: None,
             owed_micros: 0,
-            importing: 0,
-            prepared_import: None,
+            is_importing: false,
+            division: None,
+            wipes: 0,
             stage: DivisionStage::Undivided,
-            rack: None,
-            capacity: Capacity::default(),
-            memory_peak: 0,
             started_at: now.at,
             is_open: false,
             stop: None,
             sink_task: buffer_bytes_max.map(|bytes_max| SinkTask::new(bytes_max, seed)),
             delayed: DelayedTasks::new(now.at),
-            seed,
         }
+    }
+
+    pub fn replicas(&self) -> Option<&Replicas> {
+        self.driver.replicas()
     }
 
     /// For an input. A turn follows.
     pub fn replicas_mut(&mut self) -> Option<&mut Replicas> {
-        self.turn_at = self.replicas.is_some().then_some(0);
-        self.replicas.as_mut()
+        self.driver.replicas_mut()
     }
 
-    pub fn submit(&mut self, batch: RequestBatch, now: consensus::Now) {
-        match self.replicas_mut() {
-            Some(replicas) => replicas.submit(batch, now),
-            None => self.early.push(batch),
+    /// Runs a turn, and charges time for the items that it applies. Returns true if it runs on the thread of the replica.
+    pub fn begin_turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: consensus::Now) -> bool {
+        let is_lent = self.settings.lends_always || self.driver.needs_own_thread();
+        // The threads of a pool may end in any order.
+        let pool = |mut turns: Vec<SeatTurn>| {
+            turns.reverse();
+            turns.iter_mut().for_each(SeatTurn::run);
+            turns
+        };
+        let (before, is_divided) =
+            self.replicas().map_or((0, false), |replicas| (items(replicas), replicas.is_divided()));
+        self.turn = Some((self.driver.run_turn(frames, now, is_lent.then_some(pool)), Vec::new()));
+        // Work that takes several turns takes time too.
+        self.driver.wake_at = self.driver.wake_at.map(|at| at.max(now.at + 1));
+        let micros = self.replicas().map_or(0, items).abs_diff(before) * self.settings.item_micros;
+        if is_divided {
+            self.driver.record_turn_time(Duration::from_micros(micros), now);
         }
-    }
-
-    /// The first view begins the replica.
-    pub fn set_view(&mut self, view: &View, now: consensus::Now) {
-        if let Some(recovery) = self.recovery.take() {
-            self.seed = self.seed.rotate_left(17) ^ view.incarnation;
-            let seed = self.seed;
-            let by_id = [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)];
-            self.rack = self.settings.rack.or(by_id).map(Rack::from_name);
-            let setup = Setup {
-                node: NodeKey::from_uuid(view.own.0),
-                run: view.incarnation,
-                seed,
-                is_wanted: self.settings.durability == SessionDurability::Quorum,
-                voters: 3,
-                rack: self.rack,
-                // Short logs make many checkpoints and snapshots.
-                log_bytes: [2_000, 20_000, 1 << 20][(seed >> 8) as usize % 3],
-                slice: self.settings.slice,
-                move_rate: Some(50_000).filter(|_| seed.is_multiple_of(3)),
-                alone_after: self.settings.alone_after,
-                rules: self.settings.rules,
-                uptime: Uptime { boot: 1 + seed % 2, ms: 0 },
-                is_placed: false,
-                pace_ms: consensus::PACE_MS,
-            };
-            self.replicas.insert(Replicas::new(setup, recovery, now)).set_wants_division(self.settings.wants_division);
-        }
-        let (early, others) = (std::mem::take(&mut self.early), view.others.iter());
-        let Some(replicas) = self.replicas_mut() else { return };
-        replicas
-            .set_nodes(&others.map(|(id, standing)| (NodeKey::from_uuid(id.0), *standing)).collect::<Vec<_>>(), now);
-        early.into_iter().for_each(|batch| replicas.submit(batch, now));
-    }
-
-    /// Gives the replica its turn, and charges time and memory for the items that it applies. Its results are in `output`.
-    pub fn turn(&mut self, now: consensus::Now) {
-        let frames = std::mem::take(&mut self.frames);
-        let limit = self.settings.memory_max.filter(|_| self.is_memory_short());
-        let Some(replicas) = &mut self.replicas else { return };
-        let before = items(replicas);
-        let backlog_max = self.capacity.backlog_max.or(limit.map(|limit| limit * SHORT_QUEUES / 100));
-        let free = |limit: u64| (limit * REFUSING_FROM / 100).saturating_sub(replicas.size().image);
-        let memory_free = self.settings.memory_max.map_or(u64::MAX, free).min(self.capacity.memory_free);
-        let memory_reserve = self.settings.memory_max.unwrap_or(0) * (REFUSING_FROM - SHORT_FROM) / 200;
-        replicas.set_capacity(Capacity { backlog_max, memory_free, memory_reserve, ..self.capacity });
-        frames.into_iter().for_each(|(from, frame)| replicas.receive(NodeKey::from_uuid(from.0), &frame.into(), now));
-        self.output = Some(replicas.turn(now));
-        self.turn_at = replicas.wake_at(now).map(|at| at.max(now.at + 1));
-        self.memory_peak = self.memory_peak.max(replicas.size().image);
-        self.owed_micros += items(replicas).abs_diff(before) * self.settings.item_micros;
-        self.busy_until = now.at + self.owed_micros / 1_000;
+        self.owed_micros += micros;
+        self.turn_ends_at = now.at + self.owed_micros / 1_000;
         self.owed_micros %= 1_000;
-    }
-
-    /// Opens the parts after the division.
-    pub fn open_parts(&mut self, journals: &mut Journals, shards: usize, now: consensus::Now) {
-        let seed = self.seed;
-        if let Some(replicas) = self.replicas_mut() {
-            replicas.on_divided(journals.recover_parts(shards, seed), now);
+        if !is_lent {
+            self.busy_until = self.turn_ends_at;
         }
-    }
-
-    /// A shortage may be over within a turn.
-    pub fn was_memory_short(&self) -> bool {
-        self.settings.memory_max.is_some_and(|limit| 100 * self.memory_peak >= SHORT_FROM * limit)
-    }
-
-    pub fn is_memory_short(&self) -> bool {
-        let used = self.replicas.as_ref().map_or(0, |replicas| replicas.size().image);
-        self.settings.memory_max.is_some_and(|limit| 100 * used >= SHORT_FROM * limit)
+        is_lent
     }
 
     pub fn wake_at(&self) -> Option<u64> {
-        let output = self.output.is_some().then_some(0);
-        let delayed = self.replicas.is_some().then_some(self.delayed.wake_at);
-        let on_shard = [self.turn_at, output, delayed].into_iter().flatten().map(|at| at.max(self.busy_until));
+        let delayed = self.replicas().map(|_| self.delayed.wake_at);
+        let on_shard = self.driver.wake_at.into_iter().chain(delayed).filter(|_| self.turn.is_none());
         on_shard.chain(self.sink_task.as_ref().and_then(|task| task.wake_at)).min()
     }
 }

@@ -134,6 +134,7 @@ pub struct ShardIo {
     pub retained: Vec<(Message, Option<Stamp>)>,
     /// New delayed messages.
     pub delayed: Vec<(delayed::Key, Message)>,
+    pub memory: std::rc::Rc<crate::memory::MemoryGauge>,
     pub rule: Option<Rule>,
     pub actions: crate::actions::Actions,
     /// Forwarded frames that a full lane has refused.
@@ -152,6 +153,7 @@ impl ShardIo {
             retained: Vec::new(),
             storing: Vec::new(),
             delayed: Vec::new(),
+            memory: Default::default(),
             rule: None,
             actions: Default::default(),
             refused: 0,
@@ -198,15 +200,15 @@ impl NodeEffects for ShardEffects<'_> {
     }
 
     fn pressure(&self) -> Pressure {
-        Pressure::None
+        self.io.memory.budget().pressure()
     }
 
     fn accepts_client_messages(&self) -> bool {
         true
     }
 
-    fn accepts_offer(&self, _: u64) -> bool {
-        true
+    fn accepts_offer(&self, bytes: u64) -> bool {
+        self.io.memory.budget().accepts_offer(bytes)
     }
 }
 

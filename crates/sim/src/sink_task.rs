@@ -27,8 +27,6 @@ pub enum SinkInput {
     Reload,
     /// The node stops.
     Close,
-    /// The replica has ended, so no query gets its answer.
-    ReplicaEnded,
 }
 
 /// The requests of the task, with their numbers.
@@ -111,11 +109,6 @@ impl SinkTask {
             SinkInput::Reload | SinkInput::Close => {
                 self.is_stopping |= matches!(input, SinkInput::Close);
                 self.consumer.close(time.now);
-            }
-            SinkInput::ReplicaEnded => {
-                for query in take(&mut self.queries).into_values().flatten() {
-                    self.consumer.handle_answer(query, BufferAnswer::Unavailable, time, &mut effects);
-                }
             }
         }
         self.advance(effects, time, &mut out);

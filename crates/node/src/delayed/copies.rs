@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use broker::delayed::{group_of, stamp_in};
 use broker::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, SessionGroup, SessionGroups};
+use futures_channel::oneshot;
 use mqtt::{Epoch, Message};
 use platform::Clock;
 use platform::disk::Change;
 use store::StoreError;
-use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -91,7 +91,7 @@ impl DelayedTakeoverGuard {
 
     /// Waits until this node is up to date in each group whose messages are late.
     async fn pass_barriers(&mut self, keys: &[Key], shard: &ShardHandle) {
-        self.overdue.retain(|_, barrier| matches!(barrier.try_recv(), Err(TryRecvError::Empty)));
+        self.overdue.retain(|_, barrier| matches!(barrier.try_recv(), Ok(None)));
         let (now, deadline) = (Clock::epoch().0, Instant::now() + BARRIER_LIMIT);
         let late = keys.iter().filter(|key| Duration::from_millis(now.saturating_sub(due_time(**key).0)) >= MARGIN);
         let groups: SessionGroups = late.map(|key| group_of(*key, self.is_divided)).collect();

@@ -1,7 +1,7 @@
 //! Access to the sink buffers in the Raft log, for the features that deliver their records (ADR 0043).
 
 use broker::replica::{BufferAnswer, BufferQuery};
-use tokio::sync::oneshot;
+use futures_channel::oneshot;
 
 use crate::replica::ReplicaMessage;
 use crate::shard::message::{ShardHandle, ShardMessage};

@@ -7,13 +7,12 @@ use broker::StoredSession;
 use tokio::task::{JoinHandle, spawn_local};
 
 use super::Node;
-use crate::availability::LifecyclePhase;
 use crate::control::message::{CatchUpProgress, ControlCommand};
 use crate::listeners::crl;
 use crate::ready::StartupReporter;
 use crate::settings::broker_settings;
 use crate::shard::message::{ShardCommand, ShardMessage, home_shard_index, send_to_all_shards};
-use crate::{delayed, downtime, drop_alarms, expiry, pressure, reclaim};
+use crate::{delayed, downtime, drop_alarms, expiry, reclaim};
 
 /// Maximum time that clients wait at a start for the tables of the members that answer.
 const COPY_LIMIT: Duration = Duration::from_secs(30);
@@ -21,13 +20,12 @@ const COPY_LIMIT: Duration = Duration::from_secs(30);
 impl Node {
     /// Starts the tasks that remove expired records, and that watch the memory, the dropped messages and the edited ACL file.
     pub fn spawn_monitors(self: &Arc<Self>) -> Vec<JoinHandle<()>> {
-        let Node { shared, shards, control, drops, .. } = &**self;
+        let Node { shards, control, drops, .. } = &**self;
         let node = self.clone();
-        let is_starting = move || node.phase() == LifecyclePhase::Starting;
         vec![
             spawn_local(self.clone().follow_acl_file()),
             spawn_local(expiry::sweep_expired_records(control.clone())),
-            spawn_local(pressure::monitor_memory(shared.memory.clone(), shards.clone(), control.clone(), is_starting)),
+            spawn_local(async move { control::memory::monitor_memory(&*node).await }),
             spawn_local(drop_alarms::run_drop_alarms(drops.clone(), shards.clone(), control.clone())),
         ]
     }

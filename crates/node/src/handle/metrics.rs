@@ -44,7 +44,7 @@ impl Node {
         NodeMetrics {
             shards,
             cluster: cluster.await.unwrap_or_default(),
-            memory: (shared.memory.used(), shared.memory.limit().unwrap_or(0)),
+            memory: shared.memory.used_and_limit(),
             inbox_bytes,
             disk_syncs: shared.disk.sync_times(),
             is_disk_stuck: shared.disk.is_stuck(),

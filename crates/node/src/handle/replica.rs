@@ -4,12 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::Settings;
+use control::replica::{AskReplica, LeaveProgress, ReplicaMessage, Routes, is_replication_enabled};
 use tokio::time::{Instant, timeout_at};
 
 use super::Node;
-use crate::replica::{
-    LeaveProgress, ReplicaMessage, Routes, ask_replica, is_replication_enabled, poll_replica_until_true,
-};
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
 use crate::status::StoredSessions;
 
@@ -22,7 +20,7 @@ pub struct HandOver(ShardHandle);
 
 impl Drop for HandOver {
     fn drop(&mut self) {
-        let (reply, _) = tokio::sync::oneshot::channel();
+        let (reply, _) = futures_channel::oneshot::channel();
         self.0.sender.send(ShardMessage::Replica(ReplicaMessage::SetLeaving(false, reply)));
     }
 }
@@ -38,13 +36,13 @@ impl Node {
     /// # Errors
     /// The reason why the division cannot begin now.
     pub async fn divide_sessions(&self) -> Result<(), String> {
-        let answer = ask_replica(&self.shards, ReplicaMessage::Divide).await;
+        let answer = self.ask_replica(ReplicaMessage::Divide).await;
         answer.unwrap_or_else(|| Err("this node is stopping".into()))
     }
 
     /// Returns the reason why the replica of this node would refuse a division now.
     pub async fn division_refusal(&self) -> Option<broker::replica::DivisionRefusal> {
-        ask_replica(&self.shards, ReplicaMessage::CheckDivision).await?
+        self.ask_replica(ReplicaMessage::CheckDivision).await?
     }
 
     /// Returns the sessions on the disk of this node, with the status of its replica; `None` if the node stops.
@@ -72,22 +70,22 @@ impl Node {
 
     /// Returns whether this node leads the Raft log; `None` while there is no leader, or if the node stops.
     pub async fn is_raft_leader(&self) -> Option<bool> {
-        ask_replica(&self.shards, ReplicaMessage::IsLeader).await?
+        self.ask_replica(ReplicaMessage::IsLeader).await?
     }
 
     /// Lets the node create a Raft log although its seeds do not answer. Returns false if it was not waiting for them.
     pub async fn force_new_raft_log(&self) -> bool {
-        ask_replica(&self.shards, ReplicaMessage::Found).await == Some(true)
+        self.ask_replica(ReplicaMessage::Found).await == Some(true)
     }
 
     /// Waits until the replica is ready for clients.
     pub async fn wait_for_replica(&self) {
-        poll_replica_until_true(&self.shards, ReplicaMessage::IsReady).await;
+        self.poll_replica_until_true(ReplicaMessage::IsReady).await;
     }
 
     /// Tells the other replicas whether this node is about to stop.
     pub async fn set_replica_stopping(&self, is_stopping: bool) {
-        ask_replica(&self.shards, |reply| ReplicaMessage::SetStopping(is_stopping, reply)).await;
+        self.ask_replica(|reply| ReplicaMessage::SetStopping(is_stopping, reply)).await;
     }
 
     /// Waits until no journal is left to import, and the other nodes have taken over the replicas of this one. Returns `None` if
@@ -96,7 +94,7 @@ impl Node {
         let hand_over = HandOver(self.shards[0].clone());
         let (mut last, mut since) = (LeaveProgress::default(), Instant::now());
         loop {
-            let progress = ask_replica(&self.shards, |reply| ReplicaMessage::SetLeaving(true, reply)).await?;
+            let progress = self.ask_replica(|reply| ReplicaMessage::SetLeaving(true, reply)).await?;
             if progress.is_done {
                 return Some(hand_over);
             }
@@ -125,7 +123,7 @@ impl Node {
     /// switch is detected from the configuration files, or from another node that already runs with that setting.
     pub async fn replicate_before_mode_switch(&self, settings: &Settings, deadline: Instant) {
         if is_replication_enabled(settings)
-            || !(ask_replica(&self.shards, ReplicaMessage::IsWantedByOthers).await == Some(true)
+            || !(self.ask_replica(ReplicaMessage::IsWantedByOthers).await == Some(true)
                 || is_enabled_in_config_files(settings, deadline).await)
         {
             return;
@@ -148,7 +146,7 @@ impl Node {
 
     /// Waits until the remaining voters form a quorum without this node. Returns false if they do not by the deadline.
     pub async fn hand_over_vote(&self, deadline: Instant) -> bool {
-        let handed_over = poll_replica_until_true(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
+        let handed_over = self.poll_replica_until_true(|reply| ReplicaMessage::SetStopping(true, reply));
         let is_in_time = timeout_at(deadline, handed_over).await.is_ok();
         if !is_in_time {
             tracing::error!(

@@ -20,14 +20,15 @@ use std::{io, thread};
 
 use broker::replica::{LayoutChange, Recoveries, SessionGroup, SessionGroups, Sessions};
 use consensus::{Effect, Fork, Recovery};
+use control::replica::JournalState;
 use platform::disk::Callback;
 use store::segments::{self, Catalog, Segments};
 
 use super::imports;
-use super::message::ReplicaSender;
+use crate::shard::message::ShardHandle;
 use checkpoints::CheckpointJob;
+pub use disk::DiskState;
 use disk::{Disk, JOURNALS};
-pub use disk::{DiskState, JournalState};
 pub use layout::back_up;
 pub(super) use layout::create_backup_dir;
 pub use parts::OpenedParts;
@@ -106,20 +107,20 @@ impl Journal {
         self.has_whole_ended
     }
 
-    /// Starts the threads that serve all journals, unless they run. They send their answers with `tell`.
-    pub fn start(&mut self, tell: impl FnOnce() -> ReplicaSender) {
+    /// Starts the threads that serve all journals, unless they run. They send their answers to `shard`.
+    pub fn start(&mut self, shard: &ShardHandle) {
         if self.threads.is_some() {
             return;
         }
-        let (disk, tell) = (&self.disk, tell());
+        let disk = &self.disk;
         let start = || {
-            let replica = tell.clone();
+            let replica = shard.clone();
             let reader = spawn_with_inbox("journal-read", move |inbox| reader::run(inbox, &replica))?;
-            let (own, replica) = (disk.clone(), tell.clone());
+            let (own, replica) = (disk.clone(), shard.clone());
             let checkpoints = spawn_with_inbox("checkpoint", move |inbox| checkpoints::run(&own, &inbox, &replica))?;
-            let (own, replica) = (disk.clone(), tell.clone());
+            let (own, replica) = (disk.clone(), shard.clone());
             let imports = spawn_with_inbox("import", move |wake| imports::run(&own.data_dir, &wake, &replica))?;
-            Ok(SharedThreads { of_writers: WriterChannels { replica: tell.clone(), checkpoints, imports }, reader })
+            Ok(SharedThreads { of_writers: WriterChannels { replica: shard.clone(), checkpoints, imports }, reader })
         };
         self.threads = start().inspect_err(|error| _ = disk.record_write(SessionGroup::WHOLE, Some(error))).ok();
         self.send(SessionGroup::WHOLE, Vec::new());

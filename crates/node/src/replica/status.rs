@@ -5,7 +5,7 @@ mod groups;
 use std::collections::BTreeMap;
 
 use broker::replica::{DivisionStage, QueueMetrics, ReplicaMetrics, SessionGroup};
-use consensus::{Event, NodeKey, Now, Shortage, SlowDiskSyncTimes};
+use consensus::{Event, Now, Shortage, SlowDiskSyncTimes};
 use platform::format::size;
 use serde_json::json;
 
@@ -49,53 +49,40 @@ pub struct ReplicaAlarmState {
     recovered: groups::RecoveredGroups,
 }
 
-impl ClusterView {
-    fn node_name(&self, node: NodeKey) -> String {
-        let other = self.others.iter().find(|other| other.key == node).map(|other| &*other.name);
-        other.unwrap_or(if node == self.own { &self.name } else { "an unknown node" }).to_owned()
-    }
-
-    pub(super) fn sorted_node_names(&self, nodes: &[NodeKey]) -> Vec<String> {
-        let mut names: Vec<String> = nodes.iter().map(|node| self.node_name(*node)).collect();
-        names.sort();
-        names
-    }
-
-    fn group_status(&self, group: SessionGroup, metrics: &ReplicaMetrics, own: &ReplicaStatus) -> GroupStatus {
-        let moves = metrics.group.moves.iter().map(|it| MoveStatus {
-            from: it.from.map(|node| self.node_name(node)),
-            to: self.node_name(it.to),
-            stage: match it.stage {
-                consensus::MoveStage::Waiting => MoveStage::Waiting,
-                consensus::MoveStage::NoRoom => MoveStage::NoRoom,
-                consensus::MoveStage::Copying => MoveStage::Copying,
-                consensus::MoveStage::CatchingUp => MoveStage::CatchingUp,
-            },
-            bytes: it.bytes,
-            total_bytes: it.total,
-        });
-        GroupStatus {
-            group: group.index() as u8,
-            learners: self.sorted_node_names(&metrics.group.learners),
-            wanted: self.sorted_node_names(&metrics.group.wanted),
-            moves: moves.collect(),
-            server: metrics.server.map(|node| self.node_name(node)),
-            ..groups::shared_fields(own)
-        }
+fn group_status(view: &ClusterView, group: SessionGroup, metrics: &ReplicaMetrics, own: &ReplicaStatus) -> GroupStatus {
+    let moves = metrics.group.moves.iter().map(|it| MoveStatus {
+        from: it.from.map(|node| view.node_name(node)),
+        to: view.node_name(it.to),
+        stage: match it.stage {
+            consensus::MoveStage::Waiting => MoveStage::Waiting,
+            consensus::MoveStage::NoRoom => MoveStage::NoRoom,
+            consensus::MoveStage::Copying => MoveStage::Copying,
+            consensus::MoveStage::CatchingUp => MoveStage::CatchingUp,
+        },
+        bytes: it.bytes,
+        total_bytes: it.total,
+    });
+    GroupStatus {
+        group: group.index() as u8,
+        learners: view.sorted_node_names(&metrics.group.learners),
+        wanted: view.sorted_node_names(&metrics.group.wanted),
+        moves: moves.collect(),
+        server: metrics.server.map(|node| view.node_name(node)),
+        ..groups::shared_fields(own)
     }
 }
 
 impl ReplicaHost {
     /// Returns the status of the replica; `None` if the cluster has no replicated sessions and none are configured.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
-        self.status_from(&self.running.as_ref()?.0.metrics(now), now)
+        self.status_from(&self.driver.replicas()?.metrics(now), now)
     }
 
     fn status_from(&self, all: &[(SessionGroup, ReplicaMetrics)], now: Now) -> Option<ReplicaStatus> {
-        let (replicas, view) = self.running.as_ref()?;
+        let (replicas, view) = self.driver.replicas().zip(self.driver.view())?;
         let each: Vec<_> = all.iter().map(|(group, metrics)| self.seat_status(*group, metrics, view, now)).collect();
         let status = if replicas.is_divided() {
-            let groups = all.iter().zip(&each).map(|((group, metrics), own)| view.group_status(*group, metrics, own));
+            let groups = all.iter().zip(&each).map(|((group, metrics), own)| group_status(view, *group, metrics, own));
             // The groups share the files from before the division, so the sum of their journals would be too large.
             let journal_bytes = self.journal.state().capacity.journal_bytes;
             ReplicaStatus { groups: groups.collect(), journal_bytes, ..groups::combine(&each)? }
@@ -146,7 +133,7 @@ impl ReplicaHost {
             voters: view.sorted_node_names(&group.voters),
             vital_rack: view.sorted_node_names(&group.vital_rack),
             copies: view.sorted_node_names(&current.collect::<Vec<_>>()),
-            copies_wanted: members.min(self.voters) as u64,
+            copies_wanted: members.min(self.driver.settings.voters) as u64,
             is_waiting: *is_waiting,
             unheard: view.sorted_node_names(&group.unheard),
             generation: group.generation,
@@ -168,7 +155,7 @@ impl ReplicaHost {
             unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| {
                 *is_waiting || group.role == consensus::Role::Guest || (group.lag > 0 && !number.is_part())
             }),
-            import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
+            import: self.driver.import().map(|import| ImportProgress { done: import.done, total: import.total }),
             is_alone: group.is_alone && members > 1,
             // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
             // while waiting.
@@ -179,11 +166,11 @@ impl ReplicaHost {
     }
 
     pub fn update_alarms(&mut self, control: &ControlHandle, now: Now) {
-        if now.at < self.alarms.look_at && self.wake_at.is_some() {
+        if now.at < self.alarms.look_at && self.driver.wake_at.is_some() {
             return;
         }
         self.alarms.look_at = now.at + LOOK_MS;
-        let all = self.running.as_ref().map(|(replicas, _)| replicas.metrics(now)).unwrap_or_default();
+        let all = self.driver.replicas().map(|replicas| replicas.metrics(now)).unwrap_or_default();
         let status = self.status_from(&all, now);
         let faults = status.as_ref().map(|status| self.faults(status, &all)).unwrap_or_default();
         self.alarms.faults.retain(|name, _| {
@@ -219,7 +206,7 @@ impl ReplicaHost {
     /// Returns the current alarms with their messages. An alarm that affects all clients or their data must be listed in
     /// `problems.rs`.
     fn faults(&self, status: &ReplicaStatus, all: &[(SessionGroup, ReplicaMetrics)]) -> Vec<(&'static str, String)> {
-        let Some((replicas, view)) = &self.running else { return Vec::new() };
+        let Some((replicas, view)) = self.driver.replicas().zip(self.driver.view()) else { return Vec::new() };
         let reports = || all.iter().map(|(_, metrics)| &metrics.group);
         let crowded = all.iter().flat_map(|(_, metrics)| metrics.crowded.1.iter().cloned()).collect();
         let unrouted = all.iter().filter(|(group, metrics)| group.is_part() && !metrics.has_routes);
@@ -280,7 +267,7 @@ impl ReplicaHost {
         if status.has_quorum || has_no_copy || status.groups.iter().any(|group| group.has_quorum) {
             return None;
         }
-        let hint = match (status.voters.len(), self.alone_after) {
+        let hint = match (status.voters.len(), self.driver.settings.alone_after) {
             (2, None) if !is_divided => ". With mqtt.session_alone_after, one of two nodes goes on by itself",
             _ => "",
         };
@@ -331,7 +318,7 @@ impl ReplicaHost {
                 control.activate_alarm(DIVERGED, json!({}), of_group(message));
             }
             Event::Alone { without } => {
-                let without = self.running.as_ref().map(|(_, view)| view.node_name(without)).unwrap_or_default();
+                let without = self.driver.view().map(|view| view.node_name(without)).unwrap_or_default();
                 tracing::warn!(without, "this node goes on with the replicated sessions alone");
             }
             Event::Merged => tracing::warn!(
@@ -360,7 +347,7 @@ impl ReplicaHost {
                 control.update_alarm(DAMAGED, json!({}), message);
             }
             Event::Recovered { gone, is_empty } => {
-                let gone = self.running.as_ref().map(|(_, view)| view.sorted_node_names(&gone)).unwrap_or_default();
+                let gone = self.driver.view().map(|view| view.sorted_node_names(&gone)).unwrap_or_default();
                 if let Some(group) = group {
                     let (details, message) = self.alarms.recovered.add(group as u8, gone, is_empty);
                     tracing::warn!(group, is_empty, "a session group goes on without most of its copies");

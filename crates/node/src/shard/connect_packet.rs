@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use auth::{ClientProfile, Decision, Denial, LoginRequest, SlowCheck, Sources};
+use broker::ConnInfo;
 use broker::access::AclSubject;
-use broker::{ConnInfo, Pressure};
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
 use mqtt::{Reason, Version, frame_for_version};
@@ -98,9 +98,7 @@ pub fn admit_client(
     if let Some(reason) = shared.service.read().refusal_reason() {
         return Err(reason);
     }
-    // Under memory pressure, refuse only clean starts here. A client that resumes its session may drain its queue and so
-    // free memory; the broker decides about such a client.
-    if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
+    if control::memory::refuses_connect(shared.memory.pressure(), connect.clean_start) {
         return Err(Reason::ServerBusy);
     }
     if listener.zone.needs_username && connect.username.is_none_or(str::is_empty) {

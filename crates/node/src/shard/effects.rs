@@ -140,10 +140,7 @@ impl ShardEffects {
         is_spared: impl FnOnce() -> bool,
     ) -> bool {
         let (is_acknowledged, is_retained) = (publish.flags & 6 != 0, publish.flags & 1 != 0);
-        if version != Version::V5
-            && is_acknowledged
-            && self.shared.memory.pressure() >= Pressure::Refuse
-            && !is_spared()
+        if control::memory::pauses_publisher(|| self.shared.memory.pressure(), version, is_acknowledged) && !is_spared()
         {
             self.traffic.paused += 1;
             return true;

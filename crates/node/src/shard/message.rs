@@ -34,7 +34,7 @@ use super::reviews::ReviewId;
 use super::traffic::Traffic;
 use super::view::ShardView;
 use crate::listener::Listener;
-use crate::replica::message::{ReplicaMessage, Routes};
+use crate::replica::{OpenedParts, ReplicaMessage, Routes};
 use crate::status::{Denials, ReplicaStatus, StoredSessions};
 
 /// Returns the home shard of a client id.
@@ -114,6 +114,8 @@ pub enum ShardMessage {
     ChangesStored(u64),
     /// A message for the session replica, which shard 0 drives.
     Replica(ReplicaMessage),
+    /// The journals that a division has made, and the number of wipes before it began.
+    JournalsDivided(Box<OpenedParts>, u64),
     /// The session replica has finished a processing step on its own thread, and can return to shard 0.
     ReplicaTurnEnded,
     /// Notifications from the session replica to this shard.
@@ -402,6 +404,12 @@ pub enum ShardNotification {
     LaneLost { peer: Destination },
     /// The answer to [`ShardMessage::AwaitFlush`].
     LanesFlushed(u64),
+}
+
+impl From<ReplicaMessage> for ShardMessage {
+    fn from(message: ReplicaMessage) -> ShardMessage {
+        ShardMessage::Replica(message)
+    }
 }
 
 impl From<ShardCommand> for ShardMessage {

@@ -108,8 +108,7 @@ pub struct SharedNodeState {
 impl SharedNodeState {
     /// Returns whether the node accepts a session of this size that a peer offers.
     pub(crate) fn accepts_offered_session(&self, bytes: u64) -> bool {
-        // Count the size twice, because the session and its handoff message are in memory at the same time.
-        self.memory.has_capacity_for(bytes.saturating_mul(2))
+        self.memory.budget().accepts_offer(bytes)
             && self.service.read().is_serving()
             && !self.is_closed.load(Ordering::Acquire)
             && !(self.stores_sessions && self.disk.is_stuck())

@@ -84,7 +84,7 @@ use super::renewal::SettingsRollout;
 use super::ring::Ring;
 use super::wake_timer::WakeTimer;
 use crate::listener::Listener;
-use crate::replica::ReplicaHost;
+use crate::replica::{ReplicaHost, ReplicaMessage};
 use acl::BackendAclClient;
 use pending_conns::PendingConns;
 use replicating::{REPLICA_ROUTES, ReplicaThreadState, needs_replica};
@@ -262,7 +262,7 @@ impl Worker {
         let sweep = self.needs_sweep().then_some(self.last_sweep.0 + SWEEP_MS);
         let sends = self.effects.send_due_at().map(|at| at.0);
         let resumes = self.read_pauses.peek().map(|Reverse((until, _))| until.0);
-        let replica = self.host.as_ref().and_then(|host| host.wake_at);
+        let replica = self.host.as_ref().and_then(|host| host.driver.wake_at);
         // Avoid `flatten` over an array of these deadlines: if LLVM vectorises it, it takes 1,300 instructions per
         // iteration.
         let earlier = |a: u64, b: Option<u64>| b.map_or(a, |b| a.min(b));

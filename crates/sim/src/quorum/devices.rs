@@ -507,7 +507,7 @@ impl Run<'_> {
         self.history.counts.refusals += 1;
         let is_own_fault = device.abandoned.is_recent(now)
             || (device.role == Role::Feeder && self.plan.queue_limit.overflow == OverflowPolicy::Refuse)
-            || (device.role == Role::Broadcaster && self.plan.replication.memory_max.is_some());
+            || (device.role == Role::Broadcaster && self.plan.memory_max.is_some());
         let is_for_large_queue = self.is_for_large_queue(messages);
         let refusal = Refusal { client: &device.client.id, host, is_own_fault, is_for_large_queue, what };
         self.troubles.update(self.world, false);

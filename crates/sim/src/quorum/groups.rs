@@ -6,7 +6,6 @@ use rand::RngExt;
 use super::check::{placement, sharing};
 use super::plan::Layout;
 use super::{Phase, Run, Timer, WATCH_MS};
-use crate::replicated::Replication;
 
 /// Messages for the workers in each step of [`Run::check_sharing`]. Half of them are more than two inflight windows.
 const JOBS: u64 = 24;
@@ -36,7 +35,7 @@ impl Run<'_> {
 
     /// Adds memory if a node has too little for a further replica.
     pub(super) fn make_room_for_replicas(&mut self) {
-        if self.plan.replication.memory_max.is_none() || self.world.now % ROOM_MS >= WATCH_MS {
+        if self.plan.memory_max.is_none() || self.world.now % ROOM_MS >= WATCH_MS {
             return;
         }
         let lacks_room = |host: usize| {
@@ -51,10 +50,8 @@ impl Run<'_> {
     /// The operator gives all nodes half as much memory again.
     fn add_memory(&mut self) {
         self.troubles.update(self.world, false);
-        let grow = |settings: &mut Replication| settings.memory_max = settings.memory_max.map(|max| max + max / 2);
         for host in &mut self.world.hosts {
-            host.replication.iter_mut().for_each(grow);
-            host.replicated_mut().into_iter().for_each(|own| grow(&mut own.settings));
+            host.memory.limit = host.memory.limit.map(|max| max + max / 2);
         }
     }
 

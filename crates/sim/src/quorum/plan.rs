@@ -10,6 +10,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::history::Audience;
+use crate::memory::Memory;
 use crate::process::Host;
 use crate::replicated::Replication;
 use crate::seeds::{
@@ -24,7 +25,7 @@ pub(super) const SKEW: u64 = 300_000;
 const CROWD: usize = 40;
 const CROWD_ITEM_MICROS: u64 = 2_500;
 const CROWD_SLICE: u64 = 8;
-const CROWD_MEMORY_BYTES: u64 = 50_000;
+const CROWD_MEMORY_BYTES: u64 = 100_000;
 /// The numbers of hosts. Nine hosts cost ten times as much as three, so they are rare.
 const FEW_HOSTS: [usize; 8] = [1, 2, 3, 3, 3, 3, 4, 5];
 const MANY_HOSTS: [usize; 16] = [1, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6, 6, 6, 7, 9];
@@ -104,7 +105,7 @@ pub(super) struct QueueLimit {
 pub(super) struct Plan {
     pub layout: Layout,
     pub hosts: usize,
-    /// The hosts take turns with so many racks. With 0 the id of each node decides.
+    /// The hosts take turns with so many racks. With 0 each host draws its rack.
     pub racks: usize,
     /// The end of each client id, so that the clients are in other groups in each run.
     pub id_suffix: String,
@@ -117,6 +118,7 @@ pub(super) struct Plan {
     /// The limit of the one queue that has one.
     pub queue_limit: QueueLimit,
     pub crowd: usize,
+    pub memory_max: Option<u64>,
     /// See the ranges of the seeds.
     pub has_bursts: bool,
     pub has_stories: bool,
@@ -148,18 +150,15 @@ impl Plan {
             false => (Some(Duration::from_millis(rng.random_range(1_000..3_000))), rng.random_range(500..2_500)),
         };
         let replication = Replication {
-            durability: SessionDurability::Quorum,
-            rules: Sessions::RULES,
             alone_after: is_pair.then_some(alone_after),
             autoclean: rng.random_ratio(1, 4).then_some(Duration::from_secs(6)),
             // A short outage of the sink fills the buffer in a third of the runs.
             buffer_bytes_max: has_sink.then_some(if seed.is_multiple_of(3) { 4_000 } else { u64::MAX }),
-            memory_max: (has_crowd && rng.random()).then_some(CROWD_MEMORY_BYTES),
             item_micros: if has_crowd { CROWD_ITEM_MICROS } else { 1 },
             // Short slices interrupt most entries.
             slice: if has_crowd { CROWD_SLICE } else { [Sessions::SLICE, 24][seed as usize % 2] },
             wants_division: layout == Layout::Divided,
-            rack: None,
+            ..Replication::shipped()
         };
         let all = [&FAULTS[..], if is_small { &[] } else { &CLUSTER_FAULTS }].concat();
         let any = all[rng.random_range(0..all.len())];
@@ -188,6 +187,7 @@ impl Plan {
             quorum_wait,
             queue_limit: QueueLimit { len: rng.random_range(5..30), overflow },
             crowd: if has_crowd { CROWD } else { 0 },
+            memory_max: (has_crowd && rng.random()).then_some(CROWD_MEMORY_BYTES),
             has_bursts: seed >= QUORUM_BURSTS,
             has_stories,
             is_pair,
@@ -198,11 +198,17 @@ impl Plan {
     }
 
     pub fn host(&self, n: usize, rng: &mut StdRng) -> Host {
+        let any_rack = [None, Some("a"), Some("a"), Some("b")][rng.random_range(0..4)];
         Host {
             replication: Some(Replication {
-                rack: n.checked_rem(self.racks).map(|rack| RACKS[rack]),
+                rack: n.checked_rem(self.racks).map(|rack| RACKS[rack]).or(any_rack),
+                // Short logs make many checkpoints and snapshots.
+                log_bytes: [2_000, 20_000, 1 << 20][rng.random_range(0..3)],
+                move_rate: rng.random_ratio(1, 3).then_some(50_000),
+                lends_always: rng.random_ratio(1, 4),
                 ..self.replication
             }),
+            memory: Memory { limit: self.memory_max, ..Memory::default() },
             sync_ms: (1, [2, 2, 10, 40][rng.random_range(0..4)]),
             ..Host::new(&format!("n{n}@h"), SKEW + rng.random_range(0..3))
         }
@@ -219,8 +225,8 @@ impl Plan {
     /// `audience` is that of a subscriber.
     pub fn zone(&self, session_durability: SessionDurability, audience: Option<Audience>) -> Arc<Zone> {
         let limit = (audience == Some(Audience::Limited)).then_some(self.queue_limit);
-        let keeps_all = (self.has_stories || self.replication.memory_max.is_some())
-            && !audience.is_some_and(|it| self.drops_in_shortage(it));
+        let keeps_all =
+            (self.has_stories || self.memory_max.is_some()) && !audience.is_some_and(|it| self.drops_in_shortage(it));
         let overflow = if keeps_all { OverflowPolicy::Refuse } else { OverflowPolicy::DropOldest };
         Arc::new(Zone {
             session_durability,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use broker::SessionDurability;
 use broker::replica::{SessionGroup, Sessions};
 use cluster::{Command, NodeName};
-use consensus::{Capacity, FORMAT_2_RULES};
+use consensus::FORMAT_2_RULES;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
@@ -177,12 +177,12 @@ impl Run<'_> {
         self.run_for(NOTICE_MS);
         let (before, all) = (self.history.counts.dismissed, 0..self.plan.hosts);
         // Nodes that are short of disk keep less log for others, so this one may need a snapshot. It has missed the frames.
-        self.set_capacity(all.clone(), Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() });
+        self.set_capacity(all.clone(), (None, Some(10)));
         self.world.hosts[n].frame_loss = 1.0;
         self.world.pause(n, 500);
         self.run_for(500);
         self.world.hosts[n].frame_loss = 0.0;
-        self.set_capacity(all, Capacity::default());
+        self.set_capacity(all, (None, None));
         self.run_for(NOTICE_MS);
         assert_eq!(self.history.counts.dismissed, before, "a short stall disconnects nobody");
     }
@@ -192,11 +192,8 @@ impl Run<'_> {
         self.run_until("a message waits", |run| {
             run.seats(n).any(|(group, _)| run.metrics(n, group).is_some_and(|metrics| metrics.queued > 0))
         });
-        let short = [
-            Capacity { backlog_max: Some(0), memory_free: 0, ..Capacity::default() },
-            Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() },
-        ];
-        for capacity in [short[self.world.rng.random_range(0..2)], Capacity::default()] {
+        let short = [(Some((0, 0)), None), (None, Some(10))];
+        for capacity in [short[self.world.rng.random_range(0..2)], (None, None)] {
             self.set_capacity(n..n + 1, capacity);
             self.run_for(NOTICE_MS);
             // A replica may be on its way to another node, or hand over its leadership, at any moment.
@@ -208,12 +205,11 @@ impl Run<'_> {
         }
     }
 
-    fn set_capacity(&mut self, hosts: Range<usize>, capacity: Capacity) {
+    fn set_capacity(&mut self, hosts: Range<usize>, (backlog_limit, disk_size): (Option<(u64, u64)>, Option<u64>)) {
         self.troubles.shortage.note(self.world.now);
-        self.world.hosts[hosts]
-            .iter_mut()
-            .filter_map(|host| host.replicated_mut())
-            .for_each(|own| own.capacity = capacity);
+        for host in &mut self.world.hosts[hosts] {
+            (host.backlog_limit, host.disk_space.size) = (backlog_limit, disk_size);
+        }
     }
 
     /// Changes the settings of the next process of a host.

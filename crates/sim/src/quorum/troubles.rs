@@ -100,14 +100,14 @@ impl Troubles {
                 || host.disk.journals.busy_until > now + STUCK_MS
                 || is_held_up;
             self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
-            let is_short = own.is_some_and(|own| own.is_memory_short());
-            self.had_backlog |= own.is_some_and(|own| own.was_memory_short());
+            let is_short = host.process.as_ref().is_some_and(|it| it.memory.budget().limits_queues());
+            self.had_backlog |= host.process.as_ref().is_some_and(|it| it.memory.was_short());
             let is_in_memory =
                 host.replication.iter().chain(own.map(|own| &own.settings)).any(|settings| !settings.is_quorum());
             let seen = [
                 (self.is_impaired[n], &mut self.hosts[n]),
                 (host.sync_ms.1 >= SLOW_SYNC_MS, &mut self.slow_disk),
-                (own.is_some_and(|own| own.busy_until >= now + STALL_MS), &mut self.broadcast),
+                (own.is_some_and(|own| own.turn_ends_at >= now + STALL_MS), &mut self.broadcast),
                 (is_short, &mut self.backlog),
                 (is_in_memory, &mut self.memory_mode),
             ];

@@ -151,6 +151,13 @@ impl World {
         let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else { unreachable!("the CONNECT is valid") };
         let (id, zone, info) = (connect.client_id, stream.zone.clone(), stream.info.take());
         let Some((process, now)) = self.process(host) else { return };
+        if control::memory::refuses_connect(process.memory.budget().pressure(), connect.clean_start) {
+            let mut out = OutputBuffer::default();
+            mqtt::session::refuse_connect(&connect, mqtt::Reason::ServerBusy, &mut out);
+            // No process reads from the connection any more.
+            self.client_streams.entry(attempt).and_modify(|stream| stream.run = 0);
+            return self.node_sends(attempt, out.take_bytes(), Some(ConnectionEndCause::Overload));
+        }
         let shard = process.home_shard(id);
         let conn = process.workers[shard].io.add_socket(Socket {
             attempt,
@@ -198,7 +205,10 @@ impl World {
                 return any;
             };
             let packet = Packet::decode(version, &frame).expect("clients send valid packets");
-            if !socket.flow.passes(&packet) || self.awaits_buffer(host, shard, conn, &packet) {
+            if !socket.flow.passes(&packet)
+                || self.awaits_memory(host, shard, conn, &packet)
+                || self.awaits_buffer(host, shard, conn, &packet)
+            {
                 self.keep_input(host, shard, conn, &input);
                 return any;
             }

@@ -1,26 +1,34 @@
 //! The disk work of a node's replicas: the effects of each group, the division, and imports.
 
-use broker::replica::{DivisionJob, LayoutChange, SessionGroup};
-use consensus::Effect;
+use std::io;
+use std::ops::Range;
+
+use broker::replica::{DivergedState, LayoutChange, SessionGroup};
+use consensus::{Bytes, CheckpointStep, Effect, JournalRead};
+use control::Reply;
+use control::replica::{ImportDriver, ReplicaMessage, import_journals};
 use rand::RngExt;
 
-use super::{Event, Report, World};
+use super::{Event, Handle, World};
 use crate::journal::Journal;
 use crate::process::{Host, Process};
-use crate::replicated::ReplicaInput;
+use crate::replicated::{DiskJob, ReplicaInput};
 
 /// Longest times for which a node writes and reads the journals of the parts, in milliseconds.
 const WRITE_PARTS_MS: u64 = 400;
 const READ_PARTS_MS: u64 = 100;
 
 impl World {
-    pub(super) fn replica_effect(&mut self, host: usize, group: SessionGroup, effect: Effect) {
-        let Host { disk, run, sync_ms: (fastest, slowest), frame_loss, .. } = &mut self.hosts[host];
-        let (journals, run, now) = (&mut disk.journals, *run, self.now);
-        let is_local = !matches!(effect, Effect::Send(..) | Effect::Event(_));
-        assert!(!is_local || journals.groups().contains(group), "group {group} has no journal for {effect:?}");
-        let (at, input) = match effect {
-            Effect::Send(to, frame) => return self.send_replica_frame(host, to, &frame),
+    pub(super) fn journal_effect(&mut self, host: usize, group: SessionGroup, effect: Effect) {
+        // A wipe waits for the division, and then clears its journals.
+        if group.is_part() {
+            self.write_parts(host);
+        }
+        let Host { disk, frame_loss, .. } = &mut self.hosts[host];
+        let journals = &mut disk.journals;
+        assert!(journals.groups().contains(group), "group {group} has no journal for {effect:?}");
+        let job = match effect {
+            Effect::Send(..) | Effect::Event(_) => unreachable!("the driver passes on only effects for the disk"),
             Effect::Append(address, record) => return journals[group].append(address, &record),
             Effect::Repair(address, bytes) => return journals[group].repair(address, &bytes),
             Effect::SetAside(fork) => {
@@ -31,70 +39,126 @@ impl World {
                 journals[group] = Journal::default();
                 return self.log(|| format!("n{host} g{group}: clears its journal"));
             }
-            Effect::Event(event) => {
-                self.log(|| format!("n{host} g{group}: {event:?}"));
-                return self.reports.push_back(Report::Group { host, event });
-            }
-            Effect::Sync(address) => {
-                journals.busy_until = journals.busy_until.max(now + self.rng.random_range(*fastest..=*slowest));
-                (journals.busy_until, ReplicaInput::Synced(group, address))
-            }
-            Effect::Read(ticket, read) => {
-                (now + self.rng.random_range(1..=(*slowest).min(40)), ReplicaInput::Read(group, ticket, read))
-            }
+            Effect::Sync(address) => DiskJob::Sync(group, address),
+            Effect::Read(ticket, read) => DiskJob::Read(group, ticket, read),
             Effect::Checkpoint(ticket, step) => {
+                let is_end = matches!(step, CheckpointStep::End { .. });
                 let is_done = !self.rng.random_bool(frame_loss.min(0.5));
                 if is_done {
                     journals[group].write_checkpoint(step);
                 }
-                let at = journals.busy_until.max(now + self.rng.random_range(1..=(*slowest).min(40)));
-                (at, ReplicaInput::CheckpointWritten(group, ticket, is_done))
+                DiskJob::Checkpoint { group, ticket, is_done, is_end }
             }
         };
-        self.push(at, Event::ToReplica { host, run, input });
+        self.begin_disk_job(host, job);
     }
 
     pub(super) fn change_layout(&mut self, host: usize, change: LayoutChange) {
-        let Host { disk, run, sync_ms: (_, slowest), .. } = &mut self.hosts[host];
-        let LayoutChange::Divide(job) = change else { return disk.journals.unite() };
-        let at = disk.journals.busy_until.max(self.now + *slowest) + self.rng.random_range(1..WRITE_PARTS_MS);
-        let run = *run;
-        self.push(at, Event::ToReplica { host, run, input: ReplicaInput::PartsWritten(job) });
+        let LayoutChange::Divide(job) = change else { return self.hosts[host].disk.journals.unite() };
+        let Some(own) = self.hosts[host].replicated_mut() else { return };
+        own.division = Some(job);
+        self.begin_disk_job(host, DiskJob::WriteParts);
     }
 
-    pub(super) fn show_parts(&mut self, host: usize, job: &DivisionJob) {
+    /// Voids the jobs of the replicas that are gone, and replies after a sync.
+    pub(super) fn finish_wipe_of_journals(&mut self, host: usize, reply: Reply<()>) {
+        self.hosts[host].replicated_mut().into_iter().for_each(|own| own.wipes += 1);
+        self.begin_disk_job(host, DiskJob::Wipe(reply));
+    }
+
+    fn begin_disk_job(&mut self, host: usize, job: DiskJob) {
+        let Host { sync_ms: (fastest, slowest), run, .. } = self.hosts[host];
+        let (now, busy_until) = (self.now, self.hosts[host].disk.journals.busy_until);
+        let at = match job {
+            DiskJob::Read(..) => now + self.draw_ms(1..=slowest.clamp(1, 40)),
+            DiskJob::Checkpoint { is_end: false, .. } => busy_until.max(now + self.draw_ms(1..=slowest.clamp(1, 40))),
+            DiskJob::WriteParts => busy_until.max(now + slowest) + self.draw_ms(1..=WRITE_PARTS_MS),
+            DiskJob::ReadParts => now + self.draw_ms(1..=READ_PARTS_MS),
+            _ => busy_until.max(now + self.rng.random_range(fastest..=slowest)),
+        };
+        if matches!(job, DiskJob::Sync(..)) {
+            self.hosts[host].disk.journals.busy_until = at;
+        }
+        let wipes = self.hosts[host].replicated().map_or(0, |own| own.wipes);
+        self.push(at, Event::ToReplica { host, run, input: ReplicaInput::Disk(job, wipes) });
+    }
+
+    /// Returns the answer for the replica.
+    pub(super) fn finish_disk_job(&mut self, host: usize, job: DiskJob, wipes: u64) -> Option<ReplicaMessage> {
+        self.hosts[host].replicated().filter(|own| own.wipes == wipes)?;
+        let journals = &mut self.hosts[host].disk.journals;
+        Some(match job {
+            DiskJob::Sync(group, address) => {
+                journals[group].sync(address);
+                ReplicaMessage::Synced(group, address)
+            }
+            DiskJob::Read(group, ticket, read) => ReplicaMessage::WasRead(group, ticket, journals[group].read(&read)),
+            DiskJob::Checkpoint { group, ticket, is_done, .. } => {
+                ReplicaMessage::CheckpointWritten(group, ticket, is_done)
+            }
+            DiskJob::ReadParts => ReplicaMessage::Divided(journals.recover_parts(self.shards, self.rng.random())),
+            DiskJob::WriteParts => {
+                self.write_parts(host);
+                return None;
+            }
+            DiskJob::Wipe(reply) => {
+                _ = reply.send(());
+                return None;
+            }
+        })
+    }
+
+    fn write_parts(&mut self, host: usize) {
+        let Some(job) = self.hosts[host].replicated_mut().and_then(|own| own.division.take()) else { return };
         self.log(|| format!("n{host} has written its parts, with the journal of the whole: {}", job.keeps_journal()));
-        self.hosts[host].disk.journals.divide(job);
-        let at = self.now + self.rng.random_range(1..READ_PARTS_MS);
-        self.push(at, Event::ToReplica { host, run: self.hosts[host].run, input: ReplicaInput::PartsRead });
+        self.hosts[host].disk.journals.divide(&job);
+        self.begin_disk_job(host, DiskJob::ReadParts);
     }
 
-    /// Proposes all of the oldest journal that was set aside, and removes it when all is applied.
-    pub(super) fn continue_import(&mut self, host: usize, imported: usize) {
-        let now = self.log_clock(host);
-        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host] else {
-            return;
-        };
-        own.importing -= imported;
-        let Some((oldest, fork)) = disk.journals.set_aside.first().filter(|_| own.importing == 0) else { return };
-        if imported > 0 {
-            disk.journals.set_aside.remove(0);
-            return self.log(|| format!("n{host} has imported a journal"));
+    /// Starts the import of the journals that were set aside, unless it runs.
+    pub(super) fn start_importer(&mut self, host: usize) {
+        if let Host { process: Some(Process { replicated: Some(own), tasks, .. }), disk, .. } = &mut self.hosts[host]
+            && !disk.journals.set_aside.is_empty()
+            && !std::mem::replace(&mut own.is_importing, true)
+        {
+            let handle = tasks.handle.clone();
+            tasks.handle.spawn(async move {
+                import_journals(&handle).await;
+                handle.call(|world, host| world.hosts[host].replicated_mut().map(|own| own.is_importing = false)).await;
+            });
         }
-        let Some(replicas) = own.replicas.as_mut().filter(|replicas| replicas.may_import()) else { return };
-        let (journal, state) = own.prepared_import.take().unwrap_or_else(|| {
-            let mut journal = oldest.clone();
-            let state = journal.diverged_since(*fork);
-            (journal, state)
-        });
-        // The next turn asks another node for its queues.
-        let Some(known) = replicas.surviving_queues(&state.scope(), now) else {
-            return own.prepared_import = Some((journal, state));
+    }
+}
+
+impl ImportDriver for Handle {
+    type Journal = Journal;
+
+    async fn has_journals(&self) -> bool {
+        self.call(|world, host| !world.hosts[host].disk.journals.set_aside.is_empty()).await
+    }
+
+    async fn open_oldest(&self) -> io::Result<(Journal, DivergedState, bool)> {
+        let (mut journal, fork) = self.call(|world, host| world.hosts[host].disk.journals.set_aside[0].clone()).await;
+        let (state, has_gaps) = journal.diverged_since(fork);
+        Ok((journal, state, has_gaps))
+    }
+
+    fn read_blobs(&self, journal: &Journal, ranges: Vec<Range<u64>>) -> io::Result<Vec<Bytes>> {
+        Ok(journal.read(&JournalRead::Bytes(ranges)))
+    }
+
+    /// The simulated disk keeps all imported journals.
+    fn back_up_journal(&self, _: &Journal) -> io::Result<()> {
+        Ok(())
+    }
+
+    async fn remove_journal(&self, _: Journal) -> io::Result<()> {
+        let remove = |world: &mut World, host: usize| {
+            let journals = &mut world.hosts[host].disk.journals;
+            journals.imported.push(journals.set_aside.remove(0));
+            world.log(|| format!("n{host} has imported a journal"));
         };
-        for proposal in journal.import(state, known).into_iter().chain([Vec::new()]) {
-            replicas.import(proposal);
-            own.importing += 1;
-        }
-        own.turn_at = Some(0);
+        self.call(remove).await;
+        Ok(())
     }
 }

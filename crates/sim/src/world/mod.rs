@@ -8,6 +8,7 @@ mod exclusive;
 mod holds;
 mod hosts;
 mod journals;
+mod memory;
 mod node;
 mod replica;
 mod report;
@@ -369,6 +370,7 @@ impl World {
         self.hosts[host].paused_until = 0;
         self.oracle.node_lost(host, self.now, false);
         if loses_power {
+            self.hosts[host].boot += 1;
             let disk = &mut self.hosts[host].disk;
             disk.journals.lose_power(&mut self.rng);
             disk.delayed.lose_power(self.now);

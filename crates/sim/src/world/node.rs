@@ -95,6 +95,7 @@ impl World {
             }
             any |= self.flush_shards(host);
             any |= self.replicate(host);
+            self.watch_memory(host);
             any |= self.poll_tasks(host);
             if !any {
                 break;

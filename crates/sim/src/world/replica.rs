@@ -1,16 +1,23 @@
 //! Shard 0 drives the replica of its node: between the shards, the members that control sees, the data lanes and the journal.
 
-use broker::replica::{BufferAnswer, Replicas, ReplicasOutput, member_states};
+use broker::replica::{BufferAnswer, Replicas, SessionGroup, member_states};
+use broker::routing::routes::Destination;
 use cluster::{LinkState, WipeReason};
-use consensus::{Fork, NodeKey};
+use consensus::{Capacity, Fork, NodeKey, Uptime};
+use control::Reply;
+use control::replica::{AskReplica, ClusterView, JournalState, OtherNode, ReplicaEffect, ReplicaMessage, Resources};
+use futures_channel::oneshot;
 use pipeline::Time;
 use rand::RngExt;
+use rand::rngs::StdRng;
 
-use super::{Event, Report, World};
+use super::{Event, Handle, Report, World};
 use crate::control::{RETAINED, ShardMessage, TracedNotices};
 use crate::delayed::{self, DelayedStore, DelayedTasks};
+use crate::journals::{DiskSpace, Journals};
+use crate::memory::MemoryGauge;
 use crate::process::{Host, Process, Worker};
-use crate::replicated::{ReplicaInput, View};
+use crate::replicated::{ReplicaInput, Replicated};
 use crate::shard_io::{REPLICA, ShardEffects};
 use crate::sink_task::{SinkInput, SinkOutput};
 
@@ -18,6 +25,44 @@ use crate::sink_task::{SinkInput, SinkOutput};
 const CONNECT_MS: u64 = 2_000;
 /// The thread of the sinks, among the threads of a node.
 const SINKS: usize = usize::MAX - 1;
+
+impl AskReplica for Handle {
+    fn tell_replica(&self, message: ReplicaMessage) {
+        self.tell_shard(0, |world, host| world.replica_message(host, message));
+    }
+}
+
+/// The measurements of a host.
+struct Gauges<'a> {
+    journals: &'a Journals,
+    space: DiskSpace,
+    memory: &'a MemoryGauge,
+    /// [`Host::backlog_limit`], and the size of the backlog.
+    backlog: Option<((u64, u64), u64)>,
+    may_found: bool,
+    uptime: Uptime,
+    rng: &'a mut StdRng,
+}
+
+impl Resources for Gauges<'_> {
+    fn capacity(&self) -> Capacity {
+        let disk = self.journals.capacity(self.space);
+        let Some(((max, memory_reserve), used)) = self.backlog else { return self.memory.budget().capacity(disk) };
+        Capacity { backlog_max: Some(max), memory_free: (2 * max).saturating_sub(used), memory_reserve, ..disk }
+    }
+
+    fn journals(&self) -> [JournalState; SessionGroup::PARTS + 1] {
+        self.journals.states()
+    }
+
+    fn may_found(&self) -> bool {
+        self.may_found
+    }
+
+    fn seed_and_uptime(&mut self) -> (u64, Uptime) {
+        (self.rng.random(), self.uptime)
+    }
+}
 
 impl World {
     /// Returns the clocks of a host, as a replica takes them.
@@ -47,16 +92,18 @@ impl World {
         }
         self.update_view(host);
         let mut any = self.serve_shards(host);
+        self.start_importer(host);
         let now = self.log_clock(host);
-        let Some(own) = self.hosts[host].replicated_mut().filter(|own| own.busy_until <= now.at) else {
-            return any;
-        };
-        if let Some(output) = own.output.take() {
-            self.carry_out(host, output);
-            return true;
-        }
-        if !own.frames.is_empty() || own.turn_at.is_some_and(|at| at <= now.at) {
-            own.turn(now);
+        let Some((own, gauges)) = self.with_gauges(host).filter(|(own, _)| own.turn.is_none()) else { return any };
+        let frames = std::mem::take(&mut own.frames);
+        if own.driver.prepare_turn(&frames, &own.selection, now, &gauges) {
+            let (is_lent, ends_at) = (own.begin_turn(frames, now), own.turn_ends_at);
+            if is_lent || ends_at > now.at {
+                let at = ends_at + self.draw_ms(0..=u64::from(is_lent));
+                self.push(at, Event::ToReplica { host, run: self.hosts[host].run, input: ReplicaInput::TurnEnded });
+            } else {
+                self.finish_turn(host);
+            }
             return true;
         }
         any |= self.step_delayed(host);
@@ -66,7 +113,7 @@ impl World {
 
     /// Control tells the replica how the other nodes stand.
     fn update_view(&mut self, host: usize) {
-        let Some(Process { node, replicated: Some(own), .. }) = &mut self.hosts[host].process else { return };
+        let Some(Process { node, control, replicated: Some(own), .. }) = &mut self.hosts[host].process else { return };
         // A node that joins must not take itself for a cluster of one.
         if node.awaits_map(RETAINED) {
             return own.told = None;
@@ -74,16 +121,28 @@ impl World {
         if !std::mem::take(&mut own.members_may_differ) && own.told.is_some() {
             return;
         }
-        let (identity, others) = (node.identity(), member_states(node).map(|(member, standing)| (member.id, standing)));
-        let view = View { own: identity.id, incarnation: identity.incarnation, others: others.collect() };
+        let others = member_states(node).map(|(member, standing)| OtherNode {
+            key: NodeKey::from_uuid(member.id.0),
+            name: member.name.to_string(),
+            standing,
+            destination: (control.serving.contains_key(&member.id) || control.slots.contains_key(&member.id))
+                .then(|| Destination::peer(control.slot(member.id))),
+        });
+        let cluster::Identity { id, name, incarnation, .. } = node.identity();
+        let view = ClusterView {
+            own: NodeKey::from_uuid(id.0),
+            name: name.to_string(),
+            incarnation,
+            others: others.collect(),
+        };
         if own.told.replace(view.clone()).as_ref() != Some(&view) {
-            self.tell_replica(host, self.shards, ReplicaInput::View(view));
+            self.tell_replica(host, self.shards, ReplicaMessage::View(Box::new(view)));
         }
     }
 
     /// Takes the requests of the shards, and lets them open some of the sessions that the Raft log has attached.
     fn serve_shards(&mut self, host: usize) -> bool {
-        let (mut any, now, log_now) = (false, self.clock(host), self.log_clock(host));
+        let (mut any, now) = (false, self.clock(host));
         for shard in 0..self.shards {
             let Some(process) = &mut self.hosts[host].process else { break };
             if process.busy_until(shard) > now.at {
@@ -94,91 +153,124 @@ impl World {
             }
             let batches = std::iter::from_fn(|| process.workers[shard].shard.take_batch(mqtt::Now(now.at)));
             for batch in batches.collect::<Vec<_>>() {
-                match self.hosts[host].replicated_mut() {
-                    Some(own) if shard == 0 => own.submit(batch, log_now),
-                    _ => self.tell_replica(host, shard, ReplicaInput::Batch(batch)),
+                match shard {
+                    0 => self.replica_message(host, ReplicaMessage::Batch(batch)),
+                    _ => self.tell_replica(host, shard, ReplicaMessage::Batch(batch)),
                 }
             }
         }
         any
     }
 
-    fn tell_replica(&mut self, host: usize, from: usize, input: ReplicaInput) {
+    fn with_gauges(&mut self, host: usize) -> Option<(&mut Replicated, Gauges<'_>)> {
+        let Host { process, disk, disk_space, backlog_limit, boot, .. } = &mut self.hosts[host];
+        let Process { replicated: Some(own), memory, .. } = process.as_mut()? else { return None };
+        let gauges = Gauges {
+            journals: &disk.journals,
+            space: *disk_space,
+            memory,
+            backlog: backlog_limit.and_then(|limit| Some((limit, own.replicas()?.size().backlog))),
+            may_found: own.may_found,
+            uptime: Uptime { boot: *boot, ms: self.now },
+            rng: &mut self.rng,
+        };
+        Some((own, gauges))
+    }
+
+    /// Sends a message from another thread of a node to its replica.
+    pub fn tell_replica(&mut self, host: usize, from: usize, message: ReplicaMessage) {
         let at = self.queue_time(host, from, 0);
-        self.push(at, Event::ToReplica { host, run: self.hosts[host].run, input });
+        self.push(at, Event::ToReplica { host, run: self.hosts[host].run, input: ReplicaInput::Message(message) });
+    }
+
+    /// Sends a query of an operator to the replica of a node. The answer comes as the world goes on.
+    pub fn ask_replica<T>(
+        &mut self,
+        host: usize,
+        query: impl FnOnce(Reply<T>) -> ReplicaMessage,
+    ) -> oneshot::Receiver<T> {
+        let (reply, answer) = oneshot::channel();
+        self.tell_replica(host, self.shards, query(reply));
+        answer
     }
 
     pub(super) fn replica_input(&mut self, host: usize, input: ReplicaInput) {
-        // The last turn may have ended in this very millisecond.
-        if let Some(output) = self.hosts[host].replicated_mut().and_then(|own| own.output.take()) {
-            self.carry_out(host, output);
-        }
-        let now = self.log_clock(host);
-        let Host { process: Some(Process { replicated: Some(own), control, .. }), disk, .. } = &mut self.hosts[host]
-        else {
-            return;
-        };
-        match (input, own.replicas_mut()) {
-            (ReplicaInput::View(view), _) => own.set_view(&view, now),
-            (ReplicaInput::Batch(batch), _) => own.submit(batch, now),
-            (ReplicaInput::Routes(changes), replica) => {
-                changes.iter().for_each(|change| control.interest.apply(change));
-                replica.into_iter().for_each(|replica| replica.on_routes_visible());
+        match input {
+            ReplicaInput::Message(message) => self.replica_message(host, message),
+            ReplicaInput::TurnEnded => self.finish_turn(host),
+            ReplicaInput::Disk(job, wipes) => {
+                if let Some(message) = self.finish_disk_job(host, job, wipes) {
+                    self.replica_message(host, message);
+                }
             }
-            (ReplicaInput::Synced(group, address), Some(replicas)) => {
-                disk.journals[group].sync(address);
-                replicas.on_synced(group, address);
+            ReplicaInput::Routes(changes) => {
+                let Some(process) = &mut self.hosts[host].process else { return };
+                changes.iter().for_each(|change| process.control.interest.apply(change));
+                self.replica_message(host, ReplicaMessage::RoutesVisible);
             }
-            (ReplicaInput::Read(group, ticket, read), Some(replicas)) => {
-                replicas.on_read_done(group, ticket, disk.journals[group].read(&read))
-            }
-            (ReplicaInput::CheckpointWritten(group, ticket, is_done), Some(replicas)) => {
-                replicas.checkpoint_written(group, ticket, is_done, now)
-            }
-            (ReplicaInput::PartsWritten(job), _) => self.show_parts(host, &job),
-            (ReplicaInput::PartsRead, _) => own.open_parts(&mut disk.journals, self.shards, now),
-            (ReplicaInput::Buffer(number, query), Some(replicas)) => replicas.query_buffer(number, query, now),
-            (ReplicaInput::Buffer(number, _), None) => {
-                self.tell_sink_task(host, 1, SinkInput::Answer(number, BufferAnswer::Unavailable))
-            }
-            (ReplicaInput::Synced(..) | ReplicaInput::Read(..) | ReplicaInput::CheckpointWritten(..), None) => {}
         }
     }
 
-    fn carry_out(
-        &mut self,
-        host: usize,
-        ReplicasOutput { effects, notices, routes, imported, layout }: ReplicasOutput,
-    ) {
-        for (group, effects) in effects {
-            effects.into_iter().for_each(|effect| self.replica_effect(host, group, effect));
+    /// Handles a message that has reached shard 0.
+    pub(super) fn replica_message(&mut self, host: usize, message: ReplicaMessage) {
+        let now = self.log_clock(host);
+        let Some((own, mut gauges)) = self.with_gauges(host) else { return };
+        if let Some((_, waiting)) = &mut own.turn {
+            return waiting.push(message);
         }
-        layout.into_iter().for_each(|change| self.change_layout(host, change));
+        own.driver.handle(message, now, &mut gauges);
+        self.execute_replica_effects(host);
+    }
+
+    fn finish_turn(&mut self, host: usize) {
+        let Some(own) = self.hosts[host].replicated_mut() else { return };
+        let Some((output, waiting)) = own.turn.take() else { return };
+        own.driver.finish_turn(output);
+        self.execute_replica_effects(host);
         self.report_stage(host);
-        self.continue_import(host, imported);
-        if !routes.is_empty() {
-            self.log(|| format!("n{host}: routes {routes:?}"));
-            self.tell_replica(host, self.shards, ReplicaInput::Routes(routes));
-        }
-        for (shard, notices) in notices {
-            let message = ShardMessage::Notices(TracedNotices(notices));
-            if shard == 0 {
-                self.shard_message(host, 0, message);
-            } else {
-                let at = self.queue_time(host, 0, shard);
-                self.push(at, Event::ToShard { host, run: self.hosts[host].run, shard, message });
+        waiting.into_iter().for_each(|message| self.replica_message(host, message));
+    }
+
+    fn execute_replica_effects(&mut self, host: usize) {
+        let run = self.hosts[host].run;
+        while let Some(effect) = self.hosts[host].replicated_mut().and_then(|own| own.driver.next_effect()) {
+            match effect {
+                ReplicaEffect::Send(to, frame) => self.send_replica_frame(host, to, &frame),
+                ReplicaEffect::Event(group, event) => {
+                    self.log(|| format!("n{host} g{group}: {event:?}"));
+                    self.reports.push_back(Report::Group { host, group, event });
+                }
+                ReplicaEffect::Journal(group, all) => {
+                    all.into_iter().for_each(|it| self.journal_effect(host, group, it))
+                }
+                ReplicaEffect::Layout(change, _) => self.change_layout(host, *change),
+                // The simulated disk has no directory for backups.
+                ReplicaEffect::SetLeaving(_) => {}
+                ReplicaEffect::Routes(changes) => {
+                    self.log(|| format!("n{host}: routes {changes:?}"));
+                    let at = self.queue_time(host, self.shards, 0);
+                    self.push(at, Event::ToReplica { host, run, input: ReplicaInput::Routes(changes) });
+                }
+                ReplicaEffect::Notices(shard, notices) => {
+                    let message = ShardMessage::Notices(TracedNotices(notices));
+                    if shard == 0 {
+                        self.shard_message(host, 0, message);
+                    } else {
+                        let at = self.queue_time(host, 0, shard);
+                        self.push(at, Event::ToShard { host, run, shard, message });
+                    }
+                }
+                ReplicaEffect::Wiped(reply) => {
+                    self.finish_wipe_of_journals(host, reply);
+                    self.report_stage(host);
+                }
             }
-        }
-        let replica = self.hosts[host].replicated_mut().and_then(|own| own.replicas.as_mut());
-        for (number, answer) in replica.map(|replica| replica.take_buffer_answers()).unwrap_or_default() {
-            let delay = self.queue_time(host, 0, SINKS) - self.now;
-            self.tell_sink_task(host, delay, SinkInput::Answer(number, answer));
         }
     }
 
     fn report_stage(&mut self, host: usize) {
         let Some(own) = self.hosts[host].replicated_mut() else { return };
-        let stage = own.replicas.as_ref().map(Replicas::division_stage).unwrap_or_default();
+        let stage = own.replicas().map(Replicas::division_stage).unwrap_or_default();
         if std::mem::replace(&mut own.stage, stage) != stage {
             self.log(|| format!("n{host}: division {stage:?}"));
             self.reports.push_back(Report::Division { host, stage });
@@ -186,19 +278,13 @@ impl World {
     }
 
     /// The replica repeats what is lost, so its frames do not wait for a connection.
-    pub(super) fn send_replica_frame(&mut self, host: usize, to: NodeKey, frame: &[u8]) {
-        let is_receiver = |other: &&Host| {
-            other
-                .replicated()
-                .and_then(|own| own.told.as_ref())
-                .is_some_and(|view| NodeKey::from_uuid(view.own.0) == to)
-        };
-        let loss = self.hosts.iter().find(is_receiver).map_or(0.0, |other| other.frame_loss);
-        let Some(process) = self.hosts[host].process.as_mut().filter(|_| !self.rng.random_bool(loss)) else {
-            return;
-        };
-        let mut lanes = process.workers[0].io.lanes_out.values_mut();
-        if let Some(out) = lanes.find(|out| NodeKey::from_uuid(out.peer.0) == to && out.stream.is_some()) {
+    fn send_replica_frame(&mut self, host: usize, to: Destination, frame: &[u8]) {
+        let lossy = self.hosts.iter().filter(|other| other.frame_loss > 0.0);
+        let losses: Vec<_> = lossy.filter_map(|it| Some((it.process.as_ref()?.identity().id, it.frame_loss))).collect();
+        if let Some(process) = &mut self.hosts[host].process
+            && let Some(out) = process.workers[0].io.lanes_out.get_mut(&to.number()).filter(|out| out.stream.is_some())
+            && !losses.iter().any(|(peer, loss)| *peer == out.peer && self.rng.random_bool(*loss))
+        {
             let _ = out.lane.push(REPLICA, frame);
         }
     }
@@ -210,7 +296,17 @@ impl World {
         };
         for output in task.receive(input, Time { now: mqtt::Now(now.at), epoch: mqtt::Epoch(now.unix) }) {
             match output {
-                SinkOutput::Query(number, query) => self.tell_replica(host, SINKS, ReplicaInput::Buffer(number, query)),
+                SinkOutput::Query(number, query) => {
+                    let (reply, answer) = oneshot::channel();
+                    self.tell_replica(host, SINKS, ReplicaMessage::Buffer(query, reply));
+                    let Some(handle) = self.hosts[host].process.as_ref().map(|it| it.tasks.handle.clone()) else {
+                        return;
+                    };
+                    handle.clone().spawn(async move {
+                        let input = SinkInput::Answer(number, answer.await.unwrap_or(BufferAnswer::Unavailable));
+                        handle.call(|world, host| world.sink_task_input(host, input)).await;
+                    });
+                }
                 SinkOutput::Attempt(number, rows) => self.reports.push_back(Report::Attempt { host, number, rows }),
                 SinkOutput::Check => self.reports.push_back(Report::SinkCheck { host }),
             }
@@ -224,14 +320,12 @@ impl World {
         else {
             return false;
         };
-        let (Some(replica), Worker { shard, io }) = (&mut own.replicas, &mut workers[0]) else { return false };
+        let (Some(replica), Worker { shard, io }) = (own.driver.replicas(), &mut workers[0]) else { return false };
         control.now = now;
         let fx = &mut ShardEffects { now, io, control, node };
         let has_worked =
             own.delayed.step(&mut delayed::Node { replica, store: &mut disk.delayed, shard, fx, now: log_now });
-        if has_worked {
-            own.turn_at = Some(0);
-        }
+        std::mem::take(&mut own.delayed.queries).into_iter().for_each(|query| self.replica_message(host, query));
         has_worked
     }
 
@@ -239,7 +333,7 @@ impl World {
     fn open_when_ready(&mut self, host: usize) {
         let (now, log_now) = (self.clock(host), self.log_clock(host));
         let Some(Process { node, replicated: Some(own), .. }) = &mut self.hosts[host].process else { return };
-        if own.is_open || !own.replicas.as_ref().is_some_and(|replica| replica.is_ready(log_now)) {
+        if own.is_open || !own.replicas().is_some_and(|replica| replica.is_ready(log_now)) {
             return;
         }
         own.is_open = node.member_links(now).iter().all(|link| match link.state {
@@ -263,16 +357,10 @@ impl World {
         if import.is_none() {
             disk.delayed = DelayedStore::default();
         }
-        (own.told, own.turn_at, own.importing, own.stop) = (None, None, 0, None);
-        own.prepared_import = None;
+        (own.told, own.stop) = (None, None);
         own.delayed = DelayedTasks::new(self.now);
-        if let Some(replica) = own.replicas.take() {
-            let (recovery, output) = replica.wipe(import);
-            own.recovery = Some(recovery);
-            self.carry_out(host, output);
-            self.flush_replica_inputs(host);
-        }
-        self.sink_task_input(host, SinkInput::ReplicaEnded);
+        self.replica_message(host, ReplicaMessage::Wipe(import, oneshot::channel().0));
+        self.flush_replica_inputs(host);
     }
 
     /// Gives the replica all messages that are on their way to it.
@@ -280,9 +368,7 @@ impl World {
         let run = self.hosts[host].run;
         let is_own =
             |event: &Event| matches!(event, Event::ToReplica { host: to, run: of, .. } if (*to, *of) == (host, run));
-        if let Some(output) = self.hosts[host].replicated_mut().and_then(|own| own.output.take()) {
-            self.carry_out(host, output);
-        }
+        self.finish_turn(host);
         for (_, event) in self.events.extract_if(.., |_, event| is_own(event)).collect::<Vec<_>>() {
             if let Event::ToReplica { input, .. } = *event {
                 self.replica_input(host, input);

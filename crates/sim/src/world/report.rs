@@ -1,7 +1,7 @@
 //! Reports of the world to a run that has clients and a sink of its own.
 
 use broker::ConnectionEndCause;
-use broker::replica::DivisionStage;
+use broker::replica::{DivisionStage, SessionGroup};
 
 use crate::rule::Row;
 
@@ -33,6 +33,7 @@ pub enum Report {
     BufferFull,
     Group {
         host: usize,
+        group: SessionGroup,
         event: consensus::Event,
     },
     /// A node has reached another stage of the division.

@@ -44,8 +44,7 @@ impl World {
             true => replicas.set_leaving(true, now),
             false => replicas.set_stopping(true, now),
         });
-        let limit =
-            if is_leave && own.replicas.as_ref().is_some_and(Replicas::is_divided) { MOVES_MS } else { VOTE_MS };
+        let limit = if is_leave && own.replicas().is_some_and(Replicas::is_divided) { MOVES_MS } else { VOTE_MS };
         let has_sent = is_leave || own.sink_task.as_ref().is_none_or(|task| task.consumer.is_closed());
         match step {
             StopStep::HandOverClients if self.hand_over_clients(host) || now.at >= since + CLIENTS_MS => {

@@ -92,7 +92,7 @@ impl World {
                     return;
                 };
                 if let (Role::LaneIn { peer, .. }, Some(replicated)) = (end.role, &mut process.replicated) {
-                    replicated.frames.extend(frames.replica.into_iter().map(|frame| (peer, frame)));
+                    replicated.frames.extend(frames.replica.into_iter().map(|frame| (peer, frame.into())));
                 }
                 for frame in frames.forwarded {
                     process.shard_input(shard, now, |shard, _, fx| shard.receive_forwarded(from, &frame, fx));

@@ -69,6 +69,12 @@ impl Handle {
         self.call_in(Turn::OfShard(shard), step).await
     }
 
+    /// Queues a step for the thread of a shard, and does not wait for it.
+    pub fn tell_shard(&self, shard: usize, step: impl FnOnce(&mut World, usize) + 'static) {
+        self.0.calls.borrow_mut().push((Turn::OfShard(shard), Box::new(step)));
+        self.0.woken.wake_by_ref();
+    }
+
     async fn call_in<T: 'static>(&self, turn: Turn, step: impl FnOnce(&mut World, usize) -> T + 'static) -> T {
         let (reply, answer) = oneshot::channel();
         self.0.calls.borrow_mut().push((turn, Box::new(move |world, host| drop(reply.send(step(world, host))))));

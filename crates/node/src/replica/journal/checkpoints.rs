@@ -13,7 +13,8 @@ use store::segments::{Catalog, NewCheckpoint};
 
 use super::disk::Disk;
 use super::parts::LiveBytes;
-use crate::replica::message::{ReplicaMessage, ReplicaSender};
+use crate::replica::ReplicaMessage;
+use crate::shard::message::ShardHandle;
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// Interval of compactions for a journal that shares files. They become worth packing when other groups move away, and an
@@ -39,14 +40,14 @@ struct CheckpointThread<'a> {
     has_failed: bool,
 }
 
-pub(super) fn run(disk: &Disk, inbox: &Receiver<CheckpointJob>, tell: &ReplicaSender) {
+pub(super) fn run(disk: &Disk, inbox: &Receiver<CheckpointJob>, replica: &ShardHandle) {
     let (next, unfinished, shared, has_failed) = Default::default();
     let mut thread = CheckpointThread { disk, inbox, next, unfinished, shared, revisit_at: Instant::now(), has_failed };
     while let Some(job) = thread.next_job() {
         match job {
             CheckpointJob::Step(group, catalog, ticket, step) => {
                 let result = write_checkpoint_step(&catalog, thread.unfinished.entry(group).or_default(), &step);
-                tell(ReplicaMessage::CheckpointWritten(group, ticket, result.is_ok()));
+                replica.tell(ReplicaMessage::CheckpointWritten(group, ticket, result.is_ok()));
                 match (result, step) {
                     (Ok(()), CheckpointStep::End { before, live }) => {
                         thread.compact(group, catalog, LiveBytes { before, live })

@@ -7,11 +7,10 @@ use std::{fs, io};
 
 use broker::replica::SessionGroup;
 use consensus::Capacity;
+use control::replica::{JournalState, disk_capacity};
 use parking_lot::Mutex;
 use store::segments::Catalog;
 
-/// Disk space to keep free: see [`Capacity::disk_reserve`]. On a small disk the reserve is a tenth of its size instead.
-const RESERVE_BYTES: u64 = 128 << 20;
 /// A ballast file reserves disk space. It is deleted when other programs fill the disk, so that consumers still get their
 /// messages.
 const BALLAST: &str = "replica.ballast";
@@ -24,13 +23,6 @@ pub struct DiskState {
     /// The reason why writes fail now.
     pub error: Option<String>,
     pub capacity: Capacity,
-}
-
-/// The size of one journal, and whether its last write has failed.
-#[derive(Clone, Copy, Default)]
-pub struct JournalState {
-    pub bytes: u64,
-    pub is_failing: bool,
 }
 
 pub(super) struct Disk {
@@ -97,11 +89,8 @@ impl Disk {
     /// space.
     pub fn measure(&self) -> Capacity {
         let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
-        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| Capacity {
-            disk_free: disk.f_bavail * disk.f_frsize + ballast,
-            disk_size: disk.f_blocks * disk.f_frsize,
-            disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10),
-            ..Capacity::default()
+        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| {
+            disk_capacity(disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize + ballast)
         });
         let catalogs = self.catalogs.lock().clone();
         let sizes = catalogs.map(|catalog| catalog.map_or(0, |catalog| catalog.bytes()));

@@ -10,7 +10,8 @@ use broker::replica::SessionGroup;
 use consensus::{Bytes, Effect, JournalRead};
 use store::segments::Catalog;
 
-use crate::replica::message::{ReplicaMessage, ReplicaSender};
+use crate::replica::ReplicaMessage;
+use crate::shard::message::ShardHandle;
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Number of failed read attempts after which an I/O error (EIO) counts as file damage. Other errors, such as too many open
@@ -19,17 +20,17 @@ const ATTEMPTS: u32 = 25;
 
 pub(super) type ReadJob = (SessionGroup, Arc<Catalog>, Effect);
 
-pub(super) fn run(inbox: Receiver<ReadJob>, tell: &ReplicaSender) {
+pub(super) fn run(inbox: Receiver<ReadJob>, replica: &ShardHandle) {
     for (group, catalog, effect) in inbox {
         match effect {
             Effect::Read(ticket, JournalRead::Bytes(ranges)) => {
-                tell(ReplicaMessage::WasRead(group, ticket, read_with_retries(&catalog, &ranges)))
+                replica.tell(ReplicaMessage::WasRead(group, ticket, read_with_retries(&catalog, &ranges)))
             }
             Effect::Read(ticket, JournalRead::Records(range)) => {
                 let mut records = Vec::new();
                 // Ignore read errors: a node that needs unreadable records gets a snapshot instead.
                 let _ = catalog.scan(range, |_, record| records.push(Bytes::copy_from_slice(record)));
-                tell(ReplicaMessage::WasRead(group, ticket, records));
+                replica.tell(ReplicaMessage::WasRead(group, ticket, records));
             }
             // Ignore a failed repair: the next read then asks the other nodes again.
             Effect::Repair(address, bytes) => _ = catalog.repair(address, &bytes),

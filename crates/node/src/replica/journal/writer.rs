@@ -17,8 +17,8 @@ use store::segments::Segments;
 use super::checkpoints::CheckpointJob;
 use super::disk::Disk;
 use super::{OpenedParts, division, layout, spawn_with_inbox, stamp};
-use crate::replica::imports;
-use crate::replica::message::{ReplicaMessage, ReplicaSender};
+use crate::replica::{ReplicaMessage, imports};
+use crate::shard::message::{ShardHandle, ShardMessage};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ pub(super) enum JournalJob {
 /// Channels from the journal writers to the other threads.
 #[derive(Clone)]
 pub(super) struct WriterChannels {
-    pub replica: ReplicaSender,
+    pub replica: ShardHandle,
     pub checkpoints: Sender<CheckpointJob>,
     pub imports: Sender<()>,
 }
@@ -165,7 +165,7 @@ impl JournalWriter {
                 JournalJob::Barrier(done) => _ = others.checkpoints.send(CheckpointJob::Release(group, done)),
                 JournalJob::Divide { job, shards, wipes } => {
                     let parts = self.divide(*job, shards, others);
-                    (others.replica)(ReplicaMessage::Divided(Box::new(parts), wipes));
+                    others.replica.tell(ShardMessage::JournalsDivided(Box::new(parts), wipes));
                 }
                 JournalJob::Unite { parts, import } => self.unite(parts, import, others),
                 JournalJob::SetLeaving(is_leaving) => {
@@ -182,7 +182,7 @@ impl JournalWriter {
         let Some(address) = synced else { return self.retry_until_written(Segments::write) };
         self.retry_until_written(Segments::sync);
         self.has_synced = true;
-        (others.replica)(ReplicaMessage::Synced(group, address));
+        others.replica.tell(ReplicaMessage::Synced(group, address));
         // Rewrite the stamp file (which detects copied journals) only after an append that follows a sync. Only then is the
         // new id of a replica that started from a copied journal on disk.
         if self.has_appended && Instant::now() >= self.stamp_at {

@@ -135,7 +135,7 @@ impl Worker {
         let has_started = self.shared.service.read().phase != LifecyclePhase::Starting;
         let Some(host) = self.host.as_mut().filter(|_| has_started) else { return };
         let (sources, is_joining) = (self.sources.clone(), self.shared.is_closed.clone());
-        host.set_read_rule_source(Arc::new(move |who| {
+        host.driver.set_read_rule_source(Arc::new(move |who| {
             if is_joining.load(Ordering::Acquire) { None } else { sources.read_rules(who) }
         }));
         self.is_acl_new_for_replica = false;

@@ -18,7 +18,7 @@ const CONGESTED_MAX: usize = 100;
 impl Worker {
     pub(super) fn execute_command(&mut self, command: ShardCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
-        let replica = self.host.as_mut().and_then(|host| host.replicas_mut());
+        let replica = self.host.as_mut().and_then(|host| host.driver.replicas_mut());
         match command {
             ShardCommand::TakeDrops(reply) => {
                 shard.record_external_drops(&fx.lanes.take_drops(), fx);
@@ -28,7 +28,7 @@ impl Worker {
                 send_reply(reply, drops);
             }
             ShardCommand::ReplicatedRoutes(reply) => {
-                send_reply(reply, self.host.as_ref().and_then(|host| host.routes()))
+                send_reply(reply, self.host.as_ref().and_then(|host| host.driver.routes()))
             }
             ShardCommand::Subscribe { id, filters, routed } => {
                 let ticket = shard.subscribe_feature(id, &filters, fx);
@@ -47,7 +47,7 @@ impl Worker {
                 }
             }
             ShardCommand::Configure { settings, reply } => {
-                self.host.iter_mut().for_each(|host| host.set_zones(&settings.zones));
+                self.host.iter_mut().for_each(|host| host.driver.set_zones(&settings.zones));
                 shard.set_settings(*settings);
                 send_reply(reply, ());
             }
@@ -115,7 +115,7 @@ impl Worker {
 
     fn metrics(&mut self, now: Now) -> ShardMetrics {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
-        let replica = self.host.as_mut().and_then(|host| host.replicas_mut());
+        let replica = self.host.as_mut().and_then(|host| host.driver.replicas_mut());
         ShardMetrics {
             stats: shard.stats().clone(),
             traffic: Traffic { dropped: fx.traffic.dropped + fx.lanes.dropped_total(), ..fx.traffic.clone() },
@@ -129,7 +129,7 @@ impl Worker {
     pub(super) fn execute_client_command(&mut self, command: ClientCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
         // Replicated sessions without a connection are in the replica, not in the shard.
-        let replica = self.host.as_mut().and_then(|host| host.replicas_mut());
+        let replica = self.host.as_mut().and_then(|host| host.driver.replicas_mut());
         match command {
             ClientCommand::Clients { ids, reply } => {
                 let clients = ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
@@ -206,7 +206,7 @@ impl Worker {
     }
 
     pub(super) fn view(&self, now: Now) -> ShardView<'_> {
-        ShardView { shard: &self.shard, replica: self.host.as_ref().and_then(|host| host.replicas()), now }
+        ShardView { shard: &self.shard, replica: self.host.as_ref().and_then(|host| host.driver.replicas()), now }
     }
 
     /// Returns the clients whose socket send buffer is full, if their zone has the congestion alarm enabled.

@@ -52,11 +52,10 @@ impl Worker {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
             }
             ShardMessage::Replica(message) => self.send_to_replica(message, now),
+            ShardMessage::JournalsDivided(parts, wipes) => self.finish_division(*parts, wipes, now),
             ShardMessage::ReplicaTurnEnded => self.collect_replica_thread_result(now),
             ShardMessage::Notices(notices) => self.handle_replica_notifications(notices, now),
-            ShardMessage::RoutesIn(REPLICA_ROUTES) => {
-                self.replicas_mut().map_or((), |replica| replica.on_routes_visible())
-            }
+            ShardMessage::RoutesIn(REPLICA_ROUTES) => self.send_to_replica(ReplicaMessage::RoutesVisible, now),
             ShardMessage::RoutesIn(ticket) => {
                 self.effects.observers.unrouted.retain(|(other, _)| *other != ticket);
                 if !self.effects.release_output(ticket) {

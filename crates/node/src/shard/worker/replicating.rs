@@ -4,17 +4,14 @@
 
 use std::sync::atomic::Ordering;
 
-use broker::Ticket;
-use broker::replica::{DivisionStage, Notices, Replicas, ReplicasOutput, SessionGroup};
-use consensus::{Effect, Event, Fork};
+use broker::replica::{DivisionStage, Notices, ReplicasOutput};
+pub(super) use control::replica::REPLICA_ROUTES;
+use control::replica::ReplicaEffect;
 
 use super::*;
-use crate::replica::{ReplicaMessage, ReplicaSender, ReplicaThread, ReplicaTurn};
-use crate::shard::message::{ClientCommand, Reply, ShardCommand, send_reply};
+use crate::replica::{OpenedParts, ReplicaThread, ReplicaTurn};
+use crate::shard::message::{ClientCommand, ShardCommand};
 use crate::status::ReplicaStatus;
-
-/// The reserved ticket (wait id) for the confirmation of the replica's route changes. The broker's tickets start at 1.
-pub(super) const REPLICA_ROUTES: Ticket = Ticket(0);
 
 /// The thread that borrows the replica for long-running work. The thread starts when it is first needed.
 #[derive(Default)]
@@ -40,6 +37,7 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
             | ShardMessage::RoutesIn(REPLICA_ROUTES)
             | ShardMessage::Query(_)
             | ShardMessage::Stop
+            | ShardMessage::JournalsDivided(..)
             | ShardMessage::Client(
                 Clients { .. } | Kick { .. } | EndAbsent { .. } | Subscribe { .. } | Unsubscribe { .. } | Ban { .. }
             )
@@ -55,18 +53,9 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
     )
 }
 
-fn replica_sender(first_shard: &ShardHandle) -> ReplicaSender {
-    let sender = first_shard.sender.clone();
-    Arc::new(move |message| sender.send(ShardMessage::Replica(message)))
-}
-
 impl Worker {
     pub(super) fn replica_status(&self, now: Now) -> Option<ReplicaStatus> {
         self.host.as_ref()?.status(self.consensus_now(now))
-    }
-
-    pub(super) fn replicas_mut(&mut self) -> Option<&mut Replicas> {
-        self.host.as_mut()?.replicas_mut()
     }
 
     fn consensus_now(&self, now: Now) -> consensus::Now {
@@ -81,81 +70,14 @@ impl Worker {
                 None => self.effects.siblings[0].sender.send(ShardMessage::Replica(message)),
             };
         };
-        match message {
-            ReplicaMessage::Batch(batch) => host.submit(batch, at),
-            ReplicaMessage::View(view) => host.set_cluster_view(*view, at),
-            ReplicaMessage::Synced(group, number) => {
-                host.replicas_mut().map_or((), |replica| replica.on_synced(group, number))
-            }
-            ReplicaMessage::WasRead(group, ticket, all) => {
-                host.replicas_mut().map_or((), |replica| replica.on_read_done(group, ticket, all))
-            }
-            ReplicaMessage::CheckpointWritten(group, ticket, is_done) => {
-                host.replicas_mut().map_or((), |replica| replica.checkpoint_written(group, ticket, is_done, at))
-            }
-            ReplicaMessage::Divided(parts, wipes) => {
-                if let Some((parts, replicas)) = host.journal.finish_division(*parts, wipes).zip(host.replicas_mut()) {
-                    replicas.on_divided(parts, at);
-                }
-            }
-            ReplicaMessage::Divide(reply) => {
-                host.update_capacity(&self.shared.memory);
-                send_reply(reply, host.divide(at));
-            }
-            ReplicaMessage::CheckDivision(reply) => {
-                host.update_capacity(&self.shared.memory);
-                send_reply(reply, host.replicas().and_then(|replicas| replicas.check_division(at).err()));
-            }
-            ReplicaMessage::BeginImport(scope, reply) => {
-                let may_import = host.may_import();
-                let replicas = host.replicas_mut().filter(|_| may_import);
-                send_reply(reply, replicas.and_then(|replicas| replicas.surviving_queues(&scope, at)));
-            }
-            ReplicaMessage::Import(proposal, reply) if host.may_import() => {
-                if let Some(replica) = host.replicas_mut() {
-                    replica.import(proposal);
-                }
-                host.importers.push_back(reply);
-            }
-            ReplicaMessage::Import(_, reply) => send_reply(reply, None),
-            ReplicaMessage::ImportDamaged(messages) => {
-                host.report_event(SessionGroup::WHOLE, Event::BlobsLost(messages), &self.shared.control)
-            }
-            ReplicaMessage::ImportRead => host.holds_old_state = false,
-            ReplicaMessage::ImportProgress(progress) => host.import = progress,
-            ReplicaMessage::IsReady(reply) => {
-                host.update_capacity(&self.shared.memory);
-                send_reply(reply, host.replicas().is_none_or(|replica| replica.is_ready(at)))
-            }
-            ReplicaMessage::SetStopping(is_stopping, reply) => {
-                send_reply(reply, host.replicas_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
-            }
-            ReplicaMessage::SetLeaving(is_leaving, reply) => send_reply(reply, host.set_leaving(is_leaving, at)),
-            ReplicaMessage::Copies(group, query, reply) => host.query_delayed_copies(group, query, reply, at),
-            ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
-            ReplicaMessage::IsLeader(reply) => {
-                send_reply(reply, host.replicas().and_then(|replica| replica.is_leader(at)))
-            }
-            ReplicaMessage::Want => host.enable_replication(),
-            ReplicaMessage::IsWantedByOthers(reply) => {
-                send_reply(reply, host.replicas().is_some_and(|replica| replica.is_wanted_by_others(at)));
-            }
-            ReplicaMessage::Found(reply) => send_reply(reply, host.force_new_raft_log(at)),
-            ReplicaMessage::Wipe(import, reply) => self.wipe_replicas(import, reply, now),
-        }
+        let (driver, mut resources) = host.with_resources(&self.shared.memory);
+        driver.handle(message, at, &mut resources);
+        self.execute_replica_effects(now);
     }
 
-    fn wipe_replicas(&mut self, import: Option<Fork>, reply: Reply<()>, now: Now) {
-        let Some(host) = &mut self.host else { return };
-        host.journal.start(|| replica_sender(&self.effects.siblings[0]));
-        let output = host.wipe(import);
-        self.execute_replica_output(output, import, now);
-        let SharedNodeState { has_replicated_sessions, is_divided, has_begun_division, .. } = &*self.shared;
-        [&**has_replicated_sessions, is_divided, &**has_begun_division]
-            .into_iter()
-            .for_each(|flag| flag.store(false, Ordering::Relaxed));
-        if let Some(host) = &mut self.host {
-            host.journal.call_when_done(Box::new(move || send_reply(reply, ())));
+    pub(super) fn finish_division(&mut self, parts: OpenedParts, wipes: u64, now: Now) {
+        if let Some(parts) = self.host.as_mut().and_then(|host| host.journal.finish_division(parts, wipes)) {
+            self.send_to_replica(ReplicaMessage::Divided(parts), now);
         }
     }
 
@@ -176,14 +98,11 @@ impl Worker {
         }
         let (at, frames) = (self.consensus_now(now), self.effects.lanes.take_replica_frames());
         let Some(host) = &mut self.host else { return };
-        let is_due = !frames.is_empty() || host.wake_at.is_some_and(|due| due <= now.0);
-        if !is_due {
+        let (driver, resources) = host.with_resources(&self.shared.memory);
+        if !driver.prepare_turn(&frames, &self.effects.observers.selection, at, &resources) {
             return;
         }
-        host.update_capacity(&self.shared.memory);
-        let Some((replica, _)) = &mut host.running else { return };
-        replica.set_event_selection(&self.effects.observers.selection);
-        let is_busy = host.needs_own_thread();
+        let is_busy = driver.needs_own_thread();
         if is_busy && self.lending.thread.is_none() {
             self.lending.thread = ReplicaThread::start(self.effects.siblings[0].clone(), self.shared.shards).ok();
         }
@@ -210,7 +129,7 @@ impl Worker {
     fn finish_replica_step(&mut self, output: ReplicasOutput, now: Now) {
         let at = self.consensus_now(now);
         let Some(host) = &mut self.host else { return };
-        if let Some(replicas) = host.replicas() {
+        if let Some(replicas) = host.driver.replicas() {
             let has_begun = replicas.division_stage() > DivisionStage::Undivided;
             self.shared.has_replicated_sessions.store(replicas.has_sessions(), Ordering::Relaxed);
             self.shared.has_current_log.store(replicas.supports_extensions(), Ordering::Relaxed);
@@ -218,53 +137,43 @@ impl Worker {
             self.shared.has_begun_division.store(has_begun, Ordering::Relaxed);
         }
         host.update_alarms(&self.shared.control, at);
-        self.execute_replica_output(output, None, now);
+        // A guest of all groups writes nothing, but may have journals to import.
+        if host.journal.is_divided() {
+            host.journal.start(&self.effects.siblings[0]);
+        }
+        host.driver.finish_turn(output);
+        self.execute_replica_effects(now);
     }
 
-    /// `import` is that of the wipe which has made the output.
-    fn execute_replica_output(&mut self, output: ReplicasOutput, import: Option<Fork>, now: Now) {
-        let ReplicasOutput { effects, mut notices, routes, imported, layout } = output;
-        let Some(host) = &mut self.host else { return };
-        let tell = || replica_sender(&self.effects.siblings[0]);
-        // A guest of all groups writes nothing, but may have journals to import.
-        if layout.is_some() || host.journal.is_divided() {
-            host.journal.start(tell);
-        }
-        for (group, effects) in effects {
-            let mut for_disk = Vec::new();
-            for effect in effects {
-                match effect {
-                    Effect::Send(node, frame) => {
-                        let mut others = host.running.iter().flat_map(|(_, view)| &view.others);
-                        if let Some(destination) =
-                            others.find(|other| other.key == node).and_then(|other| other.destination)
-                        {
-                            self.effects.lanes.push_replica_frame(destination, frame);
-                        }
+    fn execute_replica_effects(&mut self, now: Now) {
+        while let Some(host) = &mut self.host
+            && let Some(effect) = host.driver.next_effect()
+        {
+            if matches!(effect, ReplicaEffect::Journal(..) | ReplicaEffect::Layout(..) | ReplicaEffect::Wiped(_)) {
+                host.journal.start(&self.effects.siblings[0]);
+            }
+            match effect {
+                ReplicaEffect::Send(destination, frame) => self.effects.lanes.push_replica_frame(destination, frame),
+                ReplicaEffect::Event(group, event) => host.report_event(group, event, &self.shared.control),
+                ReplicaEffect::Journal(group, effects) => host.journal.queue_effects(group, effects),
+                ReplicaEffect::Layout(change, import) => host.journal.change_layout(*change, import),
+                ReplicaEffect::SetLeaving(is_leaving) => host.journal.set_leaving(is_leaving),
+                ReplicaEffect::Routes(changes) => {
+                    self.effects.notes.push(ShardNotification::LogRoutes { changes, ticket: REPLICA_ROUTES })
+                }
+                ReplicaEffect::Notices(0, notices) => self.handle_replica_notifications(notices, now),
+                ReplicaEffect::Notices(shard, notices) => {
+                    self.effects.siblings[shard].tell(ShardMessage::Notices(notices))
+                }
+                ReplicaEffect::Wiped(reply) => {
+                    let SharedNodeState { has_replicated_sessions, is_divided, has_begun_division, .. } = &*self.shared;
+                    for flag in [&**has_replicated_sessions, is_divided, &**has_begun_division] {
+                        flag.store(false, Ordering::Relaxed);
                     }
-                    Effect::Event(event) => host.report_event(group, event, &self.shared.control),
-                    other => for_disk.push(other),
+                    host.journal.call_when_done(Box::new(move || _ = reply.send(())));
                 }
             }
-            if !for_disk.is_empty() {
-                host.journal.start(tell);
-                host.journal.queue_effects(group, for_disk);
-            }
         }
-        if let Some(change) = layout {
-            host.journal.change_layout(change, import);
-        }
-        // A state machine still in format 1 skips import proposals, so the importer must propose them again.
-        let is_applied = imported > 0 && host.replicas().is_some_and(Replicas::supports_extensions);
-        host.importers.drain(..imported).for_each(|reply| send_reply(reply, is_applied.then_some(())));
-        if !routes.is_empty() {
-            self.effects.notes.push(ShardNotification::LogRoutes { changes: routes, ticket: REPLICA_ROUTES });
-        }
-        // The other shards get their notifications first, so that they work in parallel with shard 0.
-        for (shard, notices) in notices.extract_if(.., |(shard, _)| *shard > 0) {
-            self.effects.siblings[shard].sender.send(ShardMessage::Notices(notices));
-        }
-        notices.into_iter().for_each(|(_, notices)| self.handle_replica_notifications(notices, now));
     }
 
     pub(super) fn handle_replica_notifications(&mut self, notices: Notices, now: Now) {

@@ -15,7 +15,7 @@ impl Worker {
 
     pub(super) fn shrink(&mut self, pools: BufferPoolPolicy, now: Now) {
         self.shard.shrink();
-        if let Some(replica) = self.host.as_mut().and_then(|host| host.replicas_mut()) {
+        if let Some(replica) = self.host.as_mut().and_then(|host| host.driver.replicas_mut()) {
             replica.shrink();
         }
         self.effects.shrink(pools);

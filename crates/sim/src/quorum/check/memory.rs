@@ -7,8 +7,7 @@ const NAME: &str = "memory";
 
 pub fn is_within_limit(world: &World) -> Verdict {
     world.hosts.iter().enumerate().try_for_each(|(n, host)| {
-        let Some((peak, limit)) = host.replicated().and_then(|own| Some((own.memory_peak, own.settings.memory_max?)))
-        else {
+        let Some((peak, limit)) = host.process.as_ref().map(|it| it.memory.peak()).zip(host.memory.limit) else {
             return Ok(());
         };
         require(peak <= limit, NAME, || format!("n{n} has used {peak} bytes of {limit}"))

@@ -26,7 +26,7 @@ pub fn voters(world: &World) -> Voters {
 
 /// The first host of the same rack. A node without a rack is a rack of its own.
 pub fn rack_of(world: &World, host: usize) -> usize {
-    let rack = |host: usize| world.hosts[host].replicated().and_then(|own| own.rack);
+    let rack = |host: usize| world.hosts[host].replicated().and_then(|own| own.settings.rack);
     (0..host).find(|other| rack(host).is_some() && rack(*other) == rack(host)).unwrap_or(host)
 }
 

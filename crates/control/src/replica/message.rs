@@ -1,48 +1,34 @@
-//! Messages to the replica, and its view of the cluster.
+//! Messages to the replicas, and the way in which procedures send them.
 
-use std::sync::Arc;
+use std::time::Duration;
 
+use broker::Ticket;
 use broker::replica::{
     BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, DivisionRefusal, ImportScope, RequestBatch,
-    SessionGroup, SurvivingQueues,
+    SessionGroup, Sessions, SurvivingQueues,
 };
-use broker::routing::routes::Destination;
-use consensus::{Bytes, Fork, MemberState, NodeKey};
+use consensus::{Bytes, Fork, Recovery};
+use futures_channel::oneshot;
 
-use super::journal::OpenedParts;
-use crate::shard::message::Reply;
+use super::ClusterView;
+use crate::{Reply, Timer};
 
-/// The cluster as the control thread sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterView {
-    pub own: NodeKey,
-    pub name: String,
-    pub incarnation: u64,
-    pub others: Vec<OtherNode>,
-}
-
-/// Another current or former member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OtherNode {
-    pub key: NodeKey,
-    pub name: String,
-    pub standing: MemberState,
-    pub destination: Option<Destination>,
-}
-
-/// Iterator over routes: each is a topic filter with the name of a node.
-pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
+/// The reserved ticket (wait id) for the confirmation of the replica's route changes. The broker's tickets start at 1.
+pub const REPLICA_ROUTES: Ticket = Ticket(0);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// A message to the replica.
 pub enum ReplicaMessage {
     Batch(RequestBatch),
     View(Box<ClusterView>),
+    /// All shards see the last changes of the routes.
+    RoutesVisible,
     /// The journal is synced up to this address. This variant and the next two report the results of disk effects.
     Synced(SessionGroup, u64),
     WasRead(SessionGroup, u64, Vec<Bytes>),
     CheckpointWritten(SessionGroup, u64, bool),
-    /// The journals that a division has made, and the number of wipes before it began.
-    Divided(Box<OpenedParts>, u64),
+    /// The journals that a division has made.
+    Divided(Vec<Recovery<Sessions>>),
     /// Begins the division of the cluster. An error is a sentence for the operator.
     Divide(Reply<Result<(), String>>),
     CheckDivision(Reply<Option<DivisionRefusal>>),
@@ -75,9 +61,6 @@ pub enum ReplicaMessage {
     IsLeader(Reply<Option<bool>>),
 }
 
-/// A function that sends a message to the replica.
-pub type ReplicaSender = Arc<dyn Fn(ReplicaMessage) + Send + Sync>;
-
 /// Progress of a running import, in numbers of messages.
 #[derive(Clone, Copy, Debug)]
 pub struct ImportCounts {
@@ -94,4 +77,24 @@ pub struct LeaveProgress {
     pub votes: usize,
     /// The bytes that the moves of the cluster have copied, and the messages that this node has imported.
     pub work: u64,
+}
+
+/// The access of a procedure to the replicas of its node.
+pub trait AskReplica: Timer {
+    /// Sends a message at once. Messages keep their order.
+    fn tell_replica(&self, message: ReplicaMessage);
+
+    /// Sends a query and waits for the answer. Returns `None` if the node stops, or if the replica drops the query.
+    async fn ask_replica<T>(&self, query: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.tell_replica(query(reply));
+        answer.await.ok()
+    }
+
+    /// Repeats a query until the replica answers true or the node stops.
+    async fn poll_replica_until_true(&self, query: impl Fn(Reply<bool>) -> ReplicaMessage) {
+        while self.ask_replica(&query).await == Some(false) {
+            self.sleep(POLL_EVERY).await;
+        }
+    }
 }
