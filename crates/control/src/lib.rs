@@ -7,10 +7,18 @@
 #![forbid(unsafe_code)]
 #![allow(async_fn_in_trait, reason = "a procedure stays on one thread, so its future needs no `Send`")]
 
+mod machine;
 pub mod memory;
+mod messages;
 pub mod replica;
 mod timer;
+pub mod wipe;
+pub mod wire_ids;
 
+pub use machine::{
+    CatchUpProgress, Control, Driver, Effect, HandoffStatus, PeerHandoffStatus, RouteOwner, RouteVersions, Turn,
+};
+pub use messages::{ShardInput, ShardNotification, home_shard_index, node_key, route_sync_scope};
 pub use timer::{Timer, race};
 
 /// The sender for the answer to a query. Dropping it tells the caller that no answer will come.

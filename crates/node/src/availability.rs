@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+pub use control::HandoffStatus;
 use mqtt::Reason;
 
 /// The lifecycle phase of a node.
@@ -48,34 +49,6 @@ impl ServiceState {
         match &self.availability {
             Availability::Refusing { server_reference } => server_reference.clone(),
             Availability::Serving | Availability::Unavailable => None,
-        }
-    }
-}
-
-/// The handoff status of a peer: whether it accepts sessions that this node wants to hand off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HandoffStatus {
-    /// The peer accepts offered sessions.
-    Recipient,
-    /// The peer is starting, is being drained, lacks memory or disk space, or does not answer.
-    NotNow,
-    Stopping,
-}
-
-impl HandoffStatus {
-    pub(crate) fn encode(self) -> [u8; 1] {
-        match self {
-            HandoffStatus::NotNow => [0],
-            HandoffStatus::Recipient => [1],
-            HandoffStatus::Stopping => [2],
-        }
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> HandoffStatus {
-        match bytes.first() {
-            Some(1) => HandoffStatus::Recipient,
-            Some(2) => HandoffStatus::Stopping,
-            _ => HandoffStatus::NotNow,
         }
     }
 }

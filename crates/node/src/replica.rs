@@ -15,7 +15,7 @@ use broker::replica::{Recoveries, ReplicasOutput, SessionGroup};
 use cluster::NodeId;
 use config::Settings;
 use consensus::{Bytes, Capacity, Now, Uptime};
-pub(crate) use control::replica::{ClusterView, OtherNode, ReplicaMessage};
+pub(crate) use control::replica::{ClusterView, ReplicaMessage};
 use control::replica::{JournalState, ReplicaDriver, ReplicaSettings, Resources};
 pub use control::replica::{Routes, is_replication_enabled};
 use discovery::DiscoveryHandle;
@@ -27,17 +27,6 @@ use status::ReplicaAlarmState;
 pub use thread::{ReplicaThread, ReplicaTurn};
 
 use crate::pressure::MemoryGauge;
-use crate::shard::message::ShardHandle;
-
-/// Sends a query to the replica and waits for the answer. Returns `None` if the node stops.
-pub(crate) async fn ask_replica<T>(
-    shards: &[ShardHandle],
-    query: impl FnOnce(control::Reply<T>) -> ReplicaMessage,
-) -> Option<T> {
-    let (reply, answer) = futures_channel::oneshot::channel();
-    shards[0].tell(query(reply));
-    answer.await.ok()
-}
 
 /// The replicas with their journals and alarms. They move between threads together.
 pub struct ReplicaHost {

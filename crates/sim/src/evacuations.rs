@@ -4,7 +4,6 @@
 use std::ops::Range;
 
 use broker::EvictionOptions;
-use broker::routing::routes::Destination;
 use rand::RngExt;
 
 use crate::seeds::{EVACUATIONS, STORED};
@@ -27,8 +26,7 @@ fn step(world: &mut World) {
     let (host, shard) = (world.rng.random_range(0..world.hosts.len()), world.rng.random_range(0..world.shards));
     let evictions = usize::from(world.rng.random_ratio(1, 30));
     let Some((process, now)) = world.process(host) else { return };
-    let peers: Vec<_> = process.control.serving.keys().copied().collect();
-    let recipients = peers.into_iter().map(|peer| Destination::peer(process.control.slot(peer))).collect();
+    let recipients = process.control.running_peers().map(|peer| peer.0).collect();
     let moves = process.shard_input(shard, now, |shard, now, fx| {
         shard.evict_clients(evictions, &EvictionOptions::default(), now, fx);
         let moves = shard.continue_session_push(2, now, fx);

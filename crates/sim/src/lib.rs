@@ -12,7 +12,7 @@
 pub mod actions;
 pub mod check;
 pub mod client;
-pub mod control;
+pub mod control_io;
 pub mod delayed;
 pub mod delivery;
 pub mod evacuations;
@@ -21,6 +21,7 @@ pub mod faults;
 pub mod flow;
 pub mod journal;
 pub mod journals;
+pub mod lanes;
 pub mod memory;
 pub mod network;
 pub mod operations;
@@ -28,6 +29,7 @@ pub mod oracle;
 pub mod process;
 pub mod quorum;
 pub mod replicated;
+pub mod retained;
 pub mod rule;
 mod seeds;
 pub mod shard_io;
@@ -109,7 +111,7 @@ fn play(world: &mut World, chaos: u64) {
     for (n, host) in world.hosts.iter().enumerate() {
         if let Some(process) = &host.process {
             let cluster = process.identity().cluster;
-            check::acked::retained(&mut world.oracle, n, cluster, &process.control.store.retained);
+            check::acked::retained(&mut world.oracle, n, cluster, &process.control.driver().store.retained);
         }
     }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cluster::{LinkId, NodeId};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -12,11 +11,9 @@ use rand::rngs::StdRng;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The control link to another node.
-    Control(LinkId),
-    /// The data lane from an own shard to the peer in this slot.
-    LaneOut { shard: usize, slot: u16 },
-    /// The data lane from shard `lane` of a peer to an own shard.
-    LaneIn { shard: usize, peer: NodeId, lane: u16 },
+    Control,
+    /// A data lane of this shard.
+    Lane(usize),
 }
 
 /// One end of a stream: a node, in one run of its process.
@@ -152,9 +149,9 @@ impl Network {
         sent
     }
 
-    /// Index of the stream's end that a node has in this role.
-    pub fn end_index(&self, stream: u64, host: usize, run: u64, role: Role) -> Option<usize> {
+    /// Index of the stream's end that a node has.
+    pub fn end_index(&self, stream: u64, host: usize, run: u64) -> Option<usize> {
         let ends = &self.streams.get(&stream)?.ends;
-        ends.iter().position(|end| end.host == host && end.run == run && end.role == role)
+        ends.iter().position(|end| end.host == host && end.run == run)
     }
 }

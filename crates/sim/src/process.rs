@@ -5,18 +5,20 @@ use std::rc::Rc;
 
 use broker::access::AllowAll;
 use broker::replica::Replicas;
-use broker::routing::exclusive::RoundId;
 use broker::routing::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
-use cluster::{Identity, Incarnation, Node, NodeId, NodeName, Now, Setup, Stamp, TableId};
+use cluster::{Identity, NodeName, Now, Origin, Records, Setup, Stamp};
+use control::wire_ids::{ACCESS, RETAINED, TABLES};
+use control::{Control, node_key};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use crate::control::{Control, DiskRecord, LanePosition, RETAINED, Round, TABLES, node_key};
+use crate::control_io::ControlIo;
 use crate::delayed::DelayedStore;
 use crate::journals::{DiskSpace, Journals};
 use crate::memory::{Memory, MemoryGauge};
 use crate::replicated::{Replicated, Replication};
+use crate::retained::DiskRecord;
 use crate::rule::Rule;
 use crate::shard_io::{ShardEffects, ShardIo};
 
@@ -113,54 +115,51 @@ pub struct Worker {
 /// One run of a node.
 pub struct Process {
     pub run: u64,
-    pub node: Node,
-    pub control: Control,
+    pub control: Control<ControlIo>,
+    /// The time of the next turn of the control thread.
+    pub control_turn_at: u64,
     pub workers: Vec<Worker>,
     pub replicated: Option<Box<Replicated>>,
     pub memory: Rc<MemoryGauge>,
     pub tasks: crate::world::Tasks,
     /// Time of the next scheduled wake-up.
     pub wake: Option<u64>,
-    pub incarnation: Incarnation,
 }
 
 impl Process {
     /// Starts a node with the data of its disk.
     pub fn start(host: &mut Host, shards: usize, now: Now, rng: &mut StdRng) -> Self {
         let Host { name, disk, run, replication, .. } = host;
-        let mut control = Control::new(shards);
-        control.now = now;
         let setup = Setup {
             name: name.clone(),
             state: disk.state.clone(),
             seed: rng.random(),
             tables: TABLES.to_vec(),
-            maps: vec![RETAINED],
+            maps: vec![RETAINED, ACCESS],
             autoclean: replication.and_then(|replication| replication.autoclean),
             autoheal: true,
             discovers: false,
         };
-        let mut node = Node::new(setup, now, &mut control).expect("its own state is readable");
+        let mut io = ControlIo::new(shards, now);
         for (key, (stamp, value)) in &disk.retained {
-            cluster::Records::apply(
-                &mut control.store.retained,
-                key,
-                *stamp,
-                value.as_deref(),
-                cluster::replica::Origin::Local,
-            );
-            node.observe_stamp(*stamp);
+            io.store.apply(key, *stamp, value.as_deref(), Origin::Local);
         }
+        io.store.unsynced.clear();
+        let mut control = Control::new(setup, shards, io).expect("its own state is readable");
+        disk.retained.values().for_each(|(stamp, _)| control.node.observe_stamp(*stamp));
+        control.driver_mut().id = control.node.identity().id;
         let workers = (0..shards).map(|n| {
             let destination = Destination::shard(n as u16);
             let shard = Shard::new(ShardConfig {
                 destination,
-                node_key: node_key(name),
+                node_key: node_key(name.as_str()),
                 seed: rng.random(),
                 settings: replication.map_or_else(Settings::default, Replication::of_shard),
                 access: Box::new(AllowAll),
             });
-            Worker { shard, io: ShardIo::new(destination) }
+            let mut io = ShardIo::new(destination);
+            io.lanes.last_epoch = rng.random();
+            Worker { shard, io }
         });
         let mut workers: Vec<_> = workers.collect();
         let replicated = replication.map(|settings| {
@@ -174,17 +173,15 @@ impl Process {
         });
         let memory = Rc::new(MemoryGauge { started_at: now.at, ..MemoryGauge::default() });
         workers.iter_mut().for_each(|worker| worker.io.memory = memory.clone());
-        let incarnation = node.identity().incarnation;
         Self {
             run: *run,
-            node,
             control,
+            control_turn_at: 0,
             workers,
             replicated,
             memory,
             tasks: Default::default(),
             wake: None,
-            incarnation,
         }
     }
 
@@ -195,23 +192,25 @@ impl Process {
         now: Now,
         input: impl FnOnce(&mut Shard, mqtt::Now, &mut ShardEffects<'_>) -> R,
     ) -> R {
-        self.control.now = now;
+        self.control.driver_mut().store.now = now;
         let Worker { shard, io } = &mut self.workers[shard];
-        let mut fx = ShardEffects { now, io, control: &mut self.control, node: &mut self.node };
+        let mut fx = ShardEffects { now, io, control: &mut self.control };
         input(shard, mqtt::Now(now.at), &mut fx)
     }
 
-    /// Gives one input to the cluster machine.
-    pub fn node_input<R>(&mut self, now: Now, input: impl FnOnce(&mut Node, &mut Control) -> R) -> R {
-        self.control.now = now;
-        input(&mut self.node, &mut self.control)
+    /// Gives one input to the control machine. A turn follows.
+    pub fn control_input<R>(&mut self, now: Now, input: impl FnOnce(&mut Control<ControlIo>) -> R) -> R {
+        (self.control.driver_mut().store.now, self.control_turn_at) = (now, 0);
+        input(&mut self.control)
     }
 
-    /// Sets or removes an entry of an own table, and tells the peers if it has changed.
-    pub fn set_own(&mut self, table: TableId, key: &[u8], value: Option<&[u8]>) {
-        if let Some(former) = self.control.set_own(table, key, value) {
-            self.node.record_table_change(table, key, former.as_deref(), value);
-        }
+    /// Gives one input to the cluster machine.
+    pub fn node_input<R>(
+        &mut self,
+        now: Now,
+        input: impl FnOnce(&mut cluster::Node, &mut dyn cluster::Effects) -> R,
+    ) -> R {
+        self.control_input(now, |control| control.input(|node, _, fx| input(node, fx)))
     }
 
     /// Returns when the earliest timer of the process is due.
@@ -221,17 +220,8 @@ impl Process {
             Some(at.max(self.busy_until(n)))
         });
         let shards = shards.chain(self.replicated.as_ref().and_then(|replicated| replicated.wake_at()));
-        let shards = shards.chain(self.memory.wake_at());
-        let out = self.workers.iter().flat_map(|w| &w.io.lanes_out);
-        let acks = out.clone().filter(|(_, l)| l.stream.is_some()).filter_map(|(_, l)| l.lane.wake_at());
-        let serves = |peer, slot| self.control.serving.contains_key(peer) && self.control.slots.get(peer) == Some(slot);
-        let dials =
-            out.filter(|(slot, l)| l.stream.is_none() && !l.dialling && serves(&l.peer, slot)).map(|(_, l)| l.retry_at);
-        let ins = self.workers.iter().flat_map(|w| w.io.lanes_in.values());
-        let ins = ins.filter(|l| l.stream.is_some()).filter_map(|l| l.lane.wake_at());
-        let rounds = self.control.rounds.values().map(|round| round.deadline);
-        let shards = shards.chain(self.control.holders.wake_at().map(|at| at.0));
-        shards.chain(acks).chain(dials).chain(ins).chain(rounds).chain(self.node.wake_at()).min()
+        let lanes = self.workers.iter().filter_map(|worker| worker.io.lanes.wake_at());
+        shards.chain(lanes).chain(self.memory.wake_at()).chain([self.control_turn_at]).min()
     }
 
     /// Returns the time until which a shard takes no input. Shard 0 waits for the turns of the replica that it runs itself.
@@ -239,56 +229,12 @@ impl Process {
         self.replicated.as_ref().filter(|_| shard == 0).map_or(0, |replicated| replicated.busy_until)
     }
 
-    /// Returns the position up to which each outgoing lane has frames now.
-    pub fn lane_positions(&self) -> Vec<LanePosition> {
-        let lanes = |(shard, worker): (usize, &Worker)| {
-            let lanes = worker.io.lanes_out.iter();
-            lanes.map(|(slot, lane)| (shard, *slot, lane.lane.stats().pushed)).collect::<Vec<_>>()
-        };
-        self.workers.iter().enumerate().flat_map(lanes).collect()
-    }
-
-    /// Answers the sync requests of peers for which all earlier frames have arrived: the changes of their routes are in force,
-    /// and messages that were forwarded by the old routes are delivered. Lanes without a connection are not waited for,
-    /// and a node closes those to a peer that is down.
-    pub fn answer_syncs(&mut self) {
-        let (workers, serving) = (&self.workers, &self.control.serving);
-        let is_done = |(shard, slot, frames): &LanePosition| {
-            let lane = workers[*shard].io.lanes_out.get(slot).filter(|lane| serving.contains_key(&lane.peer));
-            lane.is_none_or(|lane| lane.stream.is_none() || lane.lane.acked_or_dropped_frames() >= *frames)
-        };
-        let syncs = &mut self.control.sync_requests;
-        for (asked, _) in syncs.extract_if(.., |(_, positions)| positions.iter().all(is_done)) {
-            self.node.respond(asked, Ok(&self.node.own_table_sequence().to_be_bytes()));
-        }
-    }
-
-    /// Returns the rounds that have ended, and whether each is complete: this node has everything that the peers had when they
-    /// answered. Otherwise the round has timed out.
-    pub fn finished_rounds(&self, now: Now) -> Vec<(RoundId, bool)> {
-        let runs = |peer: &NodeId| self.node.is_running(*peer);
-        let has_arrived = |peer, sequence| self.node.copied_table_sequence(peer).is_some_and(|to| to >= sequence);
-        let is_complete = |round: &Round| {
-            round.unanswered == 0
-                && !round.silent.iter().any(runs)
-                && round.sequences.iter().all(|(peer, to)| !runs(peer) || has_arrived(*peer, *to))
-        };
-        let over = |round: &Round| is_complete(round) || round.deadline <= now.at;
-        let finished = self.control.rounds.iter().filter(|(_, round)| over(round));
-        finished.map(|(id, round)| (*id, is_complete(round))).collect()
-    }
-
-    /// A peer must not mistake a new lane for one that has ended here.
-    pub fn lane_epoch(&self, now: u64) -> u64 {
-        self.incarnation.wrapping_add(now << 32)
-    }
-
     pub fn identity(&self) -> Identity {
-        self.node.identity()
+        self.control.node.identity()
     }
 
     /// Returns the home shard of a client id.
     pub fn home_shard(&self, client: &str) -> usize {
-        crate::control::home_shard(client, self.workers.len())
+        control::home_shard_index(client, self.workers.len())
     }
 }

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use broker::replica::{DivisionJob, DivisionStage, Replicas, ReplicasOutput, SeatTurn, SessionGroup, Sessions};
-use broker::routing::routes::Change;
 use broker::{Selection, SessionDurability, Settings};
 use cluster::{NodeId, Now};
 use consensus::{Bytes, JournalRead, Rack};
 use control::Reply;
-use control::replica::{ClusterView, ReplicaDriver, ReplicaMessage, ReplicaSettings};
+use control::replica::{ReplicaDriver, ReplicaMessage, ReplicaSettings};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -91,8 +90,6 @@ pub enum ReplicaInput {
     TurnEnded,
     /// The disk has done a job, which began after so many wipes.
     Disk(DiskJob, u64),
-    /// Changes of the routes become visible to the shards.
-    Routes(Vec<Change>),
 }
 
 pub enum DiskJob {
@@ -123,9 +120,6 @@ pub struct Replicated {
     pub selection: Selection,
     /// The verdict of node discovery.
     pub may_found: bool,
-    /// The last view that control has sent. `None` while the node changes its cluster.
-    pub told: Option<ClusterView>,
-    pub members_may_differ: bool,
     /// Frames that have come since the last turn, with their senders.
     pub frames: Vec<(NodeId, Bytes)>,
     /// The output of the turn that lasts until `turn_ends_at`, and the messages that wait for its end.
@@ -181,8 +175,6 @@ impl Replicated {
             driver: ReplicaDriver::new(settings.of_replicas(), recovery),
             selection: settings.buffer_bytes_max.map(|_| Rule::selection()).unwrap_or_default(),
             may_found: true,
-            told: None,
-            members_may_differ: true,
             frames: Vec::new(),
             turn: None,
             turn_ends_at: 0,

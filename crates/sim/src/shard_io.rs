@@ -1,60 +1,44 @@
 //! The surroundings of a shard: its clients' sockets, its data lanes, and its messages to control and to sibling shards.
 //! Implements [`broker::Effects`].
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::retained::RetainedSearch;
-use broker::routing::routes::{Destination, GroupCount, Interest, RouteDemand};
+use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
     AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
     Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
     Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
 };
-use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneLimits};
-use cluster::{Incarnation, NodeId, Now, Origin, Records};
+use cluster::{Incarnation, Now, Origin, Records};
+use control::{Control, Driver, ShardInput, ShardNotification};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Version};
 
-use crate::control::{Control, RETAINED};
+use crate::control_io::ControlIo;
+use crate::lanes::{LaneId, Lanes};
 use crate::rule::Rule;
 
-/// Frame kind of a forwarded message on a data lane.
-pub const FORWARD: u8 = KIND_MIN;
-/// Frame kind of the replicas.
-pub const REPLICA: u8 = KIND_MIN + 2;
-/// Limits of a data lane.
-pub const LANE_LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 4 << 20, frame_bytes_max: 16 << 20 };
+/// The first ticket that holds back the output of a connection. The tickets of the broker are lower.
+pub const OUTPUT_HOLD: Ticket = Ticket(1 << 63);
 
-/// Bytes between shards, which the trace shows in short form.
-pub struct TracedBytes(pub Vec<u8>);
-
-impl std::fmt::Debug for TracedBytes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let client = broker::handoff_client_id(&self.0).unwrap_or_default();
-        let kind = self.0.get(3 + client.len() + 8).copied().unwrap_or_default();
-        let word = ["?", "ask", "whole", "settled", "late", "ask for", "offer", "declined"]
-            .get(usize::from(kind))
-            .unwrap_or(&"?");
-        write!(f, "{client} {word}, {} bytes", self.0.len())
-    }
-}
-
-/// Messages of a shard to control, in order. Each stands for an effect of the broker's shard.
+/// A message of another thread to a shard.
 #[derive(Debug)]
-pub enum ControlMessage {
-    Route { filter: String, demand: Option<RouteDemand> },
-    Members { key: String, count: GroupCount },
-    Lasting { key: String, on: bool },
-    Holders(HolderChange),
-    Claim { client: String, stamp: Option<Stamp> },
-    Handoff { peer: Destination, bytes: TracedBytes },
-    SyncRoutes { extent: RouteSyncScope, ticket: Ticket },
-    AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
-    GiveBack { filter: String, ticket: Ticket },
+pub enum ShardMessage {
+    Control(ShardInput),
+    /// The next version of the routing table.
+    Routes(Vec<Change>),
+    /// The stream of a data lane, and the process of the peer at its other end.
+    Lane(LaneId, Incarnation, u64),
+    Forward {
+        from: Destination,
+        bytes: Vec<u8>,
+    },
+    Stored(Ticket),
+    Notices(broker::replica::Notices),
+    DisconnectAll,
 }
 
 /// The node's end of a client's connection, from CONNECT on.
@@ -74,46 +58,12 @@ pub struct Socket {
     pub ended: Option<ConnectionEndCause>,
 }
 
-/// The data lane from this shard to a peer.
-pub struct LaneOut {
-    pub peer: NodeId,
-    pub lane: Lane,
-    pub stream: Option<u64>,
-    pub dialling: bool,
-    pub retry_at: u64,
-}
-
-impl LaneOut {
-    /// Adapts the lane to the current run of the peer's process.
-    pub fn renew(&mut self, run: Incarnation) {
-        if self.lane.update_peer_incarnation(run) == Ordering::Greater {
-            self.stream = None;
-        }
-    }
-}
-
-/// The data lane from a peer's shard to this one.
-pub struct LaneIn {
-    pub incarnation: Incarnation,
-    pub lane: Lane,
-    pub stream: Option<u64>,
-}
-
-/// Collects the frames that a lane receives.
-#[derive(Default)]
-pub struct Frames {
-    pub forwarded: Vec<Vec<u8>>,
-    pub replica: Vec<Vec<u8>>,
-}
-
-impl FrameSink for Frames {
-    fn frame(&mut self, kind: u8, body: &[u8]) {
-        match kind {
-            FORWARD => self.forwarded.push(body.to_vec()),
-            REPLICA => self.replica.push(body.to_vec()),
-            _ => {}
-        }
-    }
+/// The output of a connection waits for the routes or for the disk.
+pub struct OutputHold {
+    pub ticket: Ticket,
+    pub attempt: u64,
+    /// Only the disk also delays the end of the connection.
+    pub is_for_disk: bool,
 }
 
 /// Sockets, lanes and outgoing messages of one shard.
@@ -121,15 +71,15 @@ pub struct ShardIo {
     pub destination: Destination,
     /// By connection number; free numbers are reused.
     pub sockets: Vec<Option<Socket>>,
-    /// By the peer's slot.
-    pub lanes_out: BTreeMap<u16, LaneOut>,
-    /// By the peer and the number of its shard.
-    pub lanes_in: BTreeMap<(NodeId, u16), LaneIn>,
-    pub to_control: Vec<ControlMessage>,
+    pub lanes: Lanes,
+    pub interest: Interest,
+    pub to_control: Vec<ShardNotification>,
+    pub output_holds: Vec<OutputHold>,
+    last_hold: Ticket,
     /// Frames for sibling shards.
     pub to_siblings: Vec<(u16, Vec<u8>)>,
-    /// Tickets of retained and delayed messages that are being written to disk.
-    pub storing: Vec<Ticket>,
+    /// The answers that the shard gets when its writes are on disk.
+    pub storing: Vec<ShardMessage>,
     /// Retained messages that the shard has written, for the trace.
     pub retained: Vec<(Message, Option<Stamp>)>,
     /// New delayed messages.
@@ -146,8 +96,10 @@ impl ShardIo {
         Self {
             destination,
             sockets: Vec::new(),
-            lanes_out: BTreeMap::new(),
-            lanes_in: BTreeMap::new(),
+            lanes: Lanes::default(),
+            interest: Interest::new(3),
+            output_holds: Vec::new(),
+            last_hold: OUTPUT_HOLD,
             to_control: Vec::new(),
             to_siblings: Vec::new(),
             retained: Vec::new(),
@@ -176,6 +128,13 @@ impl ShardIo {
         Some(ConnId(at as u32))
     }
 
+    fn hold_output(&mut self, conn: ConnId, is_for_disk: bool) -> Ticket {
+        self.last_hold.0 += 1;
+        let (ticket, attempt) = (self.last_hold, self.socket(conn).attempt);
+        self.output_holds.push(OutputHold { ticket, attempt, is_for_disk });
+        ticket
+    }
+
     fn socket(&mut self, conn: ConnId) -> &mut Socket {
         let socket = self.sockets.get_mut(conn.0 as usize).and_then(Option::as_mut);
         socket.expect("a shard names only connections that it was given and that have not ended")
@@ -186,8 +145,13 @@ impl ShardIo {
 pub struct ShardEffects<'a> {
     pub now: Now,
     pub io: &'a mut ShardIo,
-    pub control: &'a mut Control,
-    pub node: &'a mut cluster::Node,
+    pub control: &'a mut Control<ControlIo>,
+}
+
+impl ShardEffects<'_> {
+    fn route_sync_scope(&self, wanted: RouteSyncScope) -> Option<RouteSyncScope> {
+        control::route_sync_scope(wanted, self.control.has_peers(), self.control.driver().seen.len())
+    }
 }
 
 impl NodeEffects for ShardEffects<'_> {
@@ -196,7 +160,7 @@ impl NodeEffects for ShardEffects<'_> {
     }
 
     fn next_stamp(&mut self) -> Stamp {
-        self.control.clock.next_stamp(self.node.identity().id, None, self.now)
+        self.control.driver_mut().stamp()
     }
 
     fn pressure(&self) -> Pressure {
@@ -233,9 +197,17 @@ impl ConnectionEffects for ShardEffects<'_> {
         self.io.socket(conn).flow.let_pings_pass();
     }
 
-    fn hold_until_routed(&mut self, _: ConnId) {}
+    fn hold_until_routed(&mut self, conn: ConnId) {
+        if let Some(extent) = self.route_sync_scope(RouteSyncScope::Cluster) {
+            let ticket = self.io.hold_output(conn, false);
+            self.io.to_control.push(ShardNotification::Routes { extent, ticket });
+        }
+    }
 
-    fn hold_until_stored(&mut self, _: ConnId) {}
+    fn hold_until_stored(&mut self, conn: ConnId) {
+        let ticket = self.io.hold_output(conn, true);
+        self.await_sessions_stored(ticket);
+    }
 
     fn resume(&mut self, conn: ConnId) {
         self.io.socket(conn).paused = false;
@@ -254,7 +226,7 @@ impl ConnectionEffects for ShardEffects<'_> {
 
 impl PeerEffects for ShardEffects<'_> {
     fn interest(&self) -> &Interest {
-        &self.control.interest
+        &self.io.interest
     }
 
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
@@ -262,14 +234,7 @@ impl PeerEffects for ShardEffects<'_> {
             assert!(destination != self.io.destination, "a shard does not forward to itself");
             return self.io.to_siblings.push((destination.number(), frame.concat()));
         }
-        let Some(out) = self.io.lanes_out.get_mut(&destination.number()) else { return self.io.refused += 1 };
-        let length = frame[0].len() + frame[1].len();
-        if !out.lane.has_capacity_for(length) && !self.control.serving.contains_key(&out.peer) {
-            out.stream = None;
-            out.lane.disconnected();
-        }
-        while !out.lane.has_capacity_for(length) && out.lane.drop_oldest().is_some() {}
-        self.io.refused += u64::from(out.lane.push_pieces(FORWARD, frame).is_err());
+        self.io.refused += u64::from(!self.io.lanes.push(destination, frame));
     }
 
     fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
@@ -279,44 +244,35 @@ impl PeerEffects for ShardEffects<'_> {
     fn report_dropped_for_peer(&mut self, _: Destination, _: DropReason, _: u64) {}
 
     fn holders_changed(&mut self, change: HolderChange) {
-        self.io.to_control.push(ControlMessage::Holders(change));
+        self.io.to_control.push(ShardNotification::Holders(change));
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
-        self.io.to_control.push(match change {
-            InterestChange::Add(filter) => {
-                ControlMessage::Route { filter: filter.to_string(), demand: Some(RouteDemand::All) }
-            }
-            InterestChange::AddQos0(filter) => {
-                ControlMessage::Route { filter: filter.to_string(), demand: Some(RouteDemand::Qos0) }
-            }
-            InterestChange::Remove(filter) => ControlMessage::Route { filter: filter.to_string(), demand: None },
-            InterestChange::Members(key, count) => ControlMessage::Members { key: key.to_owned(), count },
-            InterestChange::Persistent(key, on) => ControlMessage::Lasting { key: key.to_owned(), on },
-        });
+        self.io.to_control.push(change.into());
     }
 
     fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion {
-        self.io.to_control.push(ControlMessage::SyncRoutes { extent, ticket });
+        let Some(extent) = self.route_sync_scope(extent) else { return Completion::Over };
+        self.io.to_control.push(ShardNotification::Routes { extent, ticket });
         Completion::Later
     }
 
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
-        self.io.to_control.push(ControlMessage::Claim { client: client.to_string(), stamp });
+        self.io.to_control.push(ShardNotification::Claim { client: client.clone(), stamp });
     }
 
     fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
         let (client, filters) = (Arc::clone(client), filters.to_vec());
-        self.io.to_control.push(ControlMessage::AskExclusive { client, filters, ticket });
+        self.io.to_control.push(ShardNotification::AskExclusive { client, filters, ticket });
     }
 
     fn release_exclusive(&mut self, filter: &str, ticket: Ticket) {
-        self.io.to_control.push(ControlMessage::GiveBack { filter: filter.to_owned(), ticket });
+        self.io.to_control.push(ShardNotification::GiveBack { filter: filter.into(), ticket });
     }
 
     fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]) {
         assert_eq!(broker::handoff_client_id(bytes), Some(client), "the bytes name the client");
-        self.io.to_control.push(ControlMessage::Handoff { peer, bytes: TracedBytes(bytes.to_vec()) });
+        self.io.to_control.push(ShardNotification::Handoff { peer, bytes: bytes.to_vec().into() });
     }
 
     fn send_session(&mut self, peer: Destination, client: &str, session: ByteChain) {
@@ -328,44 +284,48 @@ impl StorageEffects for ShardEffects<'_> {
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let view = message.view();
         let (key, value) = (view.topic.as_bytes(), (!view.payload.is_empty()).then_some(message.as_bytes()));
-        match at {
-            Some(_) if self.retained_stamp(view.topic) >= at => return (Completion::Over, None),
-            Some(stamp) => {
-                self.control.store.apply(key, stamp, value, Origin::Local);
-                self.node.announce_map_record(RETAINED, key, stamp, self.control);
-            }
-            None => self.node.write_map_record(RETAINED, key, value, self.now, self.control),
+        let held = self.retained_stamp(view.topic);
+        if at.is_some() && held >= at {
+            return (Completion::Over, None);
         }
-        let stamp = self.retained_stamp(view.topic);
-        self.io.storing.push(ticket);
-        self.io.retained.push((message.clone(), stamp));
-        (Completion::Later, stamp)
+        let stamp = at.unwrap_or_else(|| self.next_stamp().advanced_past(held.unwrap_or_default()));
+        self.control.driver_mut().store.apply(key, stamp, value, Origin::Local);
+        if self.control.has_peers() {
+            self.io.to_control.push(ShardNotification::Retained { topic: view.topic.into(), stamp });
+        }
+        self.io.retained.push((message.clone(), Some(stamp)));
+        if view.qos == mqtt::QoS::AtMostOnce {
+            return (Completion::Over, Some(stamp));
+        }
+        self.io.storing.push(ShardMessage::Stored(ticket));
+        (Completion::Later, Some(stamp))
     }
 
     fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
-        self.control.store.retained.stamp(topic)
+        self.control.driver().store.retained.stamp(topic)
     }
 
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
         let view = message.view();
-        if self.control.store.retained.stamp(view.topic).is_none_or(|held| held < stamp) {
+        if self.control.driver().store.retained.stamp(view.topic).is_none_or(|held| held < stamp) {
             let value = (!view.payload.is_empty()).then_some(message.as_bytes());
-            self.control.store.apply(view.topic.as_bytes(), stamp, value, Origin::Peer);
+            self.control.driver_mut().store.apply(view.topic.as_bytes(), stamp, value, Origin::Peer);
         }
     }
 
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
-        self.control.store.retained.matches(search, self.now.unix, into)
+        self.control.driver().store.retained.matches(search, self.now.unix, into)
     }
 
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         self.io.delayed.push((delayed::key(due, stamp), message.to_message()));
-        self.io.storing.push(ticket);
+        self.io.storing.push(ShardMessage::Stored(ticket));
         true
     }
 
-    fn await_sessions_stored(&mut self, _: Ticket) -> Completion {
-        Completion::Over
+    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
+        self.io.storing.push(ShardMessage::Control(ShardInput::RoutesIn(ticket)));
+        Completion::Later
     }
 }
 

@@ -237,13 +237,12 @@ pub fn node_receives(world: &mut World, host: usize, message: u64, attempt: u64)
 fn routes(world: &World, host: usize, topic: &str) -> Vec<(NodeId, Incarnation)> {
     let mut peers = Vec::new();
     if let Some(process) = &world.hosts[host].process {
-        process.control.interest.matches(topic, |_, share| {
-            if share.group.is_none()
-                && let Some(peer) =
-                    process.control.peer_in(share.destination.number()).filter(|_| share.destination.is_peer())
-            {
-                peers.extend(process.control.serving.get(&peer).map(|run| (peer, *run)));
-            }
+        process.workers[0].io.interest.matches(topic, |_, share| {
+            let all = world.hosts.iter().flat_map(|other| &other.process).map(|other| other.identity());
+            let is_target = |id| {
+                process.control.node.is_running(id) && process.control.destination_of(id) == Some(share.destination)
+            };
+            peers.extend(all.filter(|it| share.group.is_none() && is_target(it.id)).map(|it| (it.id, it.incarnation)));
         });
     }
     peers

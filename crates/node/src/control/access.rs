@@ -2,11 +2,11 @@
 
 use auth::Kind;
 
-use super::effects::ClusterEffects;
+use super::driver::ControlIo;
 use crate::events::NodeEvent;
 use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home_shard_index};
 
-impl ClusterEffects {
+impl ControlIo {
     /// Disconnects clients that were banned, and has permissions checked again if they have changed.
     pub(super) fn apply_access_changes(&mut self) {
         for (kind, who) in self.data.access.take_banned() {
@@ -20,10 +20,10 @@ impl ClusterEffects {
             }
         }
         for kind in self.data.access.take_changed_kinds() {
-            self.watchers.notify(NodeEvent::RecordsChanged { kind: &kind });
+            self.shared.watchers.notify(NodeEvent::RecordsChanged { kind: &kind });
         }
         if self.data.access.take_wiped() {
-            self.watchers.notify(NodeEvent::RecordsReplaced);
+            self.shared.watchers.notify(NodeEvent::RecordsReplaced);
         }
         if self.data.access.take_acl_changed() {
             recheck_acl(&self.shards);

@@ -15,72 +15,70 @@ use crate::status::ClusterStatus;
 impl Control {
     pub(super) fn execute(&mut self, command: ControlCommand) {
         // Release the lock on the retained messages first, because several commands take it themselves.
-        self.fx.data.release_retained_lock();
+        self.data().release_retained_lock();
         match command {
-            ControlCommand::Uptime(reply) => send_reply(reply, self.started.elapsed()),
+            ControlCommand::Uptime(reply) => send_reply(reply, self.io().started.elapsed()),
             ControlCommand::Status(reply) => send_reply(reply, self.cluster_status()),
-            ControlCommand::ClusterId(reply) => send_reply(reply, self.node.identity().cluster),
+            ControlCommand::ClusterId(reply) => send_reply(reply, self.machine.node.identity().cluster),
             ControlCommand::PendingLeaveNotices { cluster, reply } => {
-                send_reply(reply, self.node.pending_leave_notices(cluster));
+                send_reply(reply, self.machine.node.pending_leave_notices(cluster));
             }
             ControlCommand::Cluster(command, reply) => {
                 self.command_serial += 1;
                 let id = CommandId(self.command_serial);
-                self.fx.commands.insert(id, reply);
-                let now = self.fx.clock.cluster_now();
-                self.node.run_command(id, command, now, &mut self.fx);
+                self.machine.driver_mut().commands.insert(id, reply);
+                self.machine.input(|node, now, fx| node.run_command(id, command, now, fx));
             }
             ControlCommand::DiscoveryState(reply) => {
-                let status = self.node.status();
+                let status = self.machine.node.status();
                 let is_removed = |it: &&Member| matches!(it.state, State::Left | State::ForcedOut);
                 let state = discovery::NodeState {
-                    removed: self.node.member_records().filter(is_removed).map(|it| it.name.clone()).collect(),
+                    removed: self.machine.node.member_records().filter(is_removed).map(|it| it.name.clone()).collect(),
                     rank: self.update_rank(),
                     has_data: self.has_data(),
-                    missed_by: self.node.replaced_member().map(|replaced_member| replaced_member.cluster),
-                    mode: self.node.discovery_mode(),
+                    missed_by: self.machine.node.replaced_member().map(|replaced_member| replaced_member.cluster),
+                    mode: self.machine.node.discovery_mode(),
                     running: status.running,
                     stopped: status.stopped,
                 };
                 send_reply(reply, state);
             }
-            ControlCommand::DiscoverySwitch(reply) => send_reply(reply, self.node.discovery_mode()),
+            ControlCommand::DiscoverySwitch(reply) => send_reply(reply, self.machine.node.discovery_mode()),
             ControlCommand::DialDiscovered(name) => {
-                let now = self.fx.clock.cluster_now();
-                self.node.dial_discovered(&name, now, &mut self.fx);
+                self.machine.input(|node, now, fx| node.dial_discovered(&name, now, fx));
             }
             ControlCommand::AskMember { name, body, limit, reply } => {
-                let Some(id) = self.node.member_named(&name).map(|member| member.id) else {
+                let Some(id) = self.machine.node.member_named(&name).map(|member| member.id) else {
                     return send_reply(reply, Err(Cause::NodeNotInCluster));
                 };
-                let now = self.fx.clock.cluster_now();
-                match self.node.request(id, REQUEST_API, &body, limit, now) {
-                    Ok(request) => drop(self.fx.requests.insert(request, reply)),
-                    Err(cause) => send_reply(reply, Err(cause)),
-                }
+                let reply = |answer: Result<&[u8], _>| send_reply(reply, answer.map(<[u8]>::to_vec));
+                self.machine.request(id, REQUEST_API, &body, limit, Box::new(reply));
             }
-            ControlCommand::Respond { request, body } => self.node.respond(request, Ok(&body)),
+            ControlCommand::Respond { request, body } => self.machine.node.respond(request, Ok(&body)),
             ControlCommand::DuplicateNodes { mut nodes, reply } => {
-                let is_duplicate = |name| self.node.has_duplicate(&name);
+                let is_duplicate = |name| self.machine.node.has_duplicate(&name);
                 nodes.retain(|node| NodeName::parse(node).is_ok_and(is_duplicate));
                 send_reply(reply, nodes);
             }
-            ControlCommand::HandoffStatuses(reply) => self.ask_handoff_statuses(reply),
-            ControlCommand::HasQueuedHandoffs(reply) => send_reply(reply, !self.fx.handoffs.is_empty()),
-            ControlCommand::CatchUp(reply) => send_reply(reply, self.peer_table_copy_progress()),
-            ControlCommand::UnreachedNodes(reply) => send_reply(reply, self.members_with_missing_lanes()),
+            ControlCommand::HandoffStatuses(reply) => {
+                let statuses = self.machine.ask_handoff_statuses();
+                tokio::task::spawn_local(async move { send_reply(reply, statuses.await) });
+            }
+            ControlCommand::HasQueuedHandoffs(reply) => send_reply(reply, self.machine.has_queued_handoffs()),
+            ControlCommand::CatchUp(reply) => send_reply(reply, self.machine.catch_up_progress()),
+            ControlCommand::UnreachedNodes(reply) => send_reply(reply, self.machine.unreached_peers()),
             ControlCommand::LaneLags(lags) => self.update_lag_alarm(&lags),
             ControlCommand::Links { backlogs, reply } => send_reply(reply, self.member_links(&backlogs)),
             ControlCommand::Events(reply) => send_reply(reply, self.recent_events.latest_first()),
             ControlCommand::Metrics(reply) => send_reply(reply, self.metrics()),
-            ControlCommand::Routes(reply) => send_reply(reply, self.fx.routes()),
-            ControlCommand::SharedGroups(reply) => send_reply(reply, self.fx.shared_groups()),
-            ControlCommand::BackupDir(reply) => send_reply(reply, self.fx.data.backup_dir()),
+            ControlCommand::Routes(reply) => send_reply(reply, self.machine.routes()),
+            ControlCommand::SharedGroups(reply) => send_reply(reply, self.machine.shared_groups()),
+            ControlCommand::BackupDir(reply) => send_reply(reply, self.data().backup_dir()),
             ControlCommand::MoveDataAside(why, reply) => send_reply(reply, self.move_data_aside(&why)),
-            ControlCommand::StartAnew => self.resume_after_wipe(),
-            ControlCommand::AwaitedRules(reply) => send_reply(reply, self.rules_arrived_at()),
+            ControlCommand::StartAnew => self.machine.resume_after_wipe(),
+            ControlCommand::AwaitedRules(reply) => send_reply(reply, self.machine.rules_arrived_at()),
             ControlCommand::RulesRun(arrived_at, reply) => {
-                self.record_rules_running(arrived_at);
+                self.machine.record_rules_running(arrived_at);
                 send_reply(reply, ());
             }
             ControlCommand::Records(command) => self.execute_record_command(command),
@@ -89,11 +87,11 @@ impl Control {
     }
 
     fn cluster_status(&self) -> ClusterStatus {
-        let status = self.node.status();
+        let status = self.machine.node.status();
         let names = |names: Vec<NodeName>| names.into_iter().map(|name| name.to_string()).collect();
         let text = |digest: Digest| format!("{:016x}/{}", digest.sum, digest.count);
         let mut digests: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
-        for table in self.node.table_digests() {
+        for table in self.machine.node.table_digests() {
             let word = match table.table {
                 ROUTES => "routes",
                 GROUPS => "shared",
@@ -106,9 +104,9 @@ impl Control {
         }
         // Replicated maps are the same on all nodes, so they are listed under the cluster.
         let replicated = [
-            ("retained", cluster::Records::buckets(&*self.fx.data.retained.read()).digest()),
-            ("access", cluster::Records::buckets(&self.fx.data.access).digest()),
-            ("members", self.node.members_digest()),
+            ("retained", cluster::Records::buckets(&*self.shared.retained.read()).digest()),
+            ("access", cluster::Records::buckets(&self.io().data.access).digest()),
+            ("members", self.machine.node.members_digest()),
         ];
         let replicated = replicated.map(|(word, digest)| (word.to_owned(), text(digest)));
         digests.entry("cluster".into()).or_default().extend(replicated);

@@ -17,7 +17,8 @@ const CLOCKS: &str = "clock_skew";
 impl Control {
     /// Updates the clock skew alarm. Call this regularly.
     pub(super) fn update_clock_skew_alarm(&mut self) {
-        let Some((name, ahead)) = self.node.peers_with_clock_skew().max_by_key(|(_, ahead)| ahead.unsigned_abs())
+        let Some((name, ahead)) =
+            self.machine.node.peers_with_clock_skew().max_by_key(|(_, ahead)| ahead.unsigned_abs())
         else {
             self.alarms.deactivate(CLOCKS);
             return;
@@ -33,11 +34,11 @@ impl Control {
         self.alarms.activate(CLOCKS, details, message);
     }
 
-    pub(super) fn handle_event(&mut self, event: Event) {
-        log_cluster_event(&event);
-        let now = self.fx.clock.cluster_now();
-        self.recent_events.record_event(&event, &self.node.identity().name, now.unix);
-        self.member_alarms.handle_event(&event, now.at, &mut self.alarms);
+    pub(super) fn handle_event(&mut self, event: &Event) {
+        log_cluster_event(event);
+        let now = self.shared.clock.cluster_now();
+        self.recent_events.record_event(event, &self.machine.node.identity().name, now.unix);
+        self.member_alarms.handle_event(event, now.at, &mut self.alarms);
         if let Event::Up { .. }
         | Event::Down { .. }
         | Event::Joined { .. }
@@ -45,17 +46,10 @@ impl Control {
         | Event::Left { .. }
         | Event::Identity = event
         {
-            self.fx.watchers.notify(NodeEvent::MembersChanged);
+            self.shared.watchers.notify(NodeEvent::MembersChanged);
         }
         match event {
-            Event::Up { id, name, .. } => self.fx.handle_peer_up(id, &name),
-            Event::Down { id, .. } => self.fx.handle_peer_down(id),
-            Event::Left { id, .. } => self.fx.forget_node(id),
-            Event::Quiet(id) => self.fx.probe_liveness(id),
-            Event::Identity => {
-                let identity = self.node.identity();
-                self.fx.set_identity(&identity);
-            }
+            Event::Identity => self.io().set_identity(&self.machine.node.identity()),
             Event::Partition(names) => {
                 let first = names.first().map(ToString::to_string).unwrap_or_default();
                 let message = format!("Partition occurs at node {first}");

@@ -9,10 +9,10 @@ use crate::status::{Link, LinkWord};
 impl Control {
     /// Returns the connections to the other members, sorted by name. Round-trip times are not filled in.
     pub(super) fn member_links(&mut self, backlogs: &[LaneBacklog]) -> Vec<Link> {
-        let now = self.fx.clock.cluster_now();
+        let now = self.shared.clock.cluster_now();
         let mut links: Vec<Link> = Vec::new();
-        for member in self.node.member_links(now) {
-            let destination = self.fx.peers.get_mut(member.id).map(|peer| peer.destination);
+        for member in self.machine.node.member_links(now) {
+            let destination = self.machine.destination_of(member.id);
             let own = backlogs.iter().filter(|backlog| Some(backlog.peer) == destination);
             let (bytes, frames) =
                 own.fold(member.waiting, |(bytes, frames), lane| (bytes + lane.bytes, frames + lane.frames));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker::routing::routes::Destination;
 use cluster::bus::handshake::Peer;
 use cluster::{Cause, ClusterId, Command, DialId, Digest, IncomingRequest, LinkId, NodeId, NodeName, Outcome};
+pub use control::{CatchUpProgress, PeerHandoffStatus, RouteOwner};
 use mqtt::Message;
 use net::wire::Wire;
 use platform::inbox::Sender;
@@ -15,7 +16,6 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 
 use crate::alarms::Alarm;
-use crate::availability::HandoffStatus;
 use crate::records::{RecordSnapshot, RecordWrite};
 use crate::shard::lanes::LaneBacklog;
 use crate::shard::message::{BufferPoolPolicy, OutgoingLaneConnection, Reply, ShardNotification};
@@ -44,9 +44,6 @@ pub enum ControlMessage {
     /// A command of another thread or task of this node.
     Command(ControlCommand),
 }
-
-/// The filter of a route and the name of the node that owns it; `None` means this node.
-pub type RouteOwner = (Arc<str>, Option<Arc<NodeName>>);
 
 /// A command to the control thread: a request about the cluster, or a change.
 pub enum ControlCommand {
@@ -121,24 +118,6 @@ pub enum ControlCommand {
     RulesRun(mqtt::Now, Reply<()>),
     Records(RecordCommand),
     Alarms(AlarmCommand),
-}
-
-/// A cluster member with its handoff status, which says whether it accepts sessions.
-#[derive(Clone, Debug)]
-pub struct PeerHandoffStatus {
-    pub name: String,
-    pub destination: Destination,
-    pub handoff_status: HandoffStatus,
-}
-
-/// The progress of a newly started node in learning the routes and the client ids of its peers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CatchUpProgress {
-    /// A member has neither answered nor refused a connection yet.
-    Connecting,
-    /// The tables of a running member are still being copied to this node.
-    Copying,
-    Done,
 }
 
 /// The cluster as this node sees it, in numbers.

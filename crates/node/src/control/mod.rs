@@ -1,5 +1,5 @@
-//! The control thread. It drives the `cluster::Node` machine, is the only writer of `Interest`, makes the connections between
-//! nodes, and executes the commands of operators. It knows clients only by their ids.
+//! The control thread. It drives the machine [`control::Control`], makes the connections between nodes, keeps the alarms, and
+//! executes the commands of operators.
 
 mod accept;
 mod access;
@@ -7,45 +7,33 @@ mod bus;
 mod commands;
 mod copy_check;
 mod data;
-mod data_lanes;
 mod dial;
 mod discoverable;
-mod effects;
+mod driver;
 mod events;
-mod exclusive;
-mod handoff_queue;
-mod handoff_statuses;
-mod holders;
-mod interest;
+mod lane_alarms;
 mod links;
 mod member_alarms;
 mod member_links;
 pub(crate) mod message;
-mod notes;
 mod old_nodes;
-mod own_entries;
-mod peer_tables;
-mod peers;
 mod probe;
 mod recent_events;
 mod records;
-mod replica_view;
 mod shrinking;
 mod state_file;
-mod sync;
-mod sys_filters;
 mod upgrade_check;
 mod wipe;
 pub(crate) mod wire;
-pub mod wire_ids;
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cluster::{Cause, Digest, Node};
+pub use control::{node_key, wire_ids};
 use discovery::DiscoveryHandle;
 use platform::abort_on_panic::AbortOnPanic;
 use platform::inbox::Inbox;
@@ -55,7 +43,7 @@ use crate::alarms::Alarms;
 use crate::events::NodeEvent;
 use crate::records::{FeatureRecords, RecordStore};
 use crate::shard::SharedNodeState;
-use crate::shard::message::ShardHandle;
+use crate::shard::message::{IncomingLaneConnection, ShardHandle, ShardMessage};
 
 pub use accept::accept_peers;
 pub(crate) use access::recheck_acl;
@@ -68,12 +56,11 @@ pub use old_nodes::UPGRADE_ADVICE;
 pub use state_file::SavedState;
 pub use upgrade_check::ensure_no_old_member_runs;
 
-use effects::ClusterEffects;
+use driver::ControlIo;
 use member_alarms::MemberAlarms;
 use message::ClusterMetrics;
 use recent_events::RecentEvents;
-use replica_view::ReplicaMembershipView;
-use wire_ids::{GROUPS, ROUTES};
+use wire_ids::{ACCESS, GROUPS, REGISTRATIONS, ROUTES};
 
 /// Everything that the control thread needs.
 pub struct ControlParts {
@@ -96,42 +83,22 @@ pub struct ControlParts {
     pub discovery: Arc<DiscoveryHandle>,
 }
 
-/// Interval of the periodic work, in milliseconds.
-const PERIOD_MS: u64 = 500;
-/// Maximum sleep time of the loop. The system clock may be adjusted, so it is read again at least this often.
-const SLEEP_MAX_MS: u64 = 1_000;
 /// Time for the links to send the last messages before the thread ends.
 const FAREWELL: Duration = Duration::from_millis(100);
 
 /// The control thread's state.
 pub struct Control {
-    node: Node,
-    fx: ClusterEffects,
+    machine: control::Control<ControlIo>,
     /// Sequence number of the latest command sent to the cluster state machine.
     command_serial: u64,
-    started: Instant,
     alarms: Alarms,
     member_alarms: MemberAlarms,
     recent_events: RecentEvents,
     /// Digest of the retained messages at the last expiry sweep, cached so that metrics need not lock the messages.
     retained_digest: Digest,
-    /// Handle for starting rounds of cluster discovery.
-    discovery: Arc<DiscoveryHandle>,
-    /// True if an automatic discovery strategy is configured.
-    discovers: bool,
-    /// True if the node had no other members at its start.
-    has_started_alone: bool,
-    /// Time of the latest periodic work.
-    periodic_at: u64,
-    replica_view: ReplicaMembershipView,
     shared: Arc<SharedNodeState>,
-    has_replicated_sessions: Arc<AtomicBool>,
-    has_begun_division: Arc<AtomicBool>,
     /// True if the node started with sessions on disk and has not wiped its data since.
     has_stored_sessions: bool,
-    /// True while this node refuses clients because it has the name of an absent member: see [`cluster::ReplacedMember`].
-    waits_for_join: bool,
-    joined_rules: wipe::RuleEngineJoinState,
 }
 
 impl Control {
@@ -140,47 +107,53 @@ impl Control {
     /// # Errors
     /// Returns the reason why the node cannot start, for operators.
     pub fn new(parts: ControlParts) -> Result<Control, String> {
-        let now = parts.shared.clock.cluster_now();
-        let loaded = parts.loaded;
-        let setup = parts.setup;
-        let (name, discovers) = (setup.name.clone(), setup.discovers);
-        let member_alarms = MemberAlarms::new(&setup, now.at);
-        let data = data::NodeData::new(&parts.shared, parts.access, parts.registrations, parts.data_dir);
-        let mut fx = ClusterEffects::new(parts.bus, parts.shards, parts.interest, &parts.shared, data);
-        let mut node = Node::new(setup, now, &mut fx).map_err(|error| format!("{name} cannot start: {error}"))?;
-        for stamp in &loaded {
-            node.observe_stamp(*stamp);
-        }
-        fx.set_identity(&node.identity());
-        let has_started_alone = node.members().nth(1).is_none();
+        let ControlParts { setup, shared, shards, bus, interest, discovery, .. } = parts;
+        let (name, count) = (setup.name.clone(), shards.len());
+        let member_alarms = MemberAlarms::new(&setup, shared.clock.now().0);
+        let data = data::NodeData::new(&shared, parts.access, parts.registrations, parts.data_dir);
+        let (local, links, commands, api_requests) = Default::default();
+        let (dialer, started) = (Dialer { bus, local, clock: shared.clock.clone() }, Instant::now());
+        let io = ControlIo {
+            shared: shared.clone(),
+            shards,
+            dialer,
+            links,
+            data,
+            interest,
+            discovery,
+            started,
+            commands,
+            api_requests,
+        };
+        let mut machine =
+            control::Control::new(setup, count, io).map_err(|error| format!("{name} cannot start: {error}"))?;
+        parts.loaded.iter().for_each(|stamp| machine.node.observe_stamp(*stamp));
+        machine.driver().set_identity(&machine.node.identity());
         let mut control = Control {
-            node,
-            fx,
+            machine,
             command_serial: 0,
-            started: Instant::now(),
             alarms: parts.alarms,
             member_alarms,
             recent_events: RecentEvents::default(),
             retained_digest: Digest::default(),
-            discovery: parts.discovery,
-            discovers,
-            has_started_alone,
-            periodic_at: 0,
-            replica_view: ReplicaMembershipView::default(),
-            shared: parts.shared.clone(),
-            has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
-            has_begun_division: parts.shared.has_begun_division.clone(),
+            shared,
             has_stored_sessions: parts.has_stored_sessions,
-            waits_for_join: false,
-            joined_rules: wipe::RuleEngineJoinState::Running,
         };
-        let watchers = control.fx.watchers.clone();
+        let watchers = control.shared.watchers.clone();
         control.alarms.set_change_callback(Box::new(move |alarm| watchers.notify(NodeEvent::Alarm(&alarm))));
         member_alarms::report_damaged_state_file(&parts.saved, &mut control.alarms);
         control.update_rank();
-        control.update_client_admission();
-        control.update_replica_view(true);
+        control.merge_migrated_data();
+        control.mark_awaited_registrations();
         Ok(control)
+    }
+
+    fn io(&self) -> &ControlIo {
+        self.machine.driver()
+    }
+
+    fn data(&mut self) -> &mut data::NodeData {
+        &mut self.machine.driver_mut().data
     }
 
     /// Runs until `stop` is signalled, and then tells the peers that this node stops.
@@ -189,7 +162,7 @@ impl Control {
         let mut messages = Vec::new();
         let mut is_stopping = false;
         while !is_stopping {
-            let sleep = self.time_until_next_work();
+            let sleep = Duration::from_millis(self.machine.wake_at().saturating_sub(self.shared.clock.now().0));
             tokio::select! {
                 () = bell.notified() => {}
                 () = tokio::time::sleep(sleep) => {}
@@ -202,67 +175,59 @@ impl Control {
             }
             self.finish_turn();
         }
-        let now = self.fx.clock.cluster_now();
-        self.node.stop(now, &mut self.fx);
-        self.fx.data.release_retained_lock();
+        self.machine.input(Node::stop);
+        self.data().release_retained_lock();
         tokio::time::sleep(FAREWELL).await;
     }
 
-    /// Returns the time until the loop has work even if no message arrives.
-    fn time_until_next_work(&mut self) -> Duration {
-        if self.fx.is_waiting_for_shards() {
-            return Duration::from_millis(1);
-        }
-        let now = self.fx.clock.now().0;
-        let at = self.node.wake_at().unwrap_or(u64::MAX);
-        let at = self.fx.holders.wake_at().map_or(at, |expiry| at.min(expiry.0));
-        Duration::from_millis(at.saturating_sub(now).min(SLEEP_MAX_MS))
-    }
-
     fn handle(&mut self, message: ControlMessage) {
-        let now = self.fx.clock.cluster_now();
+        let machine = &mut self.machine;
         match message {
             ControlMessage::Notes { shard, notes } => {
-                for note in notes {
-                    self.handle_shard_notification(shard, note);
-                }
+                notes.into_iter().for_each(|note| machine.handle_shard_notification(shard, note))
             }
             ControlMessage::LinkUp { dial, own, peer, wire, rest } => {
                 // Drop the link if this node's identity has changed since the handshake began.
-                let link = if own == self.node.identity().id { self.fx.open_link(*wire) } else { None };
-                let Some(link) = link else {
-                    if let Some(dial) = dial {
-                        self.node.dial_failed(dial, Cause::Closed, now, &mut self.fx);
-                    }
-                    return;
+                let inbox = (own == machine.node.identity().id).then(|| self.shared.control.sender.clone());
+                let Some(link) = inbox.and_then(|inbox| machine.driver_mut().links.open(*wire, inbox)) else {
+                    return dial
+                        .map_or((), |dial| self.handle(ControlMessage::DialFailed { dial, cause: Cause::Closed }));
                 };
                 self.update_rank();
-                self.node.link_up(link, dial, &peer, now, &mut self.fx);
+                self.machine.input(|node, now, fx| node.link_up(link, dial, &peer, now, fx));
                 if !rest.is_empty() {
-                    self.node.receive(link, &rest, now, &mut self.fx);
+                    self.handle(ControlMessage::LinkBytes { link, bytes: rest });
                 }
             }
             ControlMessage::DialFailed { dial, cause } => {
-                self.node.dial_failed(dial, cause, now, &mut self.fx);
+                machine.input(|node, now, fx| node.dial_failed(dial, cause, now, fx))
             }
             ControlMessage::LinkBytes { link, bytes } => {
-                self.node.receive(link, &bytes, now, &mut self.fx);
+                machine.input(|node, now, fx| node.receive(link, &bytes, now, fx))
             }
             ControlMessage::LinkDown { link } => {
-                self.fx.remove_link(link);
-                self.node.link_down(link, now, &mut self.fx);
+                machine.driver_mut().links.remove(link);
+                machine.input(|node, now, fx| node.link_down(link, now, fx));
             }
             ControlMessage::LaneIn { own, peer, lane, wire, rest } => {
-                // Accept a data lane only from a cluster member, and only if this node's identity is unchanged.
-                if own == self.node.identity().id && self.node.member(peer.id).is_some() {
-                    self.fx.handle_incoming_lane(&peer, lane, *wire, rest);
+                let (node, incarnation) = (peer.id, peer.incarnation);
+                if own == machine.node.identity().id
+                    && let Some((shard, peer)) = machine.accept_lane(node, lane)
+                {
+                    let lane = IncomingLaneConnection { peer, node, incarnation, lane, wire: *wire, rest };
+                    self.io().shards[shard].tell(ShardMessage::LaneIn(Box::new(lane)));
                 }
             }
-            ControlMessage::LaneOut { node, shard, made } => {
-                let is_running = self.node.member(node).is_some() && self.node.is_running(node);
-                self.fx.handle_outgoing_lane(node, shard, made, is_running);
+            ControlMessage::LaneOut { node, shard, made: None } => machine.lane_failed(node, shard),
+            ControlMessage::LaneOut { node, shard, made: Some(made) } => {
+                if let Some(peer) = machine.lane_connected(node, shard) {
+                    self.io().shards[shard].tell(ShardMessage::LaneOut { peer, made });
+                }
             }
-            ControlMessage::PeerLaneDialled { node, lane, made } => self.handle_reverse_lane_dialled(node, lane, made),
+            ControlMessage::PeerLaneDialled { node, lane, made } => {
+                machine.reverse_lane_dialled(node, lane);
+                made.into_iter().for_each(|message| self.handle(*message));
+            }
             ControlMessage::Shrink(pools) => self.release_spare_memory(pools),
             ControlMessage::Command(command) => self.execute(command),
         }
@@ -270,80 +235,71 @@ impl Control {
 
     /// Does the deferred work at the end of a loop iteration, after all received messages were handled.
     fn finish_turn(&mut self) {
-        let now = self.fx.clock.cluster_now();
-        self.fx.data.release_retained_lock();
-        if now.at >= self.periodic_at + PERIOD_MS {
-            self.periodic_at = now.at;
-            self.fx.data.retry_persist_state();
-            self.supervise_lanes();
+        self.data().release_retained_lock();
+        let (turn, now) = (self.machine.expire(), self.shared.clock.cluster_now());
+        self.data().release_retained_lock();
+        turn.events.iter().for_each(|event| self.handle_event(event));
+        if turn.is_periodic {
+            self.data().retry_persist_state();
+            self.update_lane_alarm();
             self.update_clock_skew_alarm();
-            self.fx.dialer.bus.old_nodes.update_alarms(&mut self.alarms);
+            self.machine.driver().dialer.bus.old_nodes.update_alarms(&mut self.alarms);
         }
-        if !self.fx.handoffs.is_empty() {
-            // Send pending table changes first: a client id claim must precede the handoff messages about that client id.
-            self.node.expire(now, &mut self.fx);
-            self.fx.handoffs.send(&mut self.node);
-        }
-        if self.node.wake_at().is_some_and(|at| at <= now.at) {
-            self.node.expire(now, &mut self.fx);
-        }
-        self.flush_client_moves(now);
-        let members_may_differ = !self.fx.deferred.events.is_empty() || self.periodic_at == now.at;
-        for event in std::mem::take(&mut self.fx.deferred.events) {
-            self.handle_event(event);
-        }
-        if members_may_differ || self.waits_for_join != self.node.replaced_member().is_some() {
+        if turn.members_may_differ {
             self.update_rank();
-            self.member_alarms.update(&self.node, now.at, &mut self.alarms);
+            self.member_alarms.update(&self.machine.node, now.at, &mut self.alarms);
         }
-        self.fx.apply_access_changes();
-        self.update_replica_view(members_may_differ);
-        self.update_client_admission();
-        if let Some(why) = self.fx.deferred.wipe.take() {
-            self.recent_events.record_join_or_leave(&why, &self.node.identity().name, now.unix);
+        self.machine.driver_mut().apply_access_changes();
+        self.merge_migrated_data();
+        if let Some(why) = self.machine.finish_turn(&turn) {
+            self.recent_events.record_join_or_leave(&why, &self.machine.node.identity().name, now.unix);
             self.begin_wipe(why);
         }
-        self.fx.data.release_retained_lock();
-        self.start_requested_syncs();
-        self.finish_syncs();
-        self.finish_exclusive_rounds(now);
-        self.fx.interest.publish(&self.fx.shards);
-        self.answer_peer_syncs();
-        self.answer_handoff_status_requests();
-        for (request, body) in std::mem::take(&mut self.fx.deferred.api_requests) {
-            self.fx.watchers.notify(NodeEvent::PeerQuery { request, body: &body });
+        self.mark_awaited_registrations();
+        for (request, body) in std::mem::take(&mut self.machine.driver_mut().api_requests) {
+            self.shared.watchers.notify(NodeEvent::PeerQuery { request, body: &body });
         }
         // Release the lock, because other tasks of this thread use the retained messages between two loop iterations.
-        self.fx.data.release_retained_lock();
-        self.fx.data.disk.commit_retained();
+        self.data().release_retained_lock();
+        self.shared.disk.commit_retained();
+    }
+
+    fn merge_migrated_data(&mut self) {
+        if !self.machine.node.awaits_map(ACCESS) {
+            self.data().merge_migrated_data();
+        }
+    }
+
+    fn mark_awaited_registrations(&self) {
+        self.io().data.registrations.set_awaiting_cluster_data(self.machine.node.awaits_map(REGISTRATIONS));
     }
 
     /// True if a join would delete something.
     fn has_data(&mut self) -> bool {
-        self.fx.data.release_retained_lock();
+        self.data().release_retained_lock();
         self.has_stored_sessions
-            || !self.fx.data.access.has_no_operator_writes()
-            || self.has_replicated_sessions.load(Ordering::Relaxed)
-            || self.fx.data.retained.read().has_messages_of_clients()
+            || !self.io().data.access.has_no_operator_writes()
+            || self.shared.has_replicated_sessions.load(Ordering::Relaxed)
+            || self.shared.retained.read().has_messages_of_clients()
     }
 
     /// Updates the rank of this node's cluster. When two clusters meet, their ranks decide which joins the other.
     fn update_rank(&mut self) -> cluster::ClusterRank {
         let has_data = self.has_data();
-        self.node.set_has_data(has_data);
-        let is_divided = self.has_begun_division.load(Ordering::Relaxed);
-        self.node.require_capabilities(if is_divided { wire_ids::CAN_DIVIDE } else { 0 });
-        self.node
-            .set_expects_records(crate::migration::has_recent_takeover(&self.fx.data.access, platform::Clock::epoch()));
-        let rank = self.node.cluster_rank(self.fx.clock.cluster_now());
-        self.fx.set_rank_factors(rank.standing);
+        self.machine.node.set_has_data(has_data);
+        let is_divided = self.shared.has_begun_division.load(Ordering::Relaxed);
+        self.machine.node.require_capabilities(if is_divided { wire_ids::CAN_DIVIDE } else { 0 });
+        let expects_records = crate::migration::has_recent_takeover(&self.io().data.access, platform::Clock::epoch());
+        self.machine.node.set_expects_records(expects_records);
+        let rank = self.machine.node.cluster_rank(self.shared.clock.cluster_now());
+        self.io().set_rank_factors(rank.standing);
         rank
     }
 
     /// Returns the metrics of the cluster.
     fn metrics(&self) -> ClusterMetrics {
-        let status = self.node.status();
-        let digests = self.node.table_digests();
+        let status = self.machine.node.status();
+        let digests = self.machine.node.table_digests();
         let of_running =
             digests.iter().filter(|d| status.running.contains(&d.node) && [ROUTES, GROUPS].contains(&d.table));
         ClusterMetrics {
@@ -351,20 +307,20 @@ impl Control {
             nodes_running: status.running.len() as u64,
             nodes_stopped: status.stopped.len() as u64,
             retained: self.retained_digest,
-            access: cluster::Records::buckets(&self.fx.data.access).digest(),
-            members: self.node.members_digest(),
+            access: cluster::Records::buckets(&self.io().data.access).digest(),
+            members: self.machine.node.members_digest(),
             alarms: self.alarms.active().count() as u64,
-            uptime: self.started.elapsed(),
+            uptime: self.io().started.elapsed(),
         }
     }
 
     pub(crate) fn feature_records(&self) -> Arc<parking_lot::RwLock<FeatureRecords>> {
-        self.fx.data.access.feature_records()
+        self.io().data.access.feature_records()
     }
 
     /// Returns a dialer that connects to other nodes with this node's identity.
     pub fn dialer(&self) -> Dialer {
-        self.fx.dialer.clone()
+        self.io().dialer.clone()
     }
 
     /// The alarms of this node.
@@ -376,10 +332,4 @@ impl Control {
 /// Opens the listening socket for other nodes.
 pub fn bind_cluster_listener(address: std::net::SocketAddr) -> io::Result<std::net::TcpListener> {
     net::listen::bind_exclusive(address)
-}
-
-/// Hashes a node name to a non-zero key that is the same on all nodes, so all order shared group members the same way.
-pub fn node_key(name: &str) -> u64 {
-    use std::hash::BuildHasher;
-    foldhash::fast::FixedState::with_seed(0).hash_one(name).max(1)
 }

@@ -19,32 +19,36 @@ impl Control {
             RecordCommand::ExpireRetained(reply) => send_reply(reply, self.expire_retained()),
             RecordCommand::ExpireBans => self.expire_bans(),
             RecordCommand::Write { records, reply } => {
-                let now = self.fx.clock.cluster_now();
                 for (key, value) in records {
-                    self.node.write_map_record(ACCESS, &key, value.as_deref(), now, &mut self.fx);
+                    self.machine.input(|node, now, fx| node.write_map_record(ACCESS, &key, value.as_deref(), now, fx));
                 }
                 self.reply_when_on_disk(reply);
             }
             RecordCommand::WriteRegistration { key, value, reply } => {
-                let now = self.fx.clock.cluster_now();
-                self.node.write_map_record(REGISTRATIONS, &key, value.as_deref(), now, &mut self.fx);
+                self.machine
+                    .input(|node, now, fx| node.write_map_record(REGISTRATIONS, &key, value.as_deref(), now, fx));
                 self.reply_when_on_disk(reply);
             }
             RecordCommand::ExpireRegistrations { after, reply } => {
                 let (expired, last) =
-                    self.fx.data.registrations.scan_expired(after.as_deref(), self.agreed_cluster_time().0);
+                    self.io().data.registrations.scan_expired(after.as_deref(), self.agreed_cluster_time().0);
                 for key in expired {
-                    let stamp = self.fx.data.registrations.remove_with_minimal_stamp(&key, self.fx.clock.stamp().node);
-                    self.node.announce_map_record(REGISTRATIONS, &key, stamp, &mut self.fx);
+                    let stamp = self
+                        .machine
+                        .driver_mut()
+                        .data
+                        .registrations
+                        .remove_with_minimal_stamp(&key, self.shared.clock.stamp().node);
+                    self.announce(REGISTRATIONS, &key, stamp);
                 }
                 send_reply(reply, last);
             }
-            RecordCommand::Snapshot(reply) => send_reply(reply, self.fx.data.access.snapshot()),
+            RecordCommand::Snapshot(reply) => send_reply(reply, self.data().access.snapshot()),
             RecordCommand::WriteRetained { messages, reply } => {
                 let is_refused = |message: &Message| !self.write_retained(message);
                 let refused: Vec<Message> = messages.into_iter().filter(is_refused).collect();
                 let topics = refused.iter().map(|message| message.view().topic.to_owned()).collect();
-                self.fx.data.disk.when_written(Box::new(move || send_reply(reply, topics)));
+                self.shared.disk.when_written(Box::new(move || send_reply(reply, topics)));
             }
             RecordCommand::WriteLowPriority { records, reply } => {
                 for (key, value) in records {
@@ -56,7 +60,7 @@ impl Control {
                 let mut created = 0;
                 for (key, value) in records {
                     let mut exists = false;
-                    cluster::Records::read(&self.fx.data.access, &key, &mut |_, known| exists = known.is_some());
+                    cluster::Records::read(&self.data().access, &key, &mut |_, known| exists = known.is_some());
                     if !exists {
                         self.write_access_low_priority(&key, Some(&value));
                         created += 1;
@@ -67,31 +71,35 @@ impl Control {
         }
     }
 
+    fn announce(&mut self, map: cluster::MapId, key: &[u8], stamp: cluster::Stamp) {
+        self.machine.input(|node, _, fx| node.announce_map_record(map, key, stamp, fx));
+    }
+
     fn reply_when_on_disk(&self, reply: Reply<bool>) {
-        if self.fx.data.disk.is_stuck() {
+        if self.shared.disk.is_stuck() {
             send_reply(reply, false);
         } else {
-            self.fx.data.disk.when_written(Box::new(move || send_reply(reply, true)));
+            self.shared.disk.when_written(Box::new(move || send_reply(reply, true)));
         }
     }
 
     /// Writes a record, or removes it (`None`), with the lowest timestamp that replaces the current record, so that
     /// any later write of another node wins.
     fn write_access_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let stamp = self.fx.data.access.write_low_priority(key, value);
-        self.node.announce_map_record(ACCESS, key, stamp, &mut self.fx);
+        let stamp = self.data().access.write_low_priority(key, value);
+        self.announce(ACCESS, key, stamp);
     }
 
     /// Returns the wall-clock time that the members agree on.
     fn agreed_cluster_time(&self) -> mqtt::Epoch {
-        mqtt::Epoch(self.node.cluster_time(self.fx.clock.cluster_now()))
+        mqtt::Epoch(self.machine.node.cluster_time(self.shared.clock.cluster_now()))
     }
 
     /// Removes expired bans from the whole cluster. A ban is kept until it has expired even on a clock that is a minute
     /// slow.
     fn expire_bans(&mut self) {
         let by_all_clocks = self.agreed_cluster_time().0.saturating_sub(cluster::replica::SKEW_MAX) / 1_000;
-        let expired = self.fx.data.access.lists().read().expired_bans(by_all_clocks);
+        let expired = self.data().access.lists().read().expired_bans(by_all_clocks);
         for key in expired {
             self.write_access_low_priority(&key, None);
         }
@@ -99,35 +107,35 @@ impl Control {
 
     /// Writes a retained message in the whole cluster. Returns `false` if the retainer refuses it.
     fn write_retained(&mut self, message: &Message) -> bool {
-        let written = self.fx.data.retained.write().write(message);
+        let written = self.shared.retained.write().write(message);
         if let Ok(stamp) = written {
-            self.node.announce_map_record(RETAINED, message.topic_bytes(), stamp, &mut self.fx);
-            self.fx.data.release_retained_lock();
+            self.announce(RETAINED, message.topic_bytes(), stamp);
+            self.data().release_retained_lock();
         }
         written.is_ok()
     }
 
     /// Deletes a retained message in the whole cluster. Returns `false` if there is none.
     fn delete_retained(&mut self, topic: &str) -> bool {
-        let deleted = self.fx.data.retained.write().delete(topic);
+        let deleted = self.shared.retained.write().delete(topic);
         if let Some(stamp) = deleted {
-            self.node.announce_map_record(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
-            self.fx.data.release_retained_lock();
+            self.announce(RETAINED, topic.as_bytes(), stamp);
+            self.data().release_retained_lock();
         }
         deleted.is_some()
     }
 
     /// Deletes up to [`EXPIRE_MAX`] expired retained messages. Returns `true` if there may be more.
     fn expire_retained(&mut self) -> bool {
-        let mut retained = self.fx.data.retained.write();
+        let mut retained = self.shared.retained.write();
         let expired = retained.expire(self.agreed_cluster_time(), EXPIRE_MAX);
         self.retained_digest = cluster::Records::buckets(&*retained).digest();
         drop(retained);
         let more = expired.len() == EXPIRE_MAX;
         for (topic, stamp) in expired {
-            self.node.announce_map_record(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
+            self.announce(RETAINED, topic.as_bytes(), stamp);
         }
-        self.fx.data.release_retained_lock();
+        self.data().release_retained_lock();
         more
     }
 }

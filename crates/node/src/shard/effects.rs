@@ -29,7 +29,7 @@ use super::frame_batch::FrameBatch;
 use super::history::{ConnectionHistory, PastEvent, PastEventKind};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardMessage, ShardNotification};
+use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardInput, ShardMessage, ShardNotification};
 use super::observers::Observers;
 use super::output::{AwaitedDiskTurn, InputPause, Outputs};
 use super::retaining::RetainedWriteBatch;
@@ -148,6 +148,10 @@ impl ShardEffects {
         // `body[2]` is the first byte of the topic. Topics of delayed messages begin with `$`; few other client topics do.
         let goes_to_disk = is_retained || publish.body.get(2) == Some(&b'$');
         goes_to_disk && self.shared.disk.bytes_waiting() >= DISK_BYTES_MAX
+    }
+
+    fn route_sync_scope(&self, wanted: RouteSyncScope) -> Option<RouteSyncScope> {
+        control::route_sync_scope(wanted, self.shared.has_peers.load(Ordering::Relaxed), self.shared.shards)
     }
 
     /// Returns a callback for the end of a disk write. It releases the acknowledgement (`ticket`) that waits for this write.
@@ -285,9 +289,8 @@ impl ConnectionEffects for ShardEffects {
     }
 
     fn hold_until_routed(&mut self, conn: ConnId) {
-        let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
-        if has_peers || self.shared.shards > 1 {
-            self.hold_output_until_routed(conn, if has_peers { RouteSyncScope::Cluster } else { RouteSyncScope::Node });
+        if let Some(scope) = self.route_sync_scope(RouteSyncScope::Cluster) {
+            self.hold_output_until_routed(conn, scope);
         }
     }
 
@@ -356,22 +359,11 @@ impl PeerEffects for ShardEffects {
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
-        use broker::routing::routes::RouteDemand;
-        let route = |filter, demand| ShardNotification::Route { filter: Arc::clone(filter), demand };
-        self.notes.push(match change {
-            InterestChange::Add(filter) => route(filter, Some(RouteDemand::All)),
-            InterestChange::AddQos0(filter) => route(filter, Some(RouteDemand::Qos0)),
-            InterestChange::Remove(filter) => route(filter, None),
-            InterestChange::Members(key, count) => ShardNotification::Members { key: key.into(), count },
-            InterestChange::Persistent(key, on) => ShardNotification::Lasting { key: key.into(), on },
-        });
+        self.notes.push(change.into());
     }
 
     fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion {
-        let extent = if self.shared.has_peers.load(Ordering::Relaxed) { extent } else { RouteSyncScope::Node };
-        if extent == RouteSyncScope::Node && self.shared.shards == 1 {
-            return Completion::Over;
-        }
+        let Some(extent) = self.route_sync_scope(extent) else { return Completion::Over };
         self.notes.push(ShardNotification::Routes { extent, ticket });
         Completion::Later
     }
@@ -456,7 +448,9 @@ impl StorageEffects for ShardEffects {
 
     fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
         let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        self.shared.session_logs.when_stored(Box::new(move || sender.send(ShardMessage::RoutesIn(ticket))));
+        self.shared
+            .session_logs
+            .when_stored(Box::new(move || sender.send(ShardMessage::Control(ShardInput::RoutesIn(ticket)))));
         Completion::Later
     }
 }

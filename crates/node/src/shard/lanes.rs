@@ -3,11 +3,10 @@
 
 mod absence;
 mod data_lane;
-mod kinds;
 mod reader;
 
 use broker::routing::routes::Destination;
-use cluster::bus::lane::{Lane, LaneFull, LaneLimits};
+use cluster::bus::lane::{Lane, LaneFull};
 use cluster::{Incarnation, NodeId};
 use consensus::Bytes;
 use mio::{Interest, Registry, Token};
@@ -17,15 +16,13 @@ use net::wire::Wire;
 
 use super::frame_batch::FrameBatch;
 use absence::LaneDropCounts;
+use control::wire_ids::{FRAME_ALIVE, FRAME_FORWARD, FRAME_REPLICA, LANE_LIMITS};
 use data_lane::DataLane;
-use kinds::{ALIVE, FORWARD, REPLICA};
 use reader::{FrameCollector, LaneReader};
 
-/// Maximum bytes that a lane keeps until its peer acknowledges them.
-const LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
 /// Publishers are paused while the connected lane to their peer has fewer free bytes than this. Any message fits into this
 /// space.
-const FREE_BYTES_MIN: usize = LIMITS.buffer_bytes_max / 4;
+const FREE_BYTES_MIN: usize = LANE_LIMITS.buffer_bytes_max / 4;
 /// Replica frames up to this size, such as heartbeats and votes, are queued even if the lane is more than half full.
 const REPLICA_SMALL_BYTES: usize = 4 << 10;
 /// Maximum bytes of one read from a lane.
@@ -137,13 +134,13 @@ impl Lanes {
 
     /// Queues a frame for a peer. Returns false if there is no lane, or no capacity in it.
     pub fn push(&mut self, peer: Destination, frame: [&[u8]; 2]) -> bool {
-        self.push_with(peer, frame, |lane| lane.push_pieces(FORWARD, frame))
+        self.push_with(peer, frame, |lane| lane.push_pieces(FRAME_FORWARD, frame))
     }
 
     /// Like [`Lanes::push`], for a frame that consists of `head` and a message. The message is not copied.
     pub fn push_shared(&mut self, peer: Destination, head: &[u8], message: &Message) -> bool {
         let tail = Bytes::from_owner(message.clone());
-        self.push_with(peer, [head, message.as_bytes()], |lane| lane.push_shared(FORWARD, head, tail))
+        self.push_with(peer, [head, message.as_bytes()], |lane| lane.push_shared(FRAME_FORWARD, head, tail))
     }
 
     #[inline]
@@ -171,8 +168,8 @@ impl Lanes {
         let Some(lane) = self.outgoing_index(peer).map(|at| &mut self.lanes[at]) else { return };
         if lane.wire.is_some() && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.capacity() >= 2 * FREE_BYTES_MIN) {
             let _ = match frame.len() {
-                ..IN_PLACE_BYTES_MIN => lane.lane.push(REPLICA, &frame),
-                _ => lane.lane.push_shared(REPLICA, &[], frame.into()),
+                ..IN_PLACE_BYTES_MIN => lane.lane.push(FRAME_REPLICA, &frame),
+                _ => lane.lane.push_shared(FRAME_REPLICA, &[], frame.into()),
             };
         }
     }
@@ -189,7 +186,7 @@ impl Lanes {
         };
         lane.is_alive_asked = true;
         if lane.lane.unacknowledged_bytes() == 0 {
-            let _ = lane.lane.push(ALIVE, &[]);
+            let _ = lane.lane.push(FRAME_ALIVE, &[]);
         }
     }
 
@@ -308,7 +305,7 @@ impl Lanes {
             from,
             // Each lane has a random id, so that a peer cannot confuse a new lane with an earlier lane that this node has
             // closed.
-            lane: Lane::new(u64::from_ne_bytes(platform::random::bytes()), LIMITS),
+            lane: Lane::new(u64::from_ne_bytes(platform::random::bytes()), LANE_LIMITS),
             name: String::new(),
             absence: None,
             wire: None,
@@ -466,7 +463,7 @@ impl Lanes {
     /// because they never stop while other nodes have traffic.
     pub fn unacknowledged_lane_count(&self) -> usize {
         let to_running = self.lanes.iter().filter(|(_, l)| l.from.is_none() && l.absence.is_none());
-        to_running.filter(|(_, l)| l.lane.frames().any(|(kind, _)| kind == FORWARD)).count()
+        to_running.filter(|(_, l)| l.lane.frames().any(|(kind, _)| kind == FRAME_FORWARD)).count()
     }
 
     /// Returns the backlog of each outgoing lane.

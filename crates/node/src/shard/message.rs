@@ -1,4 +1,4 @@
-//! Messages to a shard thread, and the notifications (notes) that a shard sends to the control thread.
+//! Messages to a shard thread.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,12 +7,11 @@ use std::time::Instant;
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
 use broker::access::{Grant, WillQuery};
 use broker::routing::routes::Destination;
-use broker::sessions::handoff::registry::AbsenceReason;
 use broker::stats::{Gauges, Stats};
-use broker::{ClientInfo, ReviewResult, RouteSyncScope, Stamp, StoredSession, Ticket, Zone};
+use broker::{ClientInfo, ReviewResult, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
-use foldhash::fast::FixedState;
+pub use control::{ShardInput, ShardNotification, home_shard_index};
 use mqtt::{Message, Reason};
 use net::listen::ListenSocket;
 use net::pipe::{ClientEnd, pipe};
@@ -36,12 +35,6 @@ use super::view::ShardView;
 use crate::listener::Listener;
 use crate::replica::{OpenedParts, ReplicaMessage, Routes};
 use crate::status::{Denials, ReplicaStatus, StoredSessions};
-
-/// Returns the home shard of a client id.
-pub fn home_shard_index(client: &str, shards: usize) -> usize {
-    use std::hash::BuildHasher;
-    (FixedState::with_seed(0).hash_one(client) % shards as u64) as usize
-}
 
 /// The sender for the answer to a command. Dropping it tells the caller that the thread is stopping.
 pub type Reply<T> = oneshot::Sender<T>;
@@ -75,32 +68,8 @@ pub enum ShardMessage {
     },
     /// The connection of a peer's data lane to this shard.
     LaneIn(Box<IncomingLaneConnection>),
-    /// Asks for [`ShardNotification::LanesFlushed`] with this number once peers have received all frames sent so far.
-    AwaitFlush(u64),
-    /// Asks the shard to probe a peer on the data lane, because its control link is quiet. Success is reported by
-    /// [`ShardNotification::Alive`].
-    AskAlive {
-        peer: Destination,
-    },
-    /// A change of the client ids that a peer owns, or of the peer's state.
-    Peer(PeerChange),
-    /// A handoff message of a peer for a client id whose home is this shard.
-    Handoff {
-        from: Destination,
-        bytes: Vec<u8>,
-    },
-    /// The answer to [`ShardNotification::Routes`].
-    RoutesIn(Ticket),
-    /// The answer to [`ShardNotification::AskExclusive`].
-    Exclusive {
-        ticket: Ticket,
-        granted: Vec<bool>,
-    },
-    /// A client has lost an exclusive filter.
-    ExclusiveEnded {
-        ticket: Ticket,
-        filter: Arc<str>,
-    },
+    /// A message of the control machine.
+    Control(ShardInput),
     /// Ends one of the waits that delay the acknowledgement with this ticket. See [`broker::Shard::release`].
     Release(Ticket, Reason),
     /// Retained messages are committed to disk, so the acknowledgements with these tickets need not wait for them any more.
@@ -352,58 +321,6 @@ pub struct IncomingLaneConnection {
     pub lane: u16,
     pub wire: Wire,
     pub rest: Vec<u8>,
-}
-
-/// A change of a peer, or of a client id that it owns.
-#[derive(Clone, Debug)]
-pub enum PeerChange {
-    /// The peer has claimed a client id.
-    Claim { peer: Destination, client: Arc<str>, stamp: Stamp },
-    /// The peer has released a client id.
-    Release { peer: Destination, client: Arc<str> },
-    /// The peer is down.
-    Masked(Destination, AbsenceReason),
-    /// Messages to the peer may have been lost, because the peer considered this node to be down.
-    Interrupted(Destination),
-    /// The peer is up, with this incarnation.
-    Unmasked(Destination, Incarnation),
-    /// Sets the name of the peer.
-    Named(Destination, String),
-    /// The peer has left the cluster.
-    Forgotten(Destination),
-}
-
-/// A notification from a shard to the control thread, which handles the notifications of each shard in order.
-pub enum ShardNotification {
-    /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it (`None`).
-    /// It may come again with another demand.
-    Route { filter: Arc<str>, demand: Option<broker::routing::routes::RouteDemand> },
-    /// Number of members that a shared group has in this shard.
-    Members { key: Arc<str>, count: broker::routing::routes::GroupCount },
-    /// The shard has got its first persistent session with this filter (`on`), or has lost its last one.
-    Lasting { key: Arc<str>, on: bool },
-    /// A change in the set of persistent sessions whose subscriptions keep this node's routes alive.
-    Holders(broker::sessions::handoff::holders::HolderChange),
-    /// This node claims a client id, or releases it.
-    Claim { client: Arc<str>, stamp: Option<Stamp> },
-    /// A handoff message for the home shard of a client id at a peer.
-    Handoff { peer: Destination, bytes: broker::ByteChain },
-    /// Asks for [`ShardMessage::RoutesIn`] once all earlier notifications of this shard have taken effect.
-    Routes { extent: RouteSyncScope, ticket: Ticket },
-    /// Changes of the routes to the replicated sessions. Asks for [`ShardMessage::RoutesIn`] once all shards see them.
-    LogRoutes { changes: Vec<broker::routing::routes::Change>, ticket: Ticket },
-    /// Asks for exclusive filters for a client.
-    AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
-    /// Releases an exclusive filter.
-    GiveBack { filter: Box<str>, ticket: Ticket },
-    /// A retained message was written.
-    Retained { topic: Box<str>, stamp: Stamp },
-    /// The answer to [`ShardMessage::AskAlive`].
-    Alive { peer: Destination },
-    /// This shard's data lane to a peer has lost its connection.
-    LaneLost { peer: Destination },
-    /// The answer to [`ShardMessage::AwaitFlush`].
-    LanesFlushed(u64),
 }
 
 impl From<ReplicaMessage> for ShardMessage {

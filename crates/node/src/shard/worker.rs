@@ -75,7 +75,7 @@ use super::flapping::{FlappingDetector, FlappingPolicy};
 use super::frame_batch::FrameBatch;
 use super::handshakes::{self, PendingHandshake};
 use super::lanes::{Lanes, ReceivedFrames};
-use super::message::{PeerChange, ShardHandle, ShardMessage, ShardNotification, TransferredConnection};
+use super::message::{ShardHandle, ShardInput, ShardMessage, ShardNotification, TransferredConnection};
 use super::output::{AwaitedDiskTurn, InputPause};
 use super::partial::UnhandledInput;
 use super::pending::{Login, PendingConnection, PendingStep};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::control::EXCLUSIVE;
 use crate::world::World;
+use control::wire_ids::EXCLUSIVE;
 
 pub fn now(world: &mut World) {
     if world.uses_exclusive && world.oracle.is_settled(world.now) {
@@ -19,11 +19,11 @@ pub fn at_rest(world: &mut World) {
         let Some(process) = &host.process else { continue };
         let mut in_shards: Vec<_> =
             process.workers.iter().flat_map(|worker| worker.shard.exclusive_filters()).collect();
-        let mut claimed: Vec<_> = process.control.exclusive.held_claims().collect();
+        let mut claimed: Vec<_> = process.control.exclusive_claims().held_claims().collect();
         in_shards.sort_unstable();
         claimed.sort_unstable();
-        let entries = process.control.own_tables[&EXCLUSIVE].len();
-        let rounds = process.control.exclusive.open_round_count();
+        let entries = process.control.own_entries(EXCLUSIVE).len();
+        let rounds = process.control.exclusive_claims().open_round_count();
         if in_shards != claimed || entries != claimed.len() || rounds > 0 {
             found = Some(format!(
                 "n{n}: the shards have {in_shards:?}, control claims {claimed:?} in {entries} entries, {rounds} rounds"

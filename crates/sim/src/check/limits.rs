@@ -1,7 +1,7 @@
 //! Every queue keeps its limit: mailboxes, windows, lanes.
 
-use crate::shard_io::LANE_LIMITS;
 use crate::world::World;
+use control::wire_ids::LANE_LIMITS;
 
 /// Largest backlog of a control lane in bytes: its limit, and one frame that an empty lane accepts.
 const CONTROL_LANE_MAX: usize = 9 << 20;
@@ -23,7 +23,7 @@ pub fn now(world: &mut World) {
                     found = Some(format!("at n{n} {client:?}"));
                 }
             }
-            for lane in worker.io.lanes_out.values() {
+            for lane in &worker.io.lanes.all {
                 if lane.lane.unacknowledged_bytes() > LANE_LIMITS.buffer_bytes_max + LANE_LIMITS.frame_bytes_max {
                     found = Some(format!("the lane from n{n} holds {} bytes", lane.lane.unacknowledged_bytes()));
                 }
@@ -32,8 +32,8 @@ pub fn now(world: &mut World) {
                 found = Some(format!("n{n} got a frame of a peer that it could not read"));
             }
         }
-        for (member, _) in process.node.members() {
-            if process.node.queued_bytes_for(member.id) > CONTROL_LANE_MAX {
+        for (member, _) in process.control.node.members() {
+            if process.control.node.queued_bytes_for(member.id) > CONTROL_LANE_MAX {
                 found = Some(format!("the control lane from n{n} to {} is too long", member.name));
             }
         }

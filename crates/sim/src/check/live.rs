@@ -41,7 +41,7 @@ fn needless_route(world: &World, operations: &Operations) -> Option<String> {
     let process = world.hosts[0].process.as_ref()?;
     let waits = |topic| {
         let mut waits = false;
-        process.control.interest.matches(topic, |_, share| waits |= share.is_absent);
+        process.workers[0].io.interest.matches(topic, |_, share| waits |= share.is_absent);
         waits
     };
     let expected = [(READINGS, true), (ORDERS, false)];

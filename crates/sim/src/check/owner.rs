@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use cluster::ClusterId;
 
-use crate::control::CLIENTS;
 use crate::world::World;
+use control::wire_ids::CLIENTS;
 
 pub fn at_rest(world: &mut World) {
     let mut claims: BTreeMap<(ClusterId, String), Vec<String>> = BTreeMap::new();
@@ -13,7 +13,7 @@ pub fn at_rest(world: &mut World) {
     for host in &world.hosts {
         let Some(process) = &host.process else { continue };
         let cluster = process.identity().cluster;
-        for id in process.control.own_tables[&CLIENTS].keys() {
+        for (id, _) in &process.control.own_entries(CLIENTS) {
             let id = String::from_utf8_lossy(id).into_owned();
             claims.entry((cluster, id)).or_default().push(host.name.as_str().to_owned());
         }

@@ -53,9 +53,10 @@ impl Run<'_> {
         let world = &self.world;
         self.joins.retain(|host, (command, run)| world.runs(*host, *run) && !world.outcomes.contains_key(command));
         for host in 0..self.plan.hosts {
-            let is_idle = self.world.hosts[host].process.as_ref().is_some_and(|process| !process.node.is_joining())
-                && self.world.hosts[host].replicated().is_some_and(|own| own.stop.is_none())
-                && self.world.hosts[host].paused_until <= self.world.now;
+            let is_idle =
+                self.world.hosts[host].process.as_ref().is_some_and(|process| !process.control.node.is_joining())
+                    && self.world.hosts[host].replicated().is_some_and(|own| own.stop.is_none())
+                    && self.world.hosts[host].paused_until <= self.world.now;
             if !is_idle || self.is_member(host) || self.is_retired[host] || self.joins.contains_key(&host) {
                 continue;
             }

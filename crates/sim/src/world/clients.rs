@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::{ConnId, ConnInfo, ConnectionEndCause, DropReason, PacketInput, Zone};
+use broker::{ConnId, ConnInfo, ConnectionEffects, ConnectionEndCause, DropReason, PacketInput, Zone};
 use mqtt::packet::{Ack, AckKind};
 use mqtt::session::OutputBuffer;
 use mqtt::{Packet, Version};
@@ -180,7 +180,16 @@ impl World {
             grant: None,
             proof: None,
         });
-        process.shard_input(shard, now, |shard, now, fx| shard.connect(conn, &connect, info, now, fx));
+        process.shard_input(shard, now, |shard, now, fx| {
+            let awaited = shard.changes_awaiting_disk();
+            shard.connect(conn, &connect, info, now, fx);
+            if shard.changes_awaiting_disk() != awaited {
+                fx.hold_until_stored(conn);
+            }
+            if fx.control.has_peers() && connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0) {
+                fx.hold_until_routed(conn);
+            }
+        });
         if let Some(stream) = self.client_streams.get_mut(&attempt) {
             stream.shard = Some(shard);
         }
@@ -227,7 +236,7 @@ impl World {
                 && let Some(known) = self.oracle.messages.get_mut(&message)
                 && known.retain
             {
-                let stamp = process.control.store.retained.stamp(&known.topic);
+                let stamp = process.control.driver().store.retained.stamp(&known.topic);
                 known.stamp = stamp.map(|stamp| (process.identity().cluster, stamp));
             }
         }

@@ -1,28 +1,24 @@
 //! The events of the world, and their order.
 
-use cluster::{DialId, NodeName};
+use control::ShardNotification;
 
-use crate::control::{DiskRecord, ShardMessage};
 use crate::network::{End, Segment};
 use crate::replicated::ReplicaInput;
-use crate::shard_io::ControlMessage;
+use crate::retained::DiskRecord;
+use crate::shard_io::ShardMessage;
 use crate::sink_task::SinkInput;
 
 pub enum Event {
     /// A segment arrives at end `to` of a stream.
     Arrive { stream: u64, to: usize, segment: Segment },
     /// One end notices that its stream has broken.
-    Broken { end: End },
-    /// A node's dial to another node ends.
-    Dialled { host: usize, run: u64, dial: DialId, name: NodeName, timed_out: bool },
-    /// The dial of a data lane ends.
-    LaneDialled { host: usize, run: u64, shard: usize, slot: u16, timed_out: bool },
+    Broken { stream: u64, end: End },
     /// A step of a procedure, on the control thread or in a shard.
     Call { host: usize, run: u64, shard: Option<usize>, call: super::tasks::Call },
     /// A timer of a node may be due.
     Wake { host: usize, run: u64 },
     /// Messages of a shard reach control.
-    ToControl { host: usize, run: u64, shard: usize, messages: Vec<ControlMessage> },
+    ToControl { host: usize, run: u64, shard: usize, messages: Vec<ShardNotification> },
     /// A message of control or of a sibling reaches a shard.
     ToShard { host: usize, run: u64, shard: usize, message: ShardMessage },
     /// A message of another thread reaches the replica.
@@ -32,7 +28,7 @@ pub enum Event {
     /// A node with a replica goes on with its stop.
     StopStep { host: usize, run: u64 },
     /// Records are on disk. The tickets are those of the shards that wait for them. A delayed message asks for a sync.
-    Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, broker::Ticket)>, is_synced: bool },
+    Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, ShardMessage)>, is_synced: bool },
     /// Bytes of a client reach its node; `end` closes the connection.
     ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
     /// Bytes of a node reach a client; `end` closes the connection.

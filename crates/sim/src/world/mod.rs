@@ -3,8 +3,8 @@
 
 mod clients;
 mod control;
+mod dials;
 mod event;
-mod exclusive;
 mod holds;
 mod hosts;
 mod journals;
@@ -27,7 +27,6 @@ use rand::{RngExt, SeedableRng};
 
 use crate::check;
 use crate::client::Client;
-use crate::control::ShardMessage;
 use crate::faults::{self, FaultKinds};
 use crate::network::{Conditions, Network, Role};
 use crate::oracle::Oracle;
@@ -38,7 +37,7 @@ use event::{EventKey, Priority};
 pub use holds::HELD;
 pub use report::Report;
 pub use stopping::AfterStop;
-pub use tasks::{Handle, Tasks};
+pub use tasks::{Call, Handle, Tasks};
 
 /// Wall clock at the start of a run, in milliseconds since 1970.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -240,16 +239,14 @@ impl World {
             Event::Arrive { stream, to, .. } => {
                 let end = self.network.streams.get(stream)?.ends[*to];
                 let shard = match end.role {
-                    Role::LaneIn { shard, .. } | Role::LaneOut { shard, .. } => Some(shard),
-                    Role::Control(_) => None,
+                    Role::Lane(shard) => Some(shard),
+                    Role::Control => None,
                 };
                 Some((end.host, shard))
             }
             Event::Call { host, shard, .. } => Some((*host, *shard)),
-            Event::Broken { end } => Some((end.host, None)),
-            Event::Dialled { host, .. }
-            | Event::LaneDialled { host, .. }
-            | Event::Wake { host, .. }
+            Event::Broken { end, .. } => Some((end.host, None)),
+            Event::Wake { host, .. }
             | Event::ToControl { host, .. }
             | Event::ToSinkTask { host, .. }
             | Event::Stored { host, .. } => Some((*host, None)),
@@ -265,13 +262,7 @@ impl World {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Arrive { stream, to, segment } => self.arrive(stream, to, segment),
-            Event::Broken { end } => self.stream_ended(end),
-            Event::Dialled { host, run, dial, name, timed_out } => {
-                self.dialled(host, run, dial, &name, timed_out);
-            }
-            Event::LaneDialled { host, run, shard, slot, timed_out } => {
-                self.lane_dialled(host, run, shard, slot, timed_out);
-            }
+            Event::Broken { stream, end } => self.stream_ended(stream, end),
             Event::Call { host, run, call, .. } => {
                 if self.runs(host, run) {
                     call(self, host);
@@ -300,7 +291,7 @@ impl World {
                         self.hosts[host].disk.delayed.sync();
                     }
                     for (shard, ticket) in tickets {
-                        self.shard_message(host, shard, ShardMessage::Stored(ticket));
+                        self.shard_message(host, shard, ticket);
                     }
                     self.drain(host);
                 }
@@ -400,8 +391,7 @@ impl World {
         let Some((process, now)) = self.process(host) else { return true };
         (0..process.workers.len()).all(|shard| {
             process.shard_input(shard, now, |shard, _, fx| {
-                let mut lanes = fx.io.lanes_out.values().filter(|l| fx.control.serving.contains_key(&l.peer));
-                lanes.all(|l| l.lane.unacknowledged_bytes() == 0) && !shard.has_pending_redispatch(fx)
+                !fx.io.lanes.has_unacknowledged_messages() && !shard.has_pending_redispatch(fx)
             })
         })
     }

@@ -1,14 +1,13 @@
 //! The inside of a node: timers, the queues between its shards, control and disk, and its data lanes.
 
 use broker::StoredSessions;
-use cluster::bus::lane::Lane;
+use control::ShardInput;
+use control::replica::{REPLICA_ROUTES, ReplicaMessage};
 use rand::RngExt;
 
 use super::{Event, Report, World};
-use crate::control::ShardMessage;
-use crate::network::{Role, Segment};
 use crate::process::Host;
-use crate::shard_io::{LANE_LIMITS, LaneOut, TracedBytes};
+use crate::shard_io::{OUTPUT_HOLD, ShardMessage};
 
 impl World {
     pub(super) fn wake(&mut self, host: usize, run: u64) {
@@ -22,16 +21,10 @@ impl World {
             return;
         }
         process.wake = None;
-        if process.node.wake_at().is_some_and(|wake| wake <= at) {
-            process.node_input(now, |node, fx| node.expire(now, fx));
-        }
         for n in 0..process.workers.len() {
             if process.workers[n].shard.wake_at().is_some_and(|wake| wake.0.max(process.busy_until(n)) <= at) {
                 process.shard_input(n, now, |shard, now, fx| shard.expire(now, fx));
             }
-            let io = &mut process.workers[n].io;
-            io.lanes_out.values_mut().for_each(|lane| lane.lane.expire(now));
-            io.lanes_in.values_mut().for_each(|lane| lane.lane.expire(now));
         }
         self.drain(host);
     }
@@ -45,54 +38,51 @@ impl World {
     }
 
     pub(super) fn shard_message(&mut self, host: usize, shard: usize, message: ShardMessage) {
-        self.log(|| format!("n{host}.{shard} gets {message:?}"));
+        self.log(|| format!("n{host}.{shard} gets {:.600}", format!("{message:?}")));
         let Some((process, now)) = self.process(host) else { return };
-        process.shard_input(shard, now, |shard, now, fx| match message {
-            ShardMessage::Forward { from, bytes } => shard.receive_forwarded(from, &bytes.0, fx),
-            ShardMessage::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
-            ShardMessage::Exclusive { ticket, granted } => {
-                shard.exclusive_answered(ticket, &granted, now, fx);
+        let io = &mut process.workers[shard].io;
+        match message {
+            ShardMessage::Control(ShardInput::RoutesIn(REPLICA_ROUTES)) => {
+                self.replica_message(host, ReplicaMessage::RoutesVisible)
             }
-            ShardMessage::ExclusiveEnded { ticket, filter } => shard.end_exclusive_subscription(ticket, &filter, fx),
-            ShardMessage::Stored(ticket) => shard.release_hold(ticket, mqtt::Reason::Success, now, fx),
-            ShardMessage::Notices(notices) => shard.receive_notices(notices.0, now, fx),
-            ShardMessage::Handoff { from, bytes } => shard.receive_handoff(from, &bytes.0, now, fx),
-            ShardMessage::PeerClaim { peer, client, stamp } => {
-                shard.handle_peer_claim(peer, &client.as_str().into(), stamp, now, fx)
+            ShardMessage::Control(ShardInput::RoutesIn(ticket)) if ticket >= OUTPUT_HOLD => {
+                io.output_holds.retain(|hold| hold.ticket != ticket)
             }
-            ShardMessage::PeerRelease { peer, client } => shard.handle_peer_release(peer, &client, now),
-            ShardMessage::PeerInterrupted(peer) => shard.resend_requests_to_peer(peer, fx),
-            ShardMessage::PeerMasked(peer, absence) => {
-                shard.handle_peer_down(peer, absence, now, fx);
-                let frames = fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
-                for frame in frames.map(|(_, body)| body.concat()).collect::<Vec<_>>() {
-                    shard.redispatch_unacked_frame(peer, &frame, fx);
+            ShardMessage::Control(input) => {
+                io.lanes.apply(&input);
+                process.shard_input(shard, now, |shard, now, fx| input.apply(shard, now, fx));
+            }
+            ShardMessage::Routes(changes) => {
+                changes.iter().for_each(|change| io.interest.apply(change));
+                process.control_input(now, |control| control.driver_mut().seen[shard] += 1);
+            }
+            ShardMessage::Lane(id, run, stream) => {
+                io.lanes.attach(id, run, stream);
+                if let Some(unread) = io.lanes.unread.remove(&stream).filter(|bytes| !bytes.is_empty()) {
+                    self.receive_on_lane(host, shard, stream, &unread);
+                }
+                if !self.network.streams.contains_key(&stream) {
+                    self.lane_ended(host, shard, stream);
                 }
             }
-            ShardMessage::PeerUnmasked(peer, incarnation) => {
-                if let Some(lane) = fx.io.lanes_out.get_mut(&peer.number()) {
-                    lane.renew(incarnation);
-                }
-                shard.handle_peer_back(peer, now, fx);
+            ShardMessage::Forward { from, bytes } => {
+                process.shard_input(shard, now, |shard, _, fx| shard.receive_forwarded(from, &bytes, fx))
             }
-            ShardMessage::PeerForgotten(peer) => {
-                shard.handle_peer_left(peer, now, fx);
-                fx.io.lanes_out.remove(&peer.number());
+            ShardMessage::Stored(ticket) => process
+                .shard_input(shard, now, |shard, now, fx| shard.release_hold(ticket, mqtt::Reason::Success, now, fx)),
+            ShardMessage::Notices(notices) => {
+                process.shard_input(shard, now, |shard, now, fx| shard.receive_notices(notices, now, fx))
             }
-        });
+            ShardMessage::DisconnectAll => {
+                process.shard_input(shard, now, |shard, now, fx| shard.disconnect_all(now, fx))
+            }
+        }
     }
 
     /// Executes all effects that the last inputs of a node have caused.
     pub fn drain(&mut self, host: usize) {
         loop {
-            let mut any = self.node_effects(host);
-            any |= self.exclusive_effects(host);
-            if let Some((process, now)) = self.process(host) {
-                process.answer_syncs();
-                let control = &mut process.control;
-                let abandoned = control.holders.take_abandoned_routes(mqtt::Now(now.at));
-                abandoned.iter().for_each(|change| control.interest.apply(change));
-            }
+            let mut any = self.control_turn(host);
             any |= self.flush_shards(host);
             any |= self.replicate(host);
             self.watch_memory(host);
@@ -112,19 +102,27 @@ impl World {
         let (run, shards) = (process.run, process.workers.len());
         let mut any = false;
         for shard in 0..shards {
+            self.redirect_group_messages(host, shard);
             self.store_sessions(host, shard);
             let Some(process) = &mut self.hosts[host].process else { return false };
             let is_free = process.busy_until(shard) <= self.now;
             let io = &mut process.workers[shard].io;
             let unrecorded = io.rule.iter_mut().flat_map(|rule| rule.unrecorded.drain(..));
             self.reports.extend(unrecorded.map(Report::Unrecorded));
+            io.lanes.report_flushes(&mut io.to_control);
             let messages = std::mem::take(&mut io.to_control);
             let siblings = std::mem::take(&mut io.to_siblings);
             let (from, retained) = (io.destination, std::mem::take(&mut io.retained));
             let (mut outputs, mut readable, mut drained) = (Vec::new(), Vec::new(), Vec::new());
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };
-                if (!socket.out.is_empty() && !socket.flow.is_write_blocked) || socket.ended.is_some() {
+                let holds = || io.output_holds.iter().filter(|hold| hold.attempt == socket.attempt);
+                if holds().any(|hold| hold.is_for_disk) {
+                    continue;
+                }
+                if (!socket.out.is_empty() && !socket.flow.is_write_blocked && holds().next().is_none())
+                    || socket.ended.is_some()
+                {
                     let is_slow = socket.out.len() > crate::flow::SLOW_BYTES && socket.ended.is_none();
                     drained.extend(is_slow.then_some(broker::ConnId(conn as u32)));
                     outputs.push((socket.attempt, socket.out.take_bytes(), socket.ended));
@@ -147,7 +145,7 @@ impl World {
             }
             for (to, bytes) in siblings {
                 let at = self.queue_time(host, shard, to.into());
-                let message = ShardMessage::Forward { from, bytes: TracedBytes(bytes) };
+                let message = ShardMessage::Forward { from, bytes };
                 self.push(at, Event::ToShard { host, run, shard: to.into(), message });
             }
             for (attempt, bytes, end) in outputs {
@@ -164,6 +162,13 @@ impl World {
         }
         self.flush_records(host);
         any
+    }
+
+    fn redirect_group_messages(&mut self, host: usize, shard: usize) {
+        let Some((process, now)) = self.process(host) else { return };
+        for (peer, frame) in std::mem::take(&mut process.workers[shard].io.lanes.orphans) {
+            process.shard_input(shard, now, |shard, _, fx| shard.redispatch_unacked_frame(peer, &frame, fx));
+        }
     }
 
     /// Writes what has changed of a shard's sessions. Answers leave afterwards.
@@ -189,7 +194,7 @@ impl World {
     fn flush_records(&mut self, host: usize) {
         let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
         let run = process.run;
-        let records = std::mem::take(&mut process.control.store.unsynced);
+        let records = std::mem::take(&mut process.control.driver_mut().store.unsynced);
         let is_synced = process.workers.iter().any(|worker| !worker.io.delayed.is_empty());
         let mut tickets = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {
@@ -204,53 +209,16 @@ impl World {
         }
     }
 
-    /// Creates and dials missing data lanes, and sends the output of all lanes.
+    /// Sends the output of all lanes.
     fn flush_lanes(&mut self, host: usize) {
-        let Some(process) = &mut self.hosts[host].process else { return };
-        let (run, epoch, at) = (process.run, process.lane_epoch(self.now), self.now);
-        let mut slots: Vec<_> = process.control.serving.keys().map(|peer| (*peer, 0)).collect();
-        slots.iter_mut().for_each(|(peer, slot)| *slot = process.control.slot(*peer));
-        let (mut dials, mut sends) = (Vec::new(), Vec::new());
-        for (shard, worker) in process.workers.iter_mut().enumerate() {
-            let io = &mut worker.io;
-            for (peer, slot) in &slots {
-                let lane = io.lanes_out.entry(*slot).or_insert_with(|| {
-                    let mut lane = Lane::new(epoch, LANE_LIMITS);
-                    lane.update_peer_incarnation(process.control.serving[peer]);
-                    LaneOut { peer: *peer, lane, stream: None, dialling: false, retry_at: at }
-                });
-                if lane.stream.is_none() && !lane.dialling && lane.retry_at <= at {
-                    lane.dialling = true;
-                    dials.push((shard, *slot));
-                }
-            }
-            let out =
-                io.lanes_out.iter_mut().map(|(slot, l)| (l.stream, Role::LaneOut { shard, slot: *slot }, &mut l.lane));
-            let ins = io
-                .lanes_in
-                .iter_mut()
-                .map(|((peer, lane), l)| (l.stream, Role::LaneIn { shard, peer: *peer, lane: *lane }, &mut l.lane));
-            for (stream, role, lane) in out.chain(ins) {
-                let Some(stream) = stream.filter(|_| lane.has_output()) else { continue };
-                let mut all = Vec::new();
-                while !lane.to_write().is_empty() {
-                    all.extend_from_slice(lane.to_write());
-                    lane.wrote(lane.to_write().len());
-                }
-                if !all.is_empty() {
-                    sends.push((stream, role, all));
-                }
-            }
+        let Some((process, now)) = self.process(host) else { return };
+        let (mut output, mut closed) = (Vec::new(), Vec::new());
+        for worker in &mut process.workers {
+            worker.io.lanes.flush(now, &mut output);
+            closed.append(&mut worker.io.lanes.closed);
         }
-        for (shard, slot) in dials {
-            let delay = self.network.delay(&mut self.rng) * 2;
-            self.push(self.now + delay, Event::LaneDialled { host, run, shard, slot, timed_out: false });
-        }
-        for (stream, role, bytes) in sends {
-            if let Some(end) = self.network.end_index(stream, host, run, role) {
-                self.send(stream, 1 - end, Segment::Data(bytes));
-            }
-        }
+        output.into_iter().for_each(|(stream, bytes)| self.write(stream, host, bytes));
+        closed.into_iter().for_each(|stream| self.close(stream, host));
     }
 
     /// Schedules a wake-up for the earliest timer of a node.

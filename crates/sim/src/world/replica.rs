@@ -1,24 +1,23 @@
 //! Shard 0 drives the replica of its node: between the shards, the members that control sees, the data lanes and the journal.
 
-use broker::replica::{BufferAnswer, Replicas, SessionGroup, member_states};
+use broker::replica::{BufferAnswer, Replicas, SessionGroup};
 use broker::routing::routes::Destination;
-use cluster::{LinkState, WipeReason};
-use consensus::{Capacity, Fork, NodeKey, Uptime};
-use control::Reply;
-use control::replica::{AskReplica, ClusterView, JournalState, OtherNode, ReplicaEffect, ReplicaMessage, Resources};
+use cluster::LinkState;
+use consensus::{Capacity, Uptime};
+use control::replica::{AskReplica, JournalState, REPLICA_ROUTES, ReplicaEffect, ReplicaMessage, Resources};
+use control::{Reply, ShardNotification};
 use futures_channel::oneshot;
 use pipeline::Time;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{Event, Handle, Report, World};
-use crate::control::{RETAINED, ShardMessage, TracedNotices};
-use crate::delayed::{self, DelayedStore, DelayedTasks};
+use crate::delayed::{self};
 use crate::journals::{DiskSpace, Journals};
 use crate::memory::MemoryGauge;
 use crate::process::{Host, Process, Worker};
 use crate::replicated::{ReplicaInput, Replicated};
-use crate::shard_io::{REPLICA, ShardEffects};
+use crate::shard_io::{ShardEffects, ShardMessage};
 use crate::sink_task::{SinkInput, SinkOutput};
 
 /// Milliseconds for which a node that starts waits for its members.
@@ -73,10 +72,8 @@ impl World {
 
     /// True if a node has begun to serve, and neither stops nor changes its cluster.
     pub fn admits_clients(&self, host: usize) -> bool {
-        let Some(Process { node, replicated, .. }) = &self.hosts[host].process else { return false };
-        replicated.as_ref().is_none_or(|own| {
-            own.is_open && own.stop.is_none() && node.replaced_member().is_none() && !node.awaits_map(RETAINED)
-        })
+        let Some(Process { control, replicated, .. }) = &self.hosts[host].process else { return false };
+        replicated.as_ref().is_none_or(|own| own.is_open && own.stop.is_none() && !control.is_closed())
     }
 
     /// Sends a message to the task of a node's sink. It arrives after a delay.
@@ -90,7 +87,6 @@ impl World {
         if own.sink_task.as_ref().and_then(|task| task.wake_at).is_some_and(|at| at <= self.now) {
             self.sink_task_input(host, SinkInput::Wake);
         }
-        self.update_view(host);
         let mut any = self.serve_shards(host);
         self.start_importer(host);
         let now = self.log_clock(host);
@@ -109,35 +105,6 @@ impl World {
         any |= self.step_delayed(host);
         self.open_when_ready(host);
         any
-    }
-
-    /// Control tells the replica how the other nodes stand.
-    fn update_view(&mut self, host: usize) {
-        let Some(Process { node, control, replicated: Some(own), .. }) = &mut self.hosts[host].process else { return };
-        // A node that joins must not take itself for a cluster of one.
-        if node.awaits_map(RETAINED) {
-            return own.told = None;
-        }
-        if !std::mem::take(&mut own.members_may_differ) && own.told.is_some() {
-            return;
-        }
-        let others = member_states(node).map(|(member, standing)| OtherNode {
-            key: NodeKey::from_uuid(member.id.0),
-            name: member.name.to_string(),
-            standing,
-            destination: (control.serving.contains_key(&member.id) || control.slots.contains_key(&member.id))
-                .then(|| Destination::peer(control.slot(member.id))),
-        });
-        let cluster::Identity { id, name, incarnation, .. } = node.identity();
-        let view = ClusterView {
-            own: NodeKey::from_uuid(id.0),
-            name: name.to_string(),
-            incarnation,
-            others: others.collect(),
-        };
-        if own.told.replace(view.clone()).as_ref() != Some(&view) {
-            self.tell_replica(host, self.shards, ReplicaMessage::View(Box::new(view)));
-        }
     }
 
     /// Takes the requests of the shards, and lets them open some of the sessions that the Raft log has attached.
@@ -203,11 +170,6 @@ impl World {
                     self.replica_message(host, message);
                 }
             }
-            ReplicaInput::Routes(changes) => {
-                let Some(process) = &mut self.hosts[host].process else { return };
-                changes.iter().for_each(|change| process.control.interest.apply(change));
-                self.replica_message(host, ReplicaMessage::RoutesVisible);
-            }
         }
     }
 
@@ -247,12 +209,12 @@ impl World {
                 // The simulated disk has no directory for backups.
                 ReplicaEffect::SetLeaving(_) => {}
                 ReplicaEffect::Routes(changes) => {
-                    self.log(|| format!("n{host}: routes {changes:?}"));
-                    let at = self.queue_time(host, self.shards, 0);
-                    self.push(at, Event::ToReplica { host, run, input: ReplicaInput::Routes(changes) });
+                    let messages = vec![ShardNotification::LogRoutes { changes, ticket: REPLICA_ROUTES }];
+                    let at = self.queue_time(host, 0, self.shards);
+                    self.push(at, Event::ToControl { host, run, shard: 0, messages });
                 }
                 ReplicaEffect::Notices(shard, notices) => {
-                    let message = ShardMessage::Notices(TracedNotices(notices));
+                    let message = ShardMessage::Notices(notices);
                     if shard == 0 {
                         self.shard_message(host, 0, message);
                     } else {
@@ -277,15 +239,15 @@ impl World {
         }
     }
 
-    /// The replica repeats what is lost, so its frames do not wait for a connection.
     fn send_replica_frame(&mut self, host: usize, to: Destination, frame: &[u8]) {
         let lossy = self.hosts.iter().filter(|other| other.frame_loss > 0.0);
         let losses: Vec<_> = lossy.filter_map(|it| Some((it.process.as_ref()?.identity().id, it.frame_loss))).collect();
         if let Some(process) = &mut self.hosts[host].process
-            && let Some(out) = process.workers[0].io.lanes_out.get_mut(&to.number()).filter(|out| out.stream.is_some())
-            && !losses.iter().any(|(peer, loss)| *peer == out.peer && self.rng.random_bool(*loss))
+            && !losses
+                .iter()
+                .any(|(peer, loss)| process.control.destination_of(*peer) == Some(to) && self.rng.random_bool(*loss))
         {
-            let _ = out.lane.push(REPLICA, frame);
+            process.workers[0].io.lanes.push_replica_frame(to, frame);
         }
     }
 
@@ -315,14 +277,14 @@ impl World {
 
     fn step_delayed(&mut self, host: usize) -> bool {
         let (now, log_now) = (self.clock(host), self.log_clock(host));
-        let Host { process: Some(Process { replicated: Some(own), workers, control, node, .. }), disk, .. } =
+        let Host { process: Some(Process { replicated: Some(own), workers, control, .. }), disk, .. } =
             &mut self.hosts[host]
         else {
             return false;
         };
         let (Some(replica), Worker { shard, io }) = (own.driver.replicas(), &mut workers[0]) else { return false };
-        control.now = now;
-        let fx = &mut ShardEffects { now, io, control, node };
+        control.driver_mut().store.now = now;
+        let fx = &mut ShardEffects { now, io, control };
         let has_worked =
             own.delayed.step(&mut delayed::Node { replica, store: &mut disk.delayed, shard, fx, now: log_now });
         std::mem::take(&mut own.delayed.queries).into_iter().for_each(|query| self.replica_message(host, query));
@@ -332,7 +294,11 @@ impl World {
     /// A node that starts opens its listeners when it has the tables of its peers, and its replica is ready.
     fn open_when_ready(&mut self, host: usize) {
         let (now, log_now) = (self.clock(host), self.log_clock(host));
-        let Some(Process { node, replicated: Some(own), .. }) = &mut self.hosts[host].process else { return };
+        let Some(Process { control: control::Control { node, .. }, replicated: Some(own), .. }) =
+            &mut self.hosts[host].process
+        else {
+            return;
+        };
         if own.is_open || !own.replicas().is_some_and(|replica| replica.is_ready(log_now)) {
             return;
         }
@@ -340,39 +306,5 @@ impl World {
             LinkState::Connected => node.copied_table_sequence(link.id).is_some(),
             LinkState::Silent | LinkState::Down => link.failure.is_some() || now.at >= own.started_at + CONNECT_MS,
         });
-    }
-
-    /// Ends the replica of a node that changes its cluster. A node that joins takes its sessions and delayed messages along.
-    pub(super) fn wipe_replica(&mut self, host: usize, why: &WipeReason) {
-        if self.hosts[host].replicated().is_none() {
-            return;
-        }
-        self.hosts[host].replicated_mut().into_iter().for_each(|own| own.busy_until = 0);
-        self.serve_shards(host);
-        self.flush_replica_inputs(host);
-        let import = matches!(why, WipeReason::Join(_)).then(Fork::default);
-        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host] else {
-            return;
-        };
-        if import.is_none() {
-            disk.delayed = DelayedStore::default();
-        }
-        (own.told, own.stop) = (None, None);
-        own.delayed = DelayedTasks::new(self.now);
-        self.replica_message(host, ReplicaMessage::Wipe(import, oneshot::channel().0));
-        self.flush_replica_inputs(host);
-    }
-
-    /// Gives the replica all messages that are on their way to it.
-    fn flush_replica_inputs(&mut self, host: usize) {
-        let run = self.hosts[host].run;
-        let is_own =
-            |event: &Event| matches!(event, Event::ToReplica { host: to, run: of, .. } if (*to, *of) == (host, run));
-        self.finish_turn(host);
-        for (_, event) in self.events.extract_if(.., |_, event| is_own(event)).collect::<Vec<_>>() {
-            if let Event::ToReplica { input, .. } = *event {
-                self.replica_input(host, input);
-            }
-        }
     }
 }

@@ -3,7 +3,6 @@
 
 use broker::EvictionOptions;
 use broker::replica::Replicas;
-use broker::routing::routes::Destination;
 use cluster::Command;
 
 use super::{Event, Report, World};
@@ -76,8 +75,8 @@ impl World {
         let staying: Vec<_> =
             self.hosts.iter().filter(stays).flat_map(|other| &other.process).map(|p| p.identity().id).collect();
         let Some((process, now)) = self.process(host) else { return true };
-        let peers = staying.iter().filter(|peer| process.control.serving.contains_key(peer));
-        let recipients: Vec<_> = peers.map(|peer| Destination::peer(process.control.slots[peer])).collect();
+        let peers = staying.iter().filter(|peer| process.control.node.is_running(**peer));
+        let recipients: Vec<_> = peers.filter_map(|peer| process.control.destination_of(*peer)).collect();
         let eviction = EvictionOptions { is_stop: true, server_reference: None, will_grace_secs: WILL_GRACE_SECS };
         let left = (0..process.workers.len()).filter(|_| !recipients.is_empty()).map(|shard| {
             process.shard_input(shard, now, |shard, now, fx| {

@@ -9,7 +9,7 @@ use cluster::Incarnation;
 
 use super::Lanes;
 use super::data_lane::DataLane;
-use super::kinds::FORWARD;
+use control::wire_ids::FRAME_FORWARD;
 
 /// Counts of the messages that were queued for peers and then dropped.
 #[derive(Default)]
@@ -33,7 +33,8 @@ impl Lanes {
         lane.lane.disconnected();
         if lane.absence.is_none() {
             lane.absence = Some(absence);
-            let of_groups = lane.lane.frames().filter(|(kind, body)| *kind == FORWARD && frame_has_picks(body[0]));
+            let of_groups =
+                lane.lane.frames().filter(|(kind, body)| *kind == FRAME_FORWARD && frame_has_picks(body[0]));
             self.orphans.extend(of_groups.map(|(_, body)| (peer, body.concat())));
         }
     }
@@ -51,7 +52,7 @@ impl Lanes {
         while !lane.lane.has_capacity_for(frame[0].len() + frame[1].len())
             && let Some(kind) = lane.lane.drop_oldest()
         {
-            dropped += u64::from(kind == FORWARD);
+            dropped += u64::from(kind == FRAME_FORWARD);
         }
         self.count_dropped(peer, DropReason::NodeQueueFull, dropped);
     }
@@ -109,6 +110,6 @@ impl DataLane {
         if self.absence != Some(AbsenceReason::OutOfReach) {
             return 0;
         }
-        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(*body)).count() as u64
+        self.lane.frames().filter(|(kind, body)| *kind == FRAME_FORWARD && !frame_is_regrouped(*body)).count() as u64
     }
 }

@@ -12,8 +12,8 @@ use mqtt::message::IN_PLACE_BYTES_MIN;
 use net::fill_buffer::FillBuffer;
 use net::wire::{Wire, retry_on_interrupt};
 
-use super::kinds::{FORWARD, REPLICA};
 use crate::shard::frame_batch::FrameBatch;
+use control::wire_ids::{FRAME_FORWARD, FRAME_REPLICA};
 
 /// Maximum size of a frame whose buffer is allocated in advance. The buffer of a longer frame grows as its bytes arrive.
 const IN_PLACE_BYTES_MAX: usize = 16 << 20;
@@ -53,9 +53,9 @@ pub(super) struct FrameCollector<'a> {
 
 impl FrameSink for FrameCollector<'_> {
     fn frame(&mut self, kind: u8, body: &[u8]) {
-        if kind == FORWARD {
+        if kind == FRAME_FORWARD {
             self.forwarded.push([body, &[]]);
-        } else if kind == REPLICA {
+        } else if kind == FRAME_REPLICA {
             self.replica.extend(self.from.map(|from| (from, Bytes::copy_from_slice(body))));
         }
     }
@@ -114,8 +114,8 @@ impl LargeFrame {
         let begun =
             lane.partial_frame().filter(|begun| (IN_PLACE_BYTES_MIN..=IN_PLACE_BYTES_MAX).contains(&begun.length))?;
         let head_bytes = match begun.kind {
-            FORWARD => broker::frame_message_offset(&begun.body[..begun.body.len().min(LOOK_AHEAD_BYTES)])?,
-            REPLICA => 0,
+            FRAME_FORWARD => broker::frame_message_offset(&begun.body[..begun.body.len().min(LOOK_AHEAD_BYTES)])?,
+            FRAME_REPLICA => 0,
             _ => return None,
         };
         let mut rest = FillBuffer::new(begun.length - head_bytes);
@@ -125,7 +125,7 @@ impl LargeFrame {
 
     fn deliver_to(self, begun: &[u8], frames: &mut FrameCollector<'_>) {
         let (head, rest) = (&begun[..self.head_bytes], self.rest.finish().expect("no byte is missing"));
-        if self.kind == REPLICA {
+        if self.kind == FRAME_REPLICA {
             return frames.replica.extend(frames.from.map(|from| (from, Bytes::from_owner(rest))));
         }
         match Message::from_buffer(rest) {

@@ -21,7 +21,7 @@ fn begun(lanes: &mut Lanes, peer: u16, number: u16, bytes: usize) -> usize {
     frame(1, &[7; 24]);
     frame(2, &[0; 8]);
     said.extend_from_slice(&(60u32 << 20).to_be_bytes());
-    said.resize(said.len() + bytes - 4, FORWARD);
+    said.resize(said.len() + bytes - 4, FRAME_FORWARD);
     lane.receive(
         &said,
         cluster::Now::new(0, 0),

@@ -45,29 +45,14 @@ impl Worker {
                 self.effects.lanes.attach_incoming(*lane, self.poll.registry(), at, &mut frames);
                 self.handle_frames(peer, &mut frames);
             }
-            ShardMessage::AskAlive { peer } => self.effects.lanes.probe_liveness(peer),
-            ShardMessage::AwaitFlush(query) => self.effects.lanes.await_flush(query),
-            ShardMessage::Peer(change) => self.apply_peer_change(change, now),
-            ShardMessage::Handoff { from, bytes } => {
-                self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
-            }
             ShardMessage::Replica(message) => self.send_to_replica(message, now),
             ShardMessage::JournalsDivided(parts, wipes) => self.finish_division(*parts, wipes, now),
             ShardMessage::ReplicaTurnEnded => self.collect_replica_thread_result(now),
             ShardMessage::Notices(notices) => self.handle_replica_notifications(notices, now),
-            ShardMessage::RoutesIn(REPLICA_ROUTES) => self.send_to_replica(ReplicaMessage::RoutesVisible, now),
-            ShardMessage::RoutesIn(ticket) => {
-                self.effects.observers.unrouted.retain(|(other, _)| *other != ticket);
-                if !self.effects.release_output(ticket) {
-                    self.shard.on_routes_synced(ticket, now, &mut self.effects);
-                }
+            ShardMessage::Control(ShardInput::RoutesIn(REPLICA_ROUTES)) => {
+                self.send_to_replica(ReplicaMessage::RoutesVisible, now)
             }
-            ShardMessage::Exclusive { ticket, granted } => {
-                self.shard.exclusive_answered(ticket, &granted, now, &mut self.effects);
-            }
-            ShardMessage::ExclusiveEnded { ticket, filter } => {
-                self.shard.end_exclusive_subscription(ticket, &filter, &mut self.effects);
-            }
+            ShardMessage::Control(input) => self.apply_control_input(&input, now),
             ShardMessage::Release(ticket, reason) => {
                 self.shard.release_hold(ticket, reason, now, &mut self.effects);
                 self.release_outputs_after_write();

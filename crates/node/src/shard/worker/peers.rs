@@ -3,25 +3,25 @@
 use super::*;
 
 impl Worker {
-    pub(super) fn apply_peer_change(&mut self, change: PeerChange, now: Now) {
-        let (shard, fx) = (&mut self.shard, &mut self.effects);
-        match change {
-            PeerChange::Claim { peer, client, stamp } => shard.handle_peer_claim(peer, &client, stamp, now, fx),
-            PeerChange::Release { peer, client } => shard.handle_peer_release(peer, &client, now),
-            PeerChange::Masked(peer, absence) => {
-                fx.lanes.handle_peer_down(peer, absence);
-                shard.handle_peer_down(peer, absence, now, fx);
+    pub(super) fn apply_control_input(&mut self, input: &ShardInput, now: Now) {
+        let fx = &mut self.effects;
+        match *input {
+            ShardInput::Masked(peer, absence) => fx.lanes.handle_peer_down(peer, absence),
+            ShardInput::Unmasked(peer, incarnation) => fx.lanes.handle_peer_up(peer, incarnation),
+            ShardInput::Named(peer, ref name) => fx.lanes.set_peer_name(peer, name.clone()),
+            ShardInput::AskAlive(peer) => fx.lanes.probe_liveness(peer),
+            ShardInput::AwaitFlush(query) => fx.lanes.await_flush(query),
+            ShardInput::RoutesIn(ticket) => {
+                fx.observers.unrouted.retain(|(other, _)| *other != ticket);
+                if fx.release_output(ticket) {
+                    return;
+                }
             }
-            PeerChange::Interrupted(peer) => shard.resend_requests_to_peer(peer, fx),
-            PeerChange::Unmasked(peer, incarnation) => {
-                fx.lanes.handle_peer_up(peer, incarnation);
-                shard.handle_peer_back(peer, now, fx);
-            }
-            PeerChange::Named(peer, name) => fx.lanes.set_peer_name(peer, name),
-            PeerChange::Forgotten(peer) => {
-                shard.handle_peer_left(peer, now, fx);
-                fx.lanes.remove_peer(peer);
-            }
+            _ => {}
+        }
+        input.apply(&mut self.shard, now, fx);
+        if let ShardInput::Forgotten(peer) = *input {
+            fx.lanes.remove_peer(peer);
         }
     }
 

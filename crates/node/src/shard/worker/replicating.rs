@@ -34,7 +34,7 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
     matches!(
         message,
         ShardMessage::Replica(_)
-            | ShardMessage::RoutesIn(REPLICA_ROUTES)
+            | ShardMessage::Control(ShardInput::RoutesIn(REPLICA_ROUTES))
             | ShardMessage::Query(_)
             | ShardMessage::Stop
             | ShardMessage::JournalsDivided(..)

@@ -16,7 +16,7 @@ pub const SETTLE_MS: u64 = 15_000;
 pub fn is_online(world: &World, topics: &[String], troubles: &Troubles) -> Verdict {
     for (n, process) in world.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.process.as_ref()?))) {
         for topic in topics.iter().filter(|_| !troubles.clock_jump.since(0)) {
-            let mut messages = process.control.store.retained.iter().map(|(message, _)| message);
+            let mut messages = process.control.driver().store.retained.iter().map(|(message, _)| message);
             let is_online = messages.any(|message| (message.view().topic, message.view().payload) == (topic, ONLINE));
             require(is_online, NAME, || format!("n{n} shows the connected device {topic} as offline"))?;
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use broker::ByteChain;
 use cluster::{Cause, Node, NodeId};
 
-use super::wire_ids::{CAST_HANDOFF, CAST_HANDOFF_PIECE};
+use crate::wire_ids::{CAST_HANDOFF, CAST_HANDOFF_PIECE};
 
 /// Size in bytes of the pieces into which a long handoff message is split.
 const PIECE_BYTES: usize = 256 << 10;

@@ -1,24 +1,25 @@
 //! State of each peer: its destination number for routing, its data lanes, and the keys of the tables that it owns.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::collections::shrink::Shrink;
-use broker::routing::routes::{Change, Destination};
+use broker::routing::routes::Destination;
 use cluster::{NodeId, NodeName, TableId};
+use foldhash::fast::FixedState;
 use mqtt::Now;
 use slab::Slab;
 
-use super::interest::InterestWriter;
+/// A set of the keys of a table.
+type Keys = hashbrown::HashMap<Arc<str>, (), FixedState>;
 
 /// All peers whose tables this node has copies of, whether they are up or down.
 pub(super) struct Peers {
-    by_id: HashMap<NodeId, PeerState>,
+    by_id: BTreeMap<NodeId, PeerState>,
     /// The node at each destination, by the number of the destination.
     destinations: Slab<NodeId>,
-    /// True if any peer is up; shared with the shards.
-    has_peers: Arc<AtomicBool>,
+    /// Clients choose the keys of the tables, so their hashes have a secret seed.
+    seed: u64,
 }
 
 /// The control thread's state for one peer.
@@ -53,24 +54,28 @@ impl LaneState {
 }
 
 impl Peers {
-    pub(super) fn new(has_peers: Arc<AtomicBool>) -> Peers {
-        Peers { by_id: HashMap::new(), destinations: Slab::new(), has_peers }
+    pub(super) fn new(seed: u64) -> Peers {
+        Peers { by_id: BTreeMap::new(), destinations: Slab::new(), seed }
     }
 
-    /// Returns the state of a peer, creating it on first use. A new peer's subscriptions are ignored until the peer is up.
-    pub(super) fn entry(&mut self, node: NodeId, interest: &mut InterestWriter) -> &mut PeerState {
+    /// Returns the state of a peer. A new peer gets a destination, which goes to `on_new`.
+    pub(super) fn entry(&mut self, node: NodeId, on_new: impl FnOnce(Destination)) -> &mut PeerState {
         self.by_id.entry(node).or_insert_with(|| {
             let destination = Destination::peer(self.destinations.insert(node) as u16);
-            interest.queue_change(Change::Mask { destination });
+            on_new(destination);
             PeerState {
                 destination,
                 name: None,
                 is_up: false,
                 lanes: Vec::new(),
                 connecting_back: BTreeSet::new(),
-                tables: PeerTables::default(),
+                tables: PeerTables { seed: self.seed, ..PeerTables::default() },
             }
         })
+    }
+
+    pub(super) fn get(&self, node: NodeId) -> Option<&PeerState> {
+        self.by_id.get(&node)
     }
 
     pub(super) fn get_mut(&mut self, node: NodeId) -> Option<&mut PeerState> {
@@ -102,11 +107,6 @@ impl Peers {
         self.by_id.iter_mut().filter(|(_, peer)| peer.is_up)
     }
 
-    /// Updates the flag that tells the shards whether any peer is up. Call this whenever a peer goes up or down.
-    pub(super) fn update_has_peers_flag(&self) {
-        self.has_peers.store(self.running().next().is_some(), Ordering::Relaxed);
-    }
-
     /// Frees the spare memory that was allocated during a load peak.
     pub(super) fn shrink(&mut self) {
         self.by_id.values_mut().flat_map(|peer| peer.tables.keys.values_mut()).for_each(Shrink::shrink);
@@ -116,9 +116,10 @@ impl Peers {
 /// Keys of the tables that a peer owns.
 #[derive(Default)]
 pub(super) struct PeerTables {
-    keys: HashMap<TableId, HashSet<Arc<str>>>,
+    seed: u64,
+    keys: BTreeMap<TableId, Keys>,
     /// Known keys of each table that the snapshot being received has not contained so far. They are removed at its end.
-    unconfirmed: HashMap<TableId, HashSet<Arc<str>>>,
+    unconfirmed: BTreeMap<TableId, Keys>,
 }
 
 impl PeerTables {
@@ -127,12 +128,16 @@ impl PeerTables {
         if let Some(unconfirmed) = self.unconfirmed.get_mut(&table) {
             unconfirmed.remove(key);
         }
-        let keys = self.keys.entry(table).or_default();
-        let known = if is_there { keys.get(key).cloned() } else { keys.take(key) };
+        let keys = self.keys.entry(table).or_insert_with(|| Keys::with_hasher(FixedState::with_seed(self.seed)));
+        let known = if is_there {
+            keys.get_key_value(key).map(|it| it.0.clone())
+        } else {
+            keys.remove_entry(key).map(|it| it.0)
+        };
         let was_there = known.is_some();
         let key = known.unwrap_or_else(|| key.into());
         if is_there && !was_there {
-            keys.insert(Arc::clone(&key));
+            keys.insert(Arc::clone(&key), ());
         }
         (key, was_there)
     }
@@ -144,15 +149,15 @@ impl PeerTables {
     }
 
     /// The snapshot of a table is complete. Removes and returns the keys that it did not contain.
-    pub(super) fn end_snapshot(&mut self, table: TableId) -> HashSet<Arc<str>> {
+    pub(super) fn end_snapshot(&mut self, table: TableId) -> impl Iterator<Item = Arc<str>> + use<> {
         let unconfirmed = self.unconfirmed.remove(&table).unwrap_or_default();
         if let Some(keys) = self.keys.get_mut(&table) {
-            keys.retain(|key| !unconfirmed.contains(key));
+            keys.retain(|key, ()| !unconfirmed.contains_key(key));
         }
-        unconfirmed
+        unconfirmed.into_keys()
     }
 
     pub(super) fn keys(&self, table: TableId) -> impl Iterator<Item = &Arc<str>> {
-        self.keys.get(&table).into_iter().flatten()
+        self.keys.get(&table).into_iter().flat_map(Keys::keys)
     }
 }

@@ -1,18 +1,17 @@
 //! Syncs with the peers. This node asks every running peer to answer once it holds the latest changes of this node's tables, and
 //! answers the same request of its peers. An answer carries the sequence number of the answering node's own tables.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::Ticket;
 use broker::routing::exclusive::RoundId;
 use cluster::{Cause, IncomingRequest, NodeId, RequestId};
 
-use super::Control;
 use super::exclusive::AnsweredSyncRound;
-use super::wire_ids::REQUEST_SYNC;
-use crate::shard::message::ShardMessage;
-use crate::shard::message::send_to_all_shards;
+use super::{Control, Driver};
+use crate::messages::ShardInput;
+use crate::wire_ids::REQUEST_SYNC;
 
 /// Timeout of a sync with the peers. A SUBSCRIBE, a CONNECT or a moved session waits at most this long for other nodes.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -38,15 +37,15 @@ pub(super) struct PendingSyncs {
     pub(super) shards_after_delivery: Vec<(usize, Ticket)>,
     /// Number of the latest sync or flush.
     serial: u64,
-    syncs: HashMap<u64, OutgoingSync>,
+    syncs: BTreeMap<u64, OutgoingSync>,
     /// Requests to peers, each with the number of its sync.
-    requests: HashMap<RequestId, (u64, NodeId)>,
+    requests: BTreeMap<RequestId, (u64, NodeId)>,
     /// Syncs that every peer has answered, or failed to answer.
     answered: Vec<OutgoingSync>,
     /// Sync requests from peers that are not answered yet.
     incoming: Vec<IncomingSync>,
     /// Flushes, each with the number of shards that have not finished it.
-    flushes: HashMap<u64, (usize, FlushWaiter)>,
+    flushes: BTreeMap<u64, (usize, FlushWaiter)>,
 }
 
 /// A sync of this node with all peers.
@@ -124,7 +123,7 @@ impl PendingSyncs {
     }
 }
 
-impl Control {
+impl<D: Driver> Control<D> {
     /// Starts the syncs that shards have requested in this loop iteration.
     pub(super) fn start_requested_syncs(&mut self) {
         let shards = std::mem::take(&mut self.fx.syncs.shards);
@@ -139,7 +138,7 @@ impl Control {
 
     /// Starts a sync with every running peer.
     pub(super) fn sync_peers(&mut self, waiter: SyncWaiter) {
-        let now = self.fx.clock.cluster_now();
+        let now = self.fx.driver.now();
         // Send the pending table changes first, so that the sync request arrives after them.
         self.node.expire(now, &mut self.fx);
         let own = self.node.identity().id;
@@ -181,7 +180,7 @@ impl Control {
 
     /// Answers the sync requests of peers whose changes are now visible to every shard.
     pub(super) fn answer_peer_syncs(&mut self) {
-        let (latest, seen) = (self.fx.interest.latest_version(), self.fx.interest.version_seen_by_all());
+        let super::RouteVersions { latest, seen_by_all: seen } = self.fx.driver.route_versions();
         let node = &self.node;
         let is_visible = |incoming: &mut IncomingSync| {
             if node.copied_table_sequence(incoming.request.from).is_some_and(|held| held >= incoming.sequence) {
@@ -203,8 +202,8 @@ impl Control {
     fn flush_lanes(&mut self, waiter: FlushWaiter) {
         self.fx.syncs.serial += 1;
         let flush = self.fx.syncs.serial;
-        self.fx.syncs.flushes.insert(flush, (self.fx.shards.len(), waiter));
-        send_to_all_shards(&self.fx.shards, || ShardMessage::AwaitFlush(flush));
+        self.fx.syncs.flushes.insert(flush, (self.fx.shards, waiter));
+        self.fx.tell_shards(&ShardInput::AwaitFlush(flush));
     }
 
     /// Handles a shard's report that it has finished a flush.
@@ -224,7 +223,7 @@ impl Control {
     /// Answers shards once every shard sees the changes that have arrived from the peers.
     fn answer_shard_syncs(&mut self, tickets: Vec<(usize, Ticket)>) {
         for (shard, ticket) in tickets {
-            self.fx.interest.answer_when_routes_visible(shard, ticket);
+            self.fx.answer_when_routes_visible(shard, ticket);
         }
     }
 }

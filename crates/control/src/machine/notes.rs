@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::Control;
-use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT_GROUPS, RETAINED, ROUTES};
-use crate::shard::message::ShardNotification;
+use super::{Control, Driver};
+use crate::messages::ShardNotification;
+use crate::wire_ids::{CLIENTS, GROUPS, PERSISTENT_GROUPS, RETAINED, ROUTES};
 
-impl Control {
-    pub(super) fn handle_shard_notification(&mut self, shard: usize, note: ShardNotification) {
+impl<D: Driver> Control<D> {
+    pub fn handle_shard_notification(&mut self, shard: usize, note: ShardNotification) {
         match note {
             ShardNotification::Route { filter, demand } => {
                 if let Some((was, is)) = self.fx.own.set_route(shard, &filter, demand) {
@@ -47,7 +47,7 @@ impl Control {
                 }
             }
             ShardNotification::Routes { extent: broker::RouteSyncScope::Node, ticket } => {
-                self.fx.interest.answer_when_routes_visible(shard, ticket);
+                self.fx.answer_when_routes_visible(shard, ticket);
             }
             ShardNotification::Routes { extent: broker::RouteSyncScope::Cluster, ticket } => {
                 self.fx.syncs.shards.push((shard, ticket));
@@ -58,9 +58,9 @@ impl Control {
             ShardNotification::LogRoutes { changes, ticket } => {
                 for change in changes {
                     self.fx.sys_filters.apply_replicated_change(&change);
-                    self.fx.interest.queue_change(change);
+                    self.fx.queue_route(change);
                 }
-                self.fx.interest.answer_when_routes_visible(shard, ticket);
+                self.fx.answer_when_routes_visible(shard, ticket);
             }
             ShardNotification::LanesFlushed(flush) => self.handle_lanes_flushed(flush),
             ShardNotification::AskExclusive { client, filters, ticket } => {
@@ -72,7 +72,7 @@ impl Control {
             }
             ShardNotification::Alive { peer } => {
                 if let Some(id) = self.fx.peers.node_at(peer) {
-                    let now = self.fx.clock.cluster_now();
+                    let now = self.fx.driver.now();
                     self.node.record_peer_activity(id, now);
                 }
             }

@@ -4,14 +4,14 @@
 use broker::sessions::handoff::holders::{ClientMove, HolderAnnouncement, HolderChange};
 use cluster::NodeId;
 
-use super::Control;
-use super::effects::ClusterEffects;
-use super::wire_ids::{CAST_MOVES, HOLDERS, PERSISTENT_GROUPS, ROUTES};
+use super::tables::Tables;
+use super::{Control, Driver};
+use crate::wire_ids::{CAST_MOVES, HOLDERS, PERSISTENT_GROUPS, ROUTES};
 
 /// Maximum number of moved clients that one message to a peer reports.
 const MOVES_A_CAST: usize = 4_096;
 
-impl Control {
+impl<D: Driver> Control<D> {
     pub(super) fn apply_subscriber_table_change(&mut self, change: HolderChange) {
         match self.fx.holders.apply_shard_change(change) {
             Some(HolderAnnouncement::Entry { key, was, is }) => {
@@ -36,16 +36,16 @@ impl Control {
             }
         }
         for change in self.fx.holders.take_abandoned_routes(mqtt::Now(now.at)) {
-            self.fx.interest.queue_change(change);
+            self.fx.queue_route(change);
         }
     }
 }
 
-impl ClusterEffects {
+impl<D: Driver> Tables<D> {
     /// Counts the persistent sessions behind each route of a peer that has become silent.
     pub(super) fn count_persistent_subscribers(&mut self, node: NodeId) {
-        let Some(peer) = self.peers.get_mut(node) else { return };
+        let Some(peer) = self.peers.get(node) else { return };
         let filters = peer.tables.keys(ROUTES).chain(peer.tables.keys(PERSISTENT_GROUPS));
-        self.holders.begin_absence(peer.destination, filters, self.clock.now());
+        self.holders.begin_absence(peer.destination, filters, self.now());
     }
 }

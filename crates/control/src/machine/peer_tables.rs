@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use broker::Stamp;
 use broker::routing::routes::{Change, Destination, GroupCount, RouteDemand};
-use cluster::{NodeId, TableId};
+use cluster::{NodeId, NodeName, TableId};
 
-use super::effects::ClusterEffects;
 use super::exclusive::ExclusiveFilters;
-use super::message::RouteOwner;
 use super::own_entries::QOS0_ONLY;
-use super::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
-use crate::shard::message::{PeerChange, ShardMessage, home_shard_index, send_to_all_shards};
+use super::tables::Tables;
+use super::{Control, Driver};
+use crate::messages::{ShardInput, home_shard_index};
+use crate::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
 
-impl ClusterEffects {
+/// The filter of a route and the name of the node that owns it; `None` means this node.
+pub type RouteOwner = (Arc<str>, Option<Arc<NodeName>>);
+
+impl<D: Driver> Tables<D> {
     /// Forwards a changed table entry of a peer: a filter to all shards, a client id to its home shard. `None` removes it.
     pub(super) fn forward_peer_entry(
         &mut self,
@@ -25,31 +28,26 @@ impl ClusterEffects {
         match table {
             ROUTES => {
                 let Some(value) = value else {
-                    return self.interest.queue_change(Change::Remove { destination, filter: key });
+                    return self.queue_route(Change::Remove { destination, filter: key });
                 };
                 let demand = if value == QOS0_ONLY { RouteDemand::Qos0 } else { RouteDemand::All };
-                self.interest.queue_change(Change::for_route(destination, Arc::clone(&key), Some(demand)));
+                self.queue_route(Change::for_route(destination, Arc::clone(&key), Some(demand)));
                 if value == PERSISTENT {
-                    self.interest.queue_change(Change::Persistent { destination, key, on: true });
+                    self.queue_route(Change::Persistent { destination, key, on: true });
                 }
             }
-            PERSISTENT_GROUPS => {
-                self.interest.queue_change(Change::Persistent { destination, key, on: value.is_some() })
-            }
+            PERSISTENT_GROUPS => self.queue_route(Change::Persistent { destination, key, on: value.is_some() }),
             GROUPS => {
                 let count = value.map(GroupCount::from_bytes).unwrap_or_default();
-                self.interest.queue_change(Change::Members { destination, key, count });
+                self.queue_route(Change::Members { destination, key, count });
             }
             EXCLUSIVE => {
                 let ExclusiveFilters { claims, effects, .. } = &mut self.exclusive;
                 claims.update_peer_claim(destination, &key, value, effects);
             }
             CLIENTS => {
-                let shard = &self.shards[home_shard_index(&key, self.shards.len())];
-                shard.sender.send(ShardMessage::Peer(match value.and_then(Stamp::decode) {
-                    Some(stamp) => PeerChange::Claim { peer: destination, client: key, stamp },
-                    None => PeerChange::Release { peer: destination, client: key },
-                }));
+                let (shard, stamp) = (home_shard_index(&key, self.shards), value.and_then(Stamp::decode));
+                self.tell_shard(shard, ShardInput::Claim { peer: destination, client: key, stamp });
             }
             _ => {}
         }
@@ -65,22 +63,34 @@ impl ClusterEffects {
         }
         self.exclusive.claims.remove_peer(peer.destination);
         self.holders.remove_peer(peer.destination);
-        self.peers.update_has_peers_flag();
-        self.interest.queue_change(Change::Forget { destination: peer.destination });
-        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Forgotten(peer.destination)));
+        self.announce_has_peers();
+        self.queue_route(Change::Forget { destination: peer.destination });
+        self.tell_shards(&ShardInput::Forgotten(peer.destination));
+    }
+}
+
+impl<D: Driver> Control<D> {
+    /// Returns the entries that this node has in a table.
+    pub fn own_entries(&self, table: TableId) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let mut entries = Vec::new();
+        self.fx.visit_own(table, None, &mut |key, value| {
+            entries.push((key.to_vec(), value.to_vec()));
+            true
+        });
+        entries
     }
 
     /// Returns the keys of the shared groups of all nodes that are up.
-    pub(super) fn shared_groups(&self) -> Vec<Arc<str>> {
-        let own = self.own.groups().cloned();
-        own.chain(self.peers.running().flat_map(|peer| peer.tables.keys(GROUPS).cloned())).collect()
+    pub fn shared_groups(&self) -> Vec<Arc<str>> {
+        let own = self.fx.own.groups().cloned();
+        own.chain(self.fx.peers.running().flat_map(|peer| peer.tables.keys(GROUPS).cloned())).collect()
     }
 
     /// Returns the routes of all nodes that are up, unordered. There may be millions, and the links are not served during
     /// this call, so the filter strings are shared instead of copied.
-    pub(super) fn routes(&self) -> Vec<RouteOwner> {
-        let mut all: Vec<_> = self.own.filters().map(|filter| (filter.clone(), None)).collect();
-        for peer in self.peers.running() {
+    pub fn routes(&self) -> Vec<RouteOwner> {
+        let mut all: Vec<_> = self.fx.own.filters().map(|filter| (filter.clone(), None)).collect();
+        for peer in self.fx.peers.running() {
             let name = peer.name.clone().map(Arc::new);
             for table in [ROUTES, GROUPS] {
                 all.extend(peer.tables.keys(table).map(|filter| (filter.clone(), name.clone())));

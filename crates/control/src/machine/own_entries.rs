@@ -8,7 +8,7 @@ use broker::collections::sorted::SortedSet;
 use broker::routing::routes::{GroupCount, RouteDemand};
 use cluster::{Stamp, TableId, VisitEntries};
 
-use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
+use crate::wire_ids::{CLIENTS, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
 
 /// Value of a route with [`RouteDemand::Qos0`]. Earlier releases take it for an ordinary route, and send all messages.
 pub const QOS0_ONLY: &[u8] = &[2];

@@ -8,10 +8,10 @@ use broker::Ticket;
 use broker::routing::exclusive::{ClaimRequester, Effect, ExclusiveClaims, RoundId};
 use cluster::NodeId;
 
-use super::Control;
 use super::sync::SyncWaiter;
-use super::wire_ids::EXCLUSIVE;
-use crate::shard::message::ShardMessage;
+use super::{Control, Driver};
+use crate::messages::ShardInput;
+use crate::wire_ids::EXCLUSIVE;
 
 /// The state machine of the exclusive filters, and its pending work.
 #[derive(Default)]
@@ -34,7 +34,11 @@ pub(super) struct AnsweredSyncRound {
     pub deadline: u64,
 }
 
-impl Control {
+impl<D: Driver> Control<D> {
+    pub fn exclusive_claims(&self) -> &ExclusiveClaims {
+        &self.fx.exclusive.claims
+    }
+
     /// Requests exclusive filters on behalf of a client.
     pub(super) fn request_exclusive_filters(
         &mut self,
@@ -43,7 +47,7 @@ impl Control {
         filters: Vec<Arc<str>>,
         ticket: Ticket,
     ) {
-        let stamp = self.fx.clock.stamp();
+        let stamp = self.fx.driver.stamp();
         let ExclusiveFilters { claims, effects, .. } = &mut self.fx.exclusive;
         claims.request_filters(ClaimRequester { shard: shard as u16, ticket }, client, filters, stamp, effects);
         self.execute_exclusive_effects();
@@ -96,12 +100,12 @@ impl Control {
                 // Any effects that the sync causes are executed at the end of the loop iteration.
                 Effect::Round(round) => self.sync_peers(SyncWaiter::Exclusive(round)),
                 Effect::Answer { asker: ClaimRequester { shard, ticket }, granted } => {
-                    let message = ShardMessage::Exclusive { ticket, granted };
-                    self.fx.shards[usize::from(shard)].sender.send(message);
+                    let message = ShardInput::Exclusive { ticket, granted };
+                    self.fx.tell_shard(usize::from(shard), message);
                 }
                 Effect::End { asker: ClaimRequester { shard, ticket }, filter } => {
-                    let message = ShardMessage::ExclusiveEnded { ticket, filter };
-                    self.fx.shards[usize::from(shard)].sender.send(message);
+                    let message = ShardInput::ExclusiveEnded { ticket, filter };
+                    self.fx.tell_shard(usize::from(shard), message);
                 }
             }
         }

@@ -3,21 +3,15 @@
 use broker::replica::member_states;
 use consensus::NodeKey;
 
-use super::Control;
-use super::wire_ids::ACCESS;
-use crate::replica::{ClusterView, OtherNode, ReplicaMessage};
-use crate::shard::message::ShardMessage;
+use super::driver::Effect;
+use super::{Control, Driver};
+use crate::replica::{ClusterView, OtherNode};
+use crate::wire_ids::ACCESS;
 
-#[derive(Default)]
-pub(super) struct ReplicaMembershipView {
-    /// The view that was last sent to the replica. `None` while the node joins or leaves a cluster.
-    told: Option<ClusterView>,
-}
-
-impl Control {
+impl<D: Driver> Control<D> {
     /// Sends the current membership to the session replica if it has changed. `may_differ`: the members may have changed.
     pub(super) fn update_replica_view(&mut self, may_differ: bool) {
-        let ReplicaMembershipView { told } = &mut self.replica_view;
+        let told = &mut self.replica_view;
         // Send no view during a join: the replica must not conclude that this node is a single-node cluster.
         if self.node.awaits_map(ACCESS) {
             *told = None;
@@ -37,7 +31,7 @@ impl Control {
         let view = ClusterView { own, name, incarnation: identity.incarnation, others: others.collect() };
         if told.as_ref() != Some(&view) {
             let view = Box::new(told.insert(view).clone());
-            self.fx.shards[0].sender.send(ShardMessage::Replica(ReplicaMessage::View(view)));
+            self.fx.driver.execute(Effect::View(view));
         }
     }
 }

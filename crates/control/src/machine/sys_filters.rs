@@ -2,29 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::routing::routes::{Change, Destination};
 
 /// Counts the filters that can match `$SYS` topics. While there are none, features need not build `$SYS` messages.
+#[derive(Default)]
 pub(super) struct SysFilters {
     count: i64,
     /// The filters of replicated sessions, which no shard has while their clients are offline.
     replicated: BTreeSet<(Destination, Arc<str>)>,
-    /// True while any filter can match a `$SYS` topic; shared with the shards.
-    exist: Arc<AtomicBool>,
+    has_changed: bool,
 }
 
 impl SysFilters {
-    pub(super) fn new(exist: Arc<AtomicBool>) -> SysFilters {
-        SysFilters { count: 0, replicated: BTreeSet::new(), exist }
-    }
-
     /// Adds `change` to the count if the filter can match a topic of `$SYS`.
     pub(super) fn adjust_count(&mut self, filter: &str, change: i64) {
         if can_match_sys_topics(filter) {
             self.count += change;
-            self.update_shared_flag();
+            self.has_changed = true;
         }
     }
 
@@ -34,7 +29,7 @@ impl SysFilters {
             Change::Add { destination, filter } => (destination, filter, true),
             Change::Remove { destination, filter } => (destination, filter, false),
             Change::Members { destination, key, count } => (destination, key, count.members > 0),
-            // Do not update the `exist` flag here, because the filters will be announced again.
+            // Report no change here, because the filters will be announced again.
             Change::Forget { destination } => return self.replicated.retain(|(of, _)| of != destination),
             _ => return,
         };
@@ -45,12 +40,13 @@ impl SysFilters {
             } else {
                 self.replicated.remove(&entry);
             }
-            self.update_shared_flag();
+            self.has_changed = true;
         }
     }
 
-    fn update_shared_flag(&self) {
-        self.exist.store(self.count > 0 || !self.replicated.is_empty(), Ordering::Relaxed);
+    /// Returns whether there are any such filters, if that may have changed.
+    pub(super) fn take_change(&mut self) -> Option<bool> {
+        std::mem::take(&mut self.has_changed).then_some(self.count > 0 || !self.replicated.is_empty())
     }
 }
 

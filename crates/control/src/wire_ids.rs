@@ -1,5 +1,6 @@
 //! Ids in the protocol between nodes: owned tables, replicated maps, and kinds of one-way messages (casts) and requests.
 
+use cluster::bus::lane::{KIND_MIN, LaneLimits};
 use cluster::{MapId, TableId};
 
 /// Table of routes. The key is a topic filter; the value is empty or [`PERSISTENT`].
@@ -22,9 +23,9 @@ pub const PERSISTENT: &[u8] = &[1];
 
 /// Retained messages: topic → message.
 pub const RETAINED: MapId = MapId(1);
-/// Bans, users, ACL rules and the records of features: see [`crate::records`].
+/// Bans, users, ACL rules and the records of features.
 pub const ACCESS: MapId = MapId(2);
-/// Registrations of devices: see [`crate::registrations`]. Releases before 0.4 ignore this map.
+/// Registrations of devices. Releases before 0.4 ignore this map.
 pub const REGISTRATIONS: MapId = MapId(3);
 
 /// The capabilities of this node in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
@@ -46,5 +47,14 @@ pub const CAST_MOVES: u16 = 6;
 pub const REQUEST_SYNC: u16 = 1;
 /// Request from the management API of one node to that of another. The body is JSON.
 pub const REQUEST_API: u16 = 2;
-/// Request for the receiver's [`crate::availability::HandoffStatus`]. The answer is one byte.
+/// Request for the receiver's [`crate::HandoffStatus`]. The answer is one byte.
 pub const REQUEST_HANDOFF_STATUS: u16 = 3;
+
+/// The kind of a forwarded message on a data lane. Frames of a kind that only later versions know are skipped.
+pub const FRAME_FORWARD: u8 = KIND_MIN;
+/// An empty frame that only asks for an acknowledgement, as a sign of life.
+pub const FRAME_ALIVE: u8 = KIND_MIN + 1;
+/// A frame between the replicas of the sessions.
+pub const FRAME_REPLICA: u8 = KIND_MIN + 2;
+/// Maximum bytes that a lane keeps until its peer acknowledges them.
+pub const LANE_LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };

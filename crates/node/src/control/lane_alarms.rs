@@ -1,0 +1,50 @@
+//! The alarms about data lanes that are disconnected or slow.
+
+use std::collections::BTreeMap;
+
+use broker::routing::routes::Destination;
+use cluster::NodeName;
+
+use super::Control;
+
+/// Milliseconds that a data lane is disconnected before the alarm is activated.
+const ALARM_AFTER_MS: u64 = 8_000;
+/// Name of the alarm about a disconnected data lane.
+const ALARM: &str = "data_lane_down";
+/// Name of the alarm about delayed delivery to a peer. The alarm is activated at a lag of `LAG_MS` milliseconds and
+/// deactivated below half of that.
+const LAG_ALARM: &str = "data_lane_lag";
+const LAG_MS: u64 = 5_000;
+
+impl Control {
+    pub(super) fn update_lane_alarm(&mut self) {
+        let unreached = self.machine.peers_with_missing_lanes(ALARM_AFTER_MS);
+        let Some(first) = unreached.first() else {
+            self.alarms.deactivate(ALARM);
+            return;
+        };
+        let names: Vec<String> = unreached.iter().map(NodeName::to_string).collect();
+        let message = format!(
+            "Messages for {first} wait: neither this node nor that one can connect to the other. `emqx_ctl cluster doctor {first}` says why"
+        );
+        self.alarms.activate(ALARM, serde_json::json!({ "nodes": names }), message);
+    }
+
+    /// Updates the alarm about running members whose data lanes lag.
+    pub(super) fn update_lag_alarm(&mut self, lags: &[(Destination, u64)]) {
+        let up: BTreeMap<Destination, &NodeName> = self.machine.running_peers().collect();
+        let lags = lags.iter().filter_map(|(destination, ms)| Some((*ms, *up.get(destination)?)));
+        let Some((ms, name)) = lags.max().filter(|(ms, _)| *ms >= LAG_MS / 2) else {
+            self.alarms.deactivate(LAG_ALARM);
+            return;
+        };
+        if ms >= LAG_MS {
+            let message = format!(
+                "Messages for {name} wait for {} s: that node or the network is too slow. `emqx_ctl cluster doctor {name}` says more",
+                ms / 1_000
+            );
+            let details = serde_json::json!({ "node": name.to_string(), "milliseconds": ms });
+            self.alarms.activate(LAG_ALARM, details, message);
+        }
+    }
+}
