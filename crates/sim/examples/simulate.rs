@@ -1,16 +1,22 @@
 //! `make sim`: runs seeds of the simulation on all cores. A single seed that fails prints its trace. `src/seeds.rs` has the kinds of runs.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 
-const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N] [--groups LAYOUT]
-  --seed N       the first seed; without it, seeds of each kind of run. `small` is the first of those with one, two and three nodes
+use sim::excuses::{self, Quote};
+use sim::{Check, Counts};
+
+const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N] [--groups LAYOUT] [--deny NAME]
+  --seed N       the first seed; without it, seeds of each kind of run. `small` is the first of those with one, two and three nodes,
+                 and `routine` of those without faults
   --seeds COUNT  how many (1 with --seed, else 200)
   --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
   --failures N   a range of seeds ends after so many failures (10)
-  --groups LAYOUT  only runs of the shipped mode on up to nine hosts in racks, with `1` session group, with `12`, or with a `division`";
+  --groups LAYOUT  only runs of the shipped mode on up to nine hosts in racks, with `1` session group, with `12`, or with a `division`
+  --deny NAME    a seed fails where it would use this excuse or known defect";
 
 struct Options {
     seed: Option<u64>,
@@ -19,6 +25,7 @@ struct Options {
     failures_max: u64,
     /// Is added to each seed of the shipped mode.
     layout: Option<u64>,
+    denied: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -37,18 +44,25 @@ fn main() -> ExitCode {
         (None, Some(layout)) => quorum_kinds(layout, count).collect(),
         (None, None) => all_kinds(count),
     };
-    let failed: u64 =
-        ranges.into_iter().map(|(first, count)| run_all(first..first.saturating_add(count), &options)).sum();
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let mut summary = Summary::default();
+    ranges.into_iter().for_each(|(first, count)| run_all(first..first.saturating_add(count), &options, &mut summary));
+    summary.print();
+    if summary.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
-    let mut options = Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10, layout: None };
+    let mut options =
+        Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10, layout: None, denied: None };
     while let Some(name) = args.next() {
         let value = args.next()?;
         match name.as_str() {
             "--seed" if value == "small" => options.seed = Some(sim::QUORUM_SMALL),
+            "--seed" if value == "routine" => options.seed = Some(sim::QUORUM_ROUTINE),
             "--seed" => options.seed = Some(value.parse().ok()?),
+            "--deny" => {
+                options.denied =
+                    Some(excuses::ALL.iter().chain(excuses::defects::ALL).find(|it| it.name == value)?.name.into())
+            }
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
             "--failures" => options.failures_max = value.parse().ok()?,
@@ -70,7 +84,14 @@ fn all_kinds(count: u64) -> Vec<(u64, u64)> {
 }
 
 fn quorum_kinds(layout: u64, count: u64) -> impl Iterator<Item = (u64, u64)> {
-    let kinds = [sim::QUORUM, sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS, sim::QUORUM_CROWDS];
+    let kinds = [
+        sim::QUORUM,
+        sim::QUORUM_BURSTS,
+        sim::QUORUM_STORIES,
+        sim::QUORUM_ROUTINE,
+        sim::QUORUM_PAIRS,
+        sim::QUORUM_CROWDS,
+    ];
     kinds.into_iter().flat_map(move |kind| [(kind + layout, count), (kind + layout + sim::WITH_SINK, count)])
 }
 
@@ -83,20 +104,46 @@ struct Totals {
     failed: u64,
 }
 
-/// Returns the number of seeds that have failed.
-fn run_all(seeds: Range<u64>, options: &Options) -> u64 {
+/// The results of all ranges.
+#[derive(Default)]
+struct Summary {
+    /// The uses of each excuse and known defect, and the seeds that have any.
+    explained: BTreeMap<Quote, (u64, Vec<u64>)>,
+    failed: BTreeMap<Check, u64>,
+}
+
+impl Summary {
+    fn print(&self) {
+        for (kind, quotes) in [("excuse", excuses::ALL), ("known defect", excuses::defects::ALL)] {
+            for (quote, (uses, seeds)) in quotes.iter().filter_map(|quote| self.explained.get_key_value(quote)) {
+                println!("{kind} {quote:?}: {uses} times in {} seeds, such as {}", seeds.len(), seeds[0]);
+            }
+        }
+        self.failed.iter().for_each(|(check, seeds)| println!("check {}: {seeds} seeds failed", check.name()));
+    }
+}
+
+fn run_all(seeds: Range<u64>, options: &Options, summary: &mut Summary) {
     let (first, is_single) = (seeds.start, seeds.end - seeds.start == 1);
-    let shared = Mutex::new((seeds, Totals::default()));
+    let shared = Mutex::new((seeds, Totals::default(), summary));
     let lock = || shared.lock().expect("no seed runs with the lock");
     let next = || lock().0.next();
     let work = || {
         while let Some(seed) = next() {
             let outcome = run(seed, options, is_single);
-            let (left, Totals { seeds, faults, acknowledged, failed }) = &mut *lock();
+            let (left, Totals { seeds, faults, acknowledged, failed }, summary) = &mut *lock();
             *seeds += 1;
             match outcome {
-                Ok(counts) => (*faults, *acknowledged) = (*faults + counts.0, *acknowledged + counts.1),
-                Err(report) => {
+                Ok(counts) => {
+                    (*faults, *acknowledged) = (*faults + counts.faults, *acknowledged + counts.acknowledged);
+                    for (quote, count) in counts.explained {
+                        let (uses, seeds) = summary.explained.entry(quote).or_default();
+                        *uses += count;
+                        seeds.push(seed);
+                    }
+                }
+                Err((check, report)) => {
+                    *summary.failed.entry(check).or_default() += 1;
                     println!("{report}");
                     *failed += 1;
                 }
@@ -113,23 +160,20 @@ fn run_all(seeds: Range<u64>, options: &Options) -> u64 {
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| (0..cores).for_each(|_| _ = scope.spawn(work)));
-    lock().1.failed
 }
 
-/// Returns the numbers of faults and of acknowledged messages, or the report of a failure.
-fn run(seed: u64, Options { chaos, .. }: &Options, is_single: bool) -> Result<(u64, u64), String> {
-    let report = |failure: Box<sim::Failure>| if is_single { failure.to_string() } else { failure.summary() };
-    let show = |counts: &dyn std::fmt::Debug| is_single.then(|| println!("seed {seed} holds: {counts:?}"));
+/// Returns the counts of a run, or the check that has failed and its report.
+fn run(seed: u64, Options { chaos, denied, .. }: &Options, is_single: bool) -> Result<Counts, (Check, String)> {
     if seed >= sim::DELIVERY {
         let outcome = std::panic::catch_unwind(|| sim::delivery::run(seed, *chaos));
-        outcome.map(|_| (0, 0)).map_err(|_| format!("repeat with: make sim SEED={seed}"))
-    } else if seed >= sim::QUORUM {
-        let counts = sim::quorum::run(seed, *chaos).map_err(report)?;
-        show(&counts);
-        Ok((counts.faults, counts.acknowledged))
-    } else {
-        let counts = sim::run(seed, *chaos).map_err(report)?;
-        show(&counts);
-        Ok((counts.faults, counts.acknowledged))
+        return outcome
+            .map(|_| Counts::default())
+            .map_err(|_| (Check::Sink, format!("make sim SEED={seed} fails sink")));
     }
+    let report = |it: Box<sim::Failure>| (it.violation.check, if is_single { it.to_string() } else { it.summary() });
+    let counts = sim::run(seed, *chaos, denied.as_deref()).map_err(report)?;
+    if is_single {
+        println!("seed {seed} holds: {counts:?}");
+    }
+    Ok(counts)
 }

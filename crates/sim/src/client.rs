@@ -1,4 +1,4 @@
-//! A simulated MQTT client. It follows the protocol and repeats unacknowledged messages; `traffic` decides what it does.
+//! A simulated MQTT client. It follows the protocol and repeats unacknowledged messages; a run decides what it does.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -35,13 +35,13 @@ pub struct Connection {
     input: Vec<u8>,
 }
 
-/// A request that the broker has not answered.
-#[derive(Clone, Debug)]
-pub enum Request {
-    Subscribe(Vec<(String, QoS)>),
-    Unsubscribe(String),
-    /// A filter with the prefix `$exclusive/`.
-    SubscribeExclusive(String),
+#[derive(Debug)]
+pub struct Delivery {
+    pub topic: String,
+    pub payload: Vec<u8>,
+    pub qos: QoS,
+    pub is_retained: bool,
+    pub packet_id: u16,
 }
 
 /// A packet of the broker, as far as the checks need it.
@@ -49,12 +49,11 @@ pub enum Request {
 pub enum ClientEvent {
     Connected { session_present: bool },
     Refused(Reason),
-    Message { topic: String, payload: Vec<u8>, qos: QoS, retain: bool, packet_id: u16 },
+    Message(Delivery),
     Acknowledged { message: u64 },
     Rejected { message: u64 },
-    Subscribed(Vec<(String, QoS)>),
-    Unsubscribed(String),
-    Exclusive { granted: bool },
+    Subscribed { filter: &'static str, is_granted: bool },
+    Unsubscribed(&'static str),
     Disconnected(Reason),
 }
 
@@ -62,17 +61,10 @@ pub enum ClientEvent {
 #[derive(Clone, Debug)]
 pub struct LastWill {
     pub topic: String,
-    pub payload: &'static [u8],
+    pub payload: Vec<u8>,
     pub retain: bool,
     /// Needs MQTT 5.0.
     pub delay_secs: u32,
-}
-
-impl LastWill {
-    /// A will that is neither retained nor delayed.
-    pub fn plain(topic: String) -> LastWill {
-        LastWill { topic, payload: b"will", retain: false, delay_secs: 0 }
-    }
 }
 
 pub struct Client {
@@ -91,9 +83,13 @@ pub struct Client {
     pub pending: VecDeque<Pending>,
     /// Packet identifiers of received QoS 2 messages, until PUBREL.
     received: BTreeSet<u16>,
-    pub requests: BTreeMap<u16, Request>,
+    /// The filter of each SUBSCRIBE and UNSUBSCRIBE without an answer.
+    pub requests: BTreeMap<u16, &'static str>,
+    pub keep_alive_secs: u16,
+    /// For each PINGREQ without an answer, the message with QoS 0 before it.
+    pings: VecDeque<Option<u64>>,
     packet_id: u16,
-    /// Set while the last CONNECT has no answer: true if it asked for a new session.
+    /// Set while the last CONNECT is not accepted: true if it asked for a new session.
     pub unanswered: Option<bool>,
 }
 
@@ -111,6 +107,8 @@ impl Client {
             pending: VecDeque::new(),
             received: BTreeSet::new(),
             requests: BTreeMap::new(),
+            keep_alive_secs: 0,
+            pings: VecDeque::new(),
             packet_id: 0,
             unanswered: None,
         }
@@ -142,6 +140,7 @@ impl Client {
         self.conn = Some(Connection { attempt, host, clean, accepted: false, input: Vec::new() });
         self.unanswered = Some(clean);
         self.requests.clear();
+        self.pings.clear();
         let mut list = Vec::new();
         if self.persistent && self.version.is_v5() {
             Property::SessionExpiry(self.expiry_secs).write(&mut list);
@@ -152,7 +151,7 @@ impl Client {
         }
         let will = self.will.as_ref().map(|will| Will {
             topic: &will.topic,
-            payload: will.payload,
+            payload: &will.payload,
             qos: QoS::AtLeastOnce,
             retain: will.retain,
             properties: Properties::from_trusted_bytes(&will_list),
@@ -160,7 +159,7 @@ impl Client {
         let connect = Connect {
             version: self.version,
             clean_start: clean,
-            keep_alive: 0,
+            keep_alive: self.keep_alive_secs,
             client_id: &self.id,
             username: None,
             password: None,
@@ -173,7 +172,7 @@ impl Client {
         out
     }
 
-    /// Returns a PUBLISH.
+    /// Returns a PUBLISH. With QoS 0 a PINGREQ follows, whose answer shows that the node has read the message.
     pub fn publish(&mut self, message: u64, topic: &str, qos: QoS, retain: bool, payload: &[u8]) -> Vec<u8> {
         let packet_id = if qos == QoS::AtMostOnce { 0 } else { self.new_packet_id() };
         let pending = Pending {
@@ -189,40 +188,31 @@ impl Client {
         pending.encode(self.version, false, &mut out);
         if qos > QoS::AtMostOnce {
             self.pending.push_back(pending);
+        } else {
+            out.extend(self.ping(Some(message)));
         }
         out
     }
 
-    pub fn subscribe(&mut self, filters: Vec<(String, QoS)>) -> Vec<u8> {
-        let id = self.new_packet_id();
-        let list: Vec<_> = filters
-            .iter()
-            .map(|(filter, qos)| SubscribeFilter {
-                filter,
-                options: SubscriptionOptions { qos: *qos, ..SubscriptionOptions::default() },
-            })
-            .collect();
+    pub fn ping(&mut self, message: Option<u64>) -> Vec<u8> {
         let mut out = Vec::new();
-        Subscribe::encode_with_filters(self.version, id, Properties::NONE, &list, &mut out);
-        self.requests.insert(id, Request::Subscribe(filters));
+        Packet::Pingreq.encode(self.version, &mut out);
+        self.pings.push_back(message);
         out
     }
 
-    /// Returns a SUBSCRIBE for a filter with the prefix `$exclusive/`.
-    pub fn subscribe_exclusive(&mut self, filter: String) -> Vec<u8> {
-        let id = self.new_packet_id();
-        let list = [SubscribeFilter { filter: &filter, options: SubscriptionOptions::default() }];
-        let mut out = Vec::new();
+    pub fn subscribe(&mut self, filter: &'static str, qos: QoS) -> Vec<u8> {
+        let (id, mut out) = (self.new_packet_id(), Vec::new());
+        let list = [SubscribeFilter { filter, options: SubscriptionOptions { qos, ..SubscriptionOptions::default() } }];
         Subscribe::encode_with_filters(self.version, id, Properties::NONE, &list, &mut out);
-        self.requests.insert(id, Request::SubscribeExclusive(filter));
+        self.requests.insert(id, filter);
         out
     }
 
-    pub fn unsubscribe(&mut self, filter: String) -> Vec<u8> {
-        let id = self.new_packet_id();
-        let mut out = Vec::new();
-        Unsubscribe::encode_with_filters(self.version, id, &[&filter], &mut out);
-        self.requests.insert(id, Request::Unsubscribe(filter));
+    pub fn unsubscribe(&mut self, filter: &'static str) -> Vec<u8> {
+        let (id, mut out) = (self.new_packet_id(), Vec::new());
+        Unsubscribe::encode_with_filters(self.version, id, &[filter], &mut out);
+        self.requests.insert(id, filter);
         out
     }
 
@@ -255,7 +245,6 @@ impl Client {
         let version = self.version;
         match packet {
             Packet::Connack(connack) if connack.reason.is_error() => {
-                self.unanswered = None;
                 events.push(ClientEvent::Refused(connack.reason));
             }
             Packet::Connack(connack) => {
@@ -271,32 +260,28 @@ impl Client {
                     QoS::ExactlyOnce => ack(AckKind::Pubrec, publish.packet_id, version, acks),
                 }
                 if is_new {
-                    events.push(ClientEvent::Message {
+                    events.push(ClientEvent::Message(Delivery {
                         topic: publish.topic.to_owned(),
                         payload: publish.payload.to_vec(),
                         qos: publish.qos,
-                        retain: publish.retain,
+                        is_retained: publish.retain,
                         packet_id: publish.packet_id,
-                    });
+                    }));
                 }
             }
             Packet::Ack(answer) => self.acknowledged(&answer, events, out, acks),
-            Packet::Suback(suback) => match self.requests.remove(&suback.packet_id) {
-                Some(Request::Subscribe(filters)) => {
-                    assert!(suback.codes.iter().all(|code| *code < 3), "every filter is granted");
-                    events.push(ClientEvent::Subscribed(filters));
-                }
-                Some(Request::SubscribeExclusive(_)) => {
-                    let refusal = if self.version.is_v5() { Reason::QuotaExceeded.code() } else { 0x80 };
-                    assert!(suback.codes == [0] || suback.codes == [refusal], "{:?}", suback.codes);
-                    events.push(ClientEvent::Exclusive { granted: suback.codes == [0] });
-                }
-                Some(Request::Unsubscribe(_)) | None => {}
-            },
-            Packet::Unsuback(unsuback) => {
-                if let Some(Request::Unsubscribe(filter)) = self.requests.remove(&unsuback.packet_id) {
-                    events.push(ClientEvent::Unsubscribed(filter));
-                }
+            Packet::Suback(suback) => {
+                let filter = self.requests.remove(&suback.packet_id).expect("a SUBACK has a request");
+                let refusal = if version.is_v5() { Reason::QuotaExceeded.code() } else { 0x80 };
+                assert!(matches!(suback.codes, [0..3]) || suback.codes == [refusal], "{:?}", suback.codes);
+                events.push(ClientEvent::Subscribed { filter, is_granted: suback.codes != [refusal] });
+            }
+            Packet::Unsuback(answer) => {
+                events.extend(self.requests.remove(&answer.packet_id).map(ClientEvent::Unsubscribed))
+            }
+            Packet::Pingresp => {
+                let message = self.pings.pop_front().expect("a PINGRESP has a request");
+                events.extend(message.map(|message| ClientEvent::Acknowledged { message }));
             }
             Packet::Disconnect(disconnect) => events.push(ClientEvent::Disconnected(disconnect.reason)),
             other => panic!("a broker must not send {other:?}"),

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::violation::Violation;
+use crate::violation::{Check, Violation};
 use crate::world::World;
 
 /// A run that violated a property.
@@ -18,10 +18,10 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The violation, and the command that repeats the run.
+    /// One line with the command that repeats the run, the name of the check and the violation.
     pub fn summary(&self) -> String {
-        let Failure { seed, violation: Violation { check, what }, at, .. } = self;
-        format!("{check}: {what}, at {at}\nrepeat with: make sim SEED={seed}")
+        let Failure { seed, violation: Violation { check, what, .. }, at, .. } = self;
+        format!("make sim SEED={seed} fails {}: {}, at {at}", check.name(), what.replace('\n', " "))
     }
 }
 
@@ -44,10 +44,7 @@ pub(crate) fn watch<T>(new_world: impl Fn(bool) -> World, play: impl Fn(&mut Wor
 
 fn play_once<T>(mut world: World, play: impl Fn(&mut World) -> T) -> Result<T, Box<Failure>> {
     let violation = match catch_unwind(AssertUnwindSafe(|| play(&mut world))) {
-        Ok(result) => match world.oracle.violation.take() {
-            Some(violation) => violation,
-            None => return Ok(result),
-        },
+        Ok(result) => return Ok(result),
         Err(panic) => panic.downcast::<Violation>().map_or_else(|other| of_panic(&*other), |violation| *violation),
     };
     Err(Box::new(Failure { seed: world.seed, violation, at: world.now, trace: world.trace.unwrap_or_default().into() }))
@@ -55,5 +52,5 @@ fn play_once<T>(mut world: World, play: impl Fn(&mut World) -> T) -> Result<T, B
 
 fn of_panic(panic: &(dyn std::any::Any + Send)) -> Violation {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-    Violation { check: "panic", what: text.unwrap_or("without a message").to_owned() }
+    Violation { check: Check::Panic, explanation: None, what: text.unwrap_or("without a message").to_owned() }
 }

@@ -62,8 +62,6 @@ pub struct Host {
     pub skew: u64,
     /// The host itself is down, so dials time out. Otherwise dials to a stopped node are refused at once.
     pub has_no_power: bool,
-    /// The host never starts again, and is no longer a member.
-    pub is_scrapped: bool,
     /// The settings of its next process, if its nodes have a replica.
     pub replication: Option<Replication>,
     /// Shortest and longest time of a sync of the journal, in milliseconds.
@@ -86,7 +84,6 @@ impl Host {
             paused_until: 0,
             skew,
             has_no_power: false,
-            is_scrapped: false,
             replication: None,
             sync_ms: (1, 2),
             frame_loss: 0.0,

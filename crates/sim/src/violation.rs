@@ -1,12 +1,63 @@
-//! The result of a check.
+//! The names of all checks, and the result of one.
 
 use std::panic::resume_unwind;
 
+use crate::excuses::Quote;
+
+macro_rules! checks {
+    ($($check:ident = $name:literal,)+) => {
+        /// A property of a run. `docs/dev/reliability.md` describes each.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Check {
+            $($check,)+
+        }
+
+        impl Check {
+            pub const ALL: &[Check] = &[$(Check::$check,)+];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Check::$check => $name,)+
+                }
+            }
+        }
+    };
+}
+
+checks! {
+    Acked = "acked",
+    Converged = "converged",
+    Delayed = "delayed",
+    Duplicates = "duplicates",
+    Exclusive = "exclusive",
+    Expiry = "expiry",
+    Homes = "homes",
+    Limits = "limits",
+    Live = "live",
+    Matching = "matching",
+    Memory = "memory",
+    Order = "order",
+    Owner = "owner",
+    Panic = "panic",
+    Placement = "placement",
+    Presence = "presence",
+    Progress = "progress",
+    QueueLimit = "queue-limit",
+    Quorum = "quorum",
+    Refusals = "refusals",
+    Replicas = "replicas",
+    Retained = "retained",
+    Sharing = "sharing",
+    Sink = "sink",
+    Wills = "wills",
+}
+
 #[derive(Clone, Debug)]
 pub struct Violation {
-    /// The name of the check.
-    pub check: &'static str,
+    pub check: Check,
     pub what: String,
+    /// The excuse or the known defect that explains it. The run counts that, and goes on.
+    pub explanation: Option<Quote>,
 }
 
 impl Violation {
@@ -18,6 +69,15 @@ impl Violation {
 
 pub type Verdict = Result<(), Violation>;
 
-pub fn require(holds: bool, check: &'static str, what: impl FnOnce() -> String) -> Verdict {
-    if holds { Ok(()) } else { Err(Violation { check, what: what() }) }
+pub fn require(holds: bool, check: Check, what: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { violated(check, None, what()) }
+}
+
+pub fn violated(check: Check, explanation: Option<Quote>, what: String) -> Verdict {
+    Err(Violation { check, what, explanation })
+}
+
+/// Returns the first violation without an explanation.
+pub fn unexplained(verdicts: impl IntoIterator<Item = Verdict>) -> Verdict {
+    verdicts.into_iter().filter_map(Result::err).find(|it| it.explanation.is_none()).map_or(Ok(()), Err)
 }

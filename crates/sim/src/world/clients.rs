@@ -10,43 +10,15 @@ use mqtt::{Packet, Version};
 use super::{ClientStream, Event, EventKey, Report, World};
 use crate::process::Worker;
 use crate::shard_io::Socket;
-use crate::traffic;
 
 impl World {
-    /// Lets a client connect to a node. Its former connection is abandoned.
-    pub fn connect(&mut self, client: usize, host: usize, clean: bool) {
-        let host = if self.keeps_sessions { client % self.hosts.len() } else { host };
-        self.last_id += 1;
-        let attempt = self.last_id;
-        // A client that stays with its node can only have one session.
-        if let Some(clean) = self.clients[client].unanswered.filter(|clean| *clean || !self.keeps_sessions) {
-            self.oracle.connect_abandoned(client, clean, self.now);
-        }
-        let bytes = self.clients[client].connect(attempt, host, clean);
-        self.oracle.sessions[client].nodes.insert(host, u64::MAX);
-        self.log(|| format!("c{client} connects to n{host}{}", if clean { " clean" } else { "" }));
-        self.open_stream(attempt, host, Some(client), self.zone.clone(), bytes);
-    }
-
     /// Opens a connection about which the world gives [`Report`]s. `connect` makes the CONNECT for the number of the attempt.
     pub fn open(&mut self, host: usize, zone: Arc<Zone>, connect: impl FnOnce(u64) -> Vec<u8>) {
         self.last_id += 1;
-        self.open_stream(self.last_id, host, None, zone, connect(self.last_id));
-    }
-
-    /// The same for a client with its own listener or login. Returns the number of the attempt.
-    pub fn open_as(&mut self, host: usize, info: ConnInfo, connect: Vec<u8>) -> u64 {
-        let attempt = self.last_id + 1;
-        self.open(host, info.zone.clone(), |_| connect);
-        self.client_streams.entry(attempt).and_modify(|stream| stream.info = Some(info));
-        attempt
-    }
-
-    fn open_stream(&mut self, attempt: u64, host: usize, client: Option<usize>, zone: Arc<Zone>, connect: Vec<u8>) {
+        let (attempt, connect) = (self.last_id, connect(self.last_id));
         let run = self.hosts[host].run;
         let (greeting, last_arrival, unanswered) = Default::default();
-        let stream =
-            ClientStream { client, zone, host, run, shard: None, greeting, info: None, last_arrival, unanswered };
+        let stream = ClientStream { zone, host, run, shard: None, greeting, info: None, last_arrival, unanswered };
         self.client_streams.insert(attempt, stream);
         if self.hosts[host].process.is_none() {
             return self.break_client_stream(attempt);
@@ -71,17 +43,16 @@ impl World {
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         stream.last_arrival[1] = stream.last_arrival[1].max(now + delay);
         let at = stream.last_arrival[1];
-        if stream.client.is_none() {
-            // A refusal counts even if the client has left, and repeats the message on its next connection.
-            for packet in packets(if stream.unanswered.is_empty() { &[] } else { &bytes }) {
-                if let Packet::Ack(Ack { kind: AckKind::Puback | AckKind::Pubrec, packet_id, reason, .. }) = packet {
-                    let refused = stream.unanswered.remove(&packet_id).filter(|_| reason.is_error());
-                    self.reports.extend(refused.map(Report::Refused));
-                }
+
+        // A refusal counts even if the client has left, and repeats the message on its next connection.
+        for packet in packets(if stream.unanswered.is_empty() { &[] } else { &bytes }) {
+            if let Packet::Ack(Ack { kind: AckKind::Puback | AckKind::Pubrec, packet_id, reason, .. }) = packet {
+                let refused = stream.unanswered.remove(&packet_id).filter(|_| reason.is_error());
+                self.reports.extend(refused.map(Report::Refused));
             }
-            let host = stream.host;
-            self.reports.push_back(cause.map_or(Report::Served { host }, |cause| Report::Closed { attempt, cause }));
         }
+        let host = stream.host;
+        self.reports.push_back(cause.map_or(Report::Served { host }, |cause| Report::Closed { attempt, cause }));
         self.push(at, Event::ToClient { attempt, bytes, end: cause.is_some() });
     }
 
@@ -192,6 +163,7 @@ impl World {
         });
         if let Some(stream) = self.client_streams.get_mut(&attempt) {
             stream.shard = Some(shard);
+            self.reports.push_back(Report::ConnectRead { attempt });
         }
     }
 
@@ -207,7 +179,6 @@ impl World {
                 return any;
             }
             let (input, version) = (std::mem::take(&mut socket.input), socket.version);
-            let attempt = socket.attempt;
             let Some(frame) = mqtt::frame(&input, usize::MAX).expect("clients send packets") else {
                 socket.input = input;
                 self.notice_eof(host, shard, conn);
@@ -222,23 +193,9 @@ impl World {
                 return any;
             }
             any = true;
-            let published = match &packet {
-                Packet::Publish(publish) => traffic::number_of(publish.payload),
-                _ => None,
-            };
-            if let Some(message) = published {
-                traffic::node_receives(self, host, message, attempt);
-            }
             let bytes = if self.has_bursts { &input } else { &input[..frame.length] };
             let used = self.take_packets(host, shard, conn, packet, PacketInput { bytes, packet: frame.length });
             self.keep_input(host, shard, conn, &input[used..]);
-            if let (Some(message), Some(process)) = (published, &self.hosts[host].process)
-                && let Some(known) = self.oracle.messages.get_mut(&message)
-                && known.retain
-            {
-                let stamp = process.control.driver().store.retained.stamp(&known.topic);
-                known.stamp = stamp.map(|stamp| (process.identity().cluster, stamp));
-            }
         }
     }
 
@@ -295,7 +252,7 @@ impl World {
             let Packet::Publish(publish) = packet else { break };
             if is_refused {
                 self.reports.push_back(Report::Refused(publish.payload.to_vec()));
-            } else if let Some(stream) = self.client_streams.get_mut(&attempt).filter(|it| it.client.is_none()) {
+            } else if let Some(stream) = self.client_streams.get_mut(&attempt) {
                 stream.unanswered.insert(publish.packet_id, publish.payload.to_vec());
             }
         }
@@ -303,24 +260,11 @@ impl World {
     }
 
     pub(super) fn client_receives(&mut self, attempt: u64, bytes: &[u8], end: bool) {
-        let Some(stream) = self.client_streams.get(&attempt) else { return };
-        let Some(client) = stream.client else {
-            if end {
-                self.client_streams.remove(&attempt);
-            }
-            return self.reports.push_back(Report::Arrived { attempt, bytes: bytes.to_vec(), is_end: end });
-        };
-        let is_current =
-            |world: &World| world.clients[client].conn.as_ref().is_some_and(|conn| conn.attempt == attempt);
-        if is_current(self) && !bytes.is_empty() {
-            traffic::client_receives(self, client, attempt, bytes);
+        if self.client_streams.contains_key(&attempt) {
+            self.reports.push_back(Report::Arrived { attempt, bytes: bytes.to_vec(), is_end: end });
         }
         if end {
             self.client_streams.remove(&attempt);
-            if is_current(self) {
-                self.clients[client].conn = None;
-                traffic::connection_lost(self, client);
-            }
         }
     }
 }

@@ -33,10 +33,6 @@ pub enum Event {
     ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
     /// Bytes of a node reach a client; `end` closes the connection.
     ToClient { attempt: u64, bytes: Vec<u8>, end: bool },
-    /// A client does something.
-    Act { client: usize },
-    /// A fault begins or ends.
-    Fault,
 }
 
 /// Orders events of the same millisecond.

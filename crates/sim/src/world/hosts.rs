@@ -22,13 +22,6 @@ impl World {
         cluster(a).is_some() && cluster(a) == cluster(b)
     }
 
-    /// True if a node other than that of `host` has a session of the client.
-    pub fn has_session_elsewhere(&self, client: usize, host: usize) -> bool {
-        let id = &self.clients[client].id;
-        let others = self.hosts.iter().enumerate().filter(|(n, _)| *n != host).filter_map(|(_, h)| h.process.as_ref());
-        others.flat_map(|process| &process.workers).any(|worker| worker.shard.client(id).is_some())
-    }
-
     /// Returns the running process of a host, and the host's clocks.
     pub fn process(&mut self, host: usize) -> Option<(&mut Process, Now)> {
         let now = self.clock(host);

@@ -1,4 +1,4 @@
-//! The simulated world: hosts, network, clients and time. Everything happens in events, ordered by time and then by creation. All
+//! The simulated world: hosts, network, connections and time. Everything happens in events, ordered by time and then by creation. All
 //! random choices come from one seed.
 
 mod clients;
@@ -20,18 +20,12 @@ mod wipe;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use broker::{SessionDurability, Zone};
+use broker::Zone;
 use cluster::{Cause, Command, CommandId, Outcome};
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 
-use crate::check;
-use crate::client::Client;
-use crate::faults::{self, FaultKinds};
-use crate::network::{Conditions, Network, Role};
-use crate::oracle::Oracle;
+use crate::network::{Network, Role};
 use crate::process::{Host, Process};
-use crate::traffic;
 pub use event::Event;
 use event::{EventKey, Priority};
 pub use holds::HELD;
@@ -41,15 +35,11 @@ pub use tasks::{Call, Handle, Tasks};
 
 /// Wall clock at the start of a run, in milliseconds since 1970.
 const EPOCH: u64 = 1_700_000_000_000;
-/// Events of a run above which a node is taken to spin. A run of three hosts has some ten thousand.
-const STEPS_MAX: u64 = 1_000_000;
 /// Lines that the trace keeps.
 const TRACE_LINES: usize = 200_000;
 
 /// The network connection between a client and a node.
 struct ClientStream {
-    /// One of [`World::clients`]. Without one, the world gives [`Report`]s about the connection.
-    client: Option<usize>,
     zone: Arc<Zone>,
     host: usize,
     run: u64,
@@ -70,18 +60,9 @@ pub struct World {
     pub now: u64,
     pub hosts: Vec<Host>,
     pub network: Network,
-    pub clients: Vec<Client>,
-    pub oracle: Oracle,
     pub rng: StdRng,
-    pub fault_kinds: FaultKinds,
-    /// The chaos phase: clients act and faults happen.
-    pub chaos: bool,
-    /// Clients also use exclusive subscriptions.
-    pub uses_exclusive: bool,
-    /// Sessions survive crashes, as they are on disk and each client stays with its node. Only with one shard: from one to the other
-    /// a message may be in flight, for which the driver of a real node waits.
-    pub keeps_sessions: bool,
     pub outcomes: BTreeMap<CommandId, Outcome>,
+    /// The zone of the sessions that a node restores from its disk.
     pub zone: Arc<Zone>,
     pub shards: usize,
     /// A shard takes the packets that have arrived together as bursts.
@@ -102,40 +83,6 @@ pub struct World {
 }
 
 impl World {
-    /// Creates hosts with running nodes, each in its own cluster, and clients without connections.
-    pub fn new(seed: u64, is_traced: bool) -> World {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let count = [3, 3, 3, 2, 4, 5][rng.random_range(0..6)];
-        let shards = rng.random_range(1..=2);
-        let crashes = FaultKinds { crashes: true, ..FaultKinds::NONE };
-        let fault_kinds = if seed >= crate::OPERATIONS {
-            crashes
-        } else if crate::evacuations::SEEDS.contains(&seed) {
-            FaultKinds { network: rng.random(), ..FaultKinds::NONE }
-        } else {
-            FaultKinds::choose(&mut rng)
-        };
-        let clients = traffic::clients(&mut rng);
-        let is_stored = (crate::STORED..crate::OPERATIONS).contains(&seed);
-        let session_durability = if is_stored { SessionDurability::Local } else { SessionDurability::Memory };
-        let mut world = World {
-            oracle: Oracle::new(clients.len()),
-            clients,
-            fault_kinds,
-            uses_exclusive: (crate::EXCLUSIVE..crate::STORED).contains(&seed),
-            keeps_sessions: is_stored && shards == 1,
-            zone: Arc::new(Zone { exclusive_subscription: true, session_durability, ..Zone::default() }),
-            ..World::empty(seed, rng, shards, is_traced)
-        };
-        world.oracle.keeps_sessions = world.keeps_sessions;
-        for n in 0..count {
-            let skew = world.rng.random_range(0..2_000);
-            world.hosts.push(Host::new(&format!("n{n}@h"), skew));
-            world.start(n);
-        }
-        world
-    }
-
     /// Creates a world without hosts and clients, whose nodes will have so many shards.
     pub fn empty(seed: u64, rng: StdRng, shards: usize, is_traced: bool) -> World {
         World {
@@ -143,12 +90,6 @@ impl World {
             now: 1,
             hosts: Vec::new(),
             network: Network::default(),
-            oracle: Oracle::default(),
-            clients: Vec::new(),
-            fault_kinds: FaultKinds::NONE,
-            chaos: false,
-            uses_exclusive: false,
-            keeps_sessions: false,
             outcomes: BTreeMap::new(),
             zone: Arc::default(),
             shards,
@@ -176,9 +117,8 @@ impl World {
         }
     }
 
-    /// Notes that a fault has begun or ended. The checks are less strict for a while.
+    /// Marks the beginning or the end of a fault in the trace.
     pub fn disturb(&mut self, what: String) {
-        self.oracle.disturbed_at = self.now;
         self.log(|| format!("-- {what}"));
     }
 
@@ -188,9 +128,9 @@ impl World {
         self.events.insert((at.max(self.now), Priority::Normal, self.last_id), Box::new(event));
     }
 
-    /// Runs all events up to a time. Stops at the first violation.
+    /// Runs all events up to a time.
     pub fn run_until(&mut self, until: u64) {
-        while self.oracle.violation.is_none() && self.step(until) {}
+        while self.step(until) {}
         self.now = self.now.max(until);
     }
 
@@ -206,23 +146,8 @@ impl World {
             self.events.insert((blocked_until, priority.min(Priority::Deferred { since: at }), id), event);
             return true;
         }
-        if self.has_fault() {
-            self.oracle.disturbed_at = self.oracle.disturbed_at.max(self.now);
-        }
         self.handle(*event);
-        if self.steps.is_multiple_of(64) {
-            check::limits::now(self);
-            check::exclusive::now(self);
-            let factor = (self.hosts.len() as u64).pow(2).div_ceil(25);
-            assert!(self.steps < factor * STEPS_MAX, "the nodes come to rest between their inputs");
-        }
         true
-    }
-
-    /// True if the network or a node has a fault now.
-    fn has_fault(&self) -> bool {
-        let is_down = |host: &Host| (host.process.is_none() && !host.is_scrapped) || host.paused_until > self.now;
-        !self.network.cuts.is_empty() || self.network.conditions != Conditions::GOOD || self.hosts.iter().any(is_down)
     }
 
     /// Returns the time until which an event waits, as its process is paused or its shard is busy.
@@ -255,7 +180,7 @@ impl World {
             Event::ToNode { attempt, .. } => {
                 self.client_streams.get(attempt).map(|stream| (stream.host, stream.shard.or(Some(0))))
             }
-            Event::ToClient { .. } | Event::Act { .. } | Event::Fault => None,
+            Event::ToClient { .. } => None,
         }
     }
 
@@ -315,26 +240,12 @@ impl World {
             }
             Event::ToNode { attempt, bytes, end } => self.node_receives(attempt, &bytes, end),
             Event::ToClient { attempt, bytes, end } => self.client_receives(attempt, &bytes, end),
-            Event::Act { client } => {
-                if self.chaos {
-                    traffic::act(self, client);
-                    let pause = self.rng.random_range(10..400);
-                    self.push(self.now + pause, Event::Act { client });
-                }
-            }
-            Event::Fault => {
-                if self.chaos {
-                    faults::inject(self);
-                    let pause = self.rng.random_range(50..4_000);
-                    self.push(self.now + pause, Event::Fault);
-                }
-            }
         }
     }
 
     /// Starts a host's node, unless it runs.
     pub fn start(&mut self, host: usize) {
-        if self.hosts[host].process.is_some() || self.hosts[host].is_scrapped {
+        if self.hosts[host].process.is_some() {
             return;
         }
         let now = self.clock(host);
@@ -359,7 +270,6 @@ impl World {
         self.disturb(format!("n{host} {}", if loses_power { "loses power" } else { "crashes" }));
         self.hosts[host].has_no_power = loses_power;
         self.hosts[host].paused_until = 0;
-        self.oracle.node_lost(host, self.now, false);
         if loses_power {
             self.hosts[host].boot += 1;
             let disk = &mut self.hosts[host].disk;
@@ -416,7 +326,6 @@ impl World {
             self.disturb(format!("n{host} pauses for {ms} ms"));
             let until = self.hosts[host].paused_until.max(self.now + ms);
             self.hosts[host].paused_until = until;
-            self.oracle.disturbed_at = self.oracle.disturbed_at.max(until);
         }
     }
 
@@ -431,20 +340,5 @@ impl World {
         }
         self.drain(host);
         id
-    }
-
-    /// Lets a node leave, join another one, or remove it.
-    pub fn churn(&mut self, host: usize, other: usize) {
-        if self.hosts[host].paused_until > self.now {
-            return;
-        }
-        self.oracle.disturbed_at = self.now;
-        let name = self.hosts[other].name.clone();
-        let command = match self.rng.random_range(0..6) {
-            0 => Command::Leave,
-            1 => Command::ForceLeave(name),
-            _ => Command::Join(name),
-        };
-        self.command(host, command);
     }
 }

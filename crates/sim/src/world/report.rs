@@ -12,6 +12,10 @@ pub enum Report {
         bytes: Vec<u8>,
         is_end: bool,
     },
+    /// A node has read the CONNECT of this connection.
+    ConnectRead {
+        attempt: u64,
+    },
     /// A node has written to a connection that goes on.
     Served {
         host: usize,

@@ -12,7 +12,6 @@ impl control::wipe::Driver for Handle {
     async fn wipe_shards(&self) {
         for shard in 0..self.call(|world, _| world.shards).await {
             let wipe = move |world: &mut World, host| {
-                world.oracle.node_lost(host, world.now, true);
                 world
                     .process(host)
                     .map(|(process, now)| process.shard_input(shard, now, |shard, now, fx| shard.wipe(now, fx)))
@@ -38,8 +37,6 @@ impl World {
     /// Returns the milliseconds until the deletion is synced.
     fn delete_data(&mut self, host: usize, why: &WipeReason) -> u64 {
         self.disturb(format!("n{host} is wiped: {why:?}"));
-        self.oracle.retained.clear();
-        self.oracle.wiped_at = self.now;
         self.control(host, |control| {
             control.driver_mut().store.retained.wipe();
             control.forget_cluster();

@@ -1,0 +1,107 @@
+//! The only reasons for which a run goes on after a violation. An *excuse* quotes the sentence of the manual that allows the violation.
+//! A *known defect* quotes its line in `defects.md`, and goes with that line. A test finds each quote in its page.
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Quote {
+    pub name: &'static str,
+    /// A path below `docs/`.
+    pub page: &'static str,
+    /// Without the targets of links.
+    pub sentence: &'static str,
+}
+
+impl std::fmt::Debug for Quote {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// Returns the first quote whose condition holds.
+pub(crate) fn first_of<const N: usize>(cases: [(bool, Quote); N]) -> Option<Quote> {
+    cases.into_iter().find(|(applies, _)| *applies).map(|(_, quote)| quote)
+}
+
+macro_rules! quotes {
+    ($($page:literal { $($name:ident: $sentence:literal,)+ })+) => {
+        $($(pub const $name: Quote = Quote { name: stringify!($name), page: $page, sentence: $sentence };)+)+
+        pub const ALL: &[Quote] = &[$($($name,)+)+];
+    };
+}
+
+quotes! {
+    "guarantees.md" {
+        NO_QUORUM: "A node without a quorum refuses the requests that need one",
+        BROADCAST: "A publisher of messages to many sessions is slowed, or refused before the commit if they do not fit into the memory of each node.",
+        FALSE_WILL: "If a will was published while its client is connected behind a split, that client is disconnected (0x89)",
+        LAST_CONNECTION: "If one client id connects to several nodes, the last connection gets the session",
+        FULL_QUEUE_DROPS: "With `drop_oldest`, a full queue drops acknowledged messages.",
+        SHORTAGE_DROPS: "So do the largest queues when new messages fill a memory or a disk.",
+        REFUSED_ORDER: "A refused message loses its place in the order.",
+        UNKNOWN_SUBSCRIPTION: "In a network split, a node may not know a new subscription of the other side. It acknowledges messages that then miss this subscriber.",
+        SPLIT_EXPIRY: "After a split in a cluster of two, sessions may have expired on one side",
+        CLEAN_TWICE: "Around a failure, wills of clean sessions, events and delayed messages may arrive twice. So may QoS 2 messages for clean sessions.",
+        MERGE_REPEATS: "Messages and wills may then arrive twice and out of order, even with QoS 2.",
+        SECOND_SESSION: "If a client got a second session during a network split, only the newer session remains afterwards.",
+        SESSION_ENDS: "`local` sessions return with the node, all others end.",
+        IN_TRANSIT: "Messages in transit to or from the node are lost.",
+        NODE_DOWN: "While a node is down, the others keep no messages for its sessions.",
+        LOCAL_TWICE: "After a crash, a QoS 2 message may arrive twice.",
+        SPLIT_EXCLUSIVE: "Without a network split, at most one client holds an exclusive subscription",
+    }
+    "dev/details/guarantees.md" {
+        SPLIT_SESSIONS: "When a cluster of two splits, each side keeps messages only for the sessions and subscriptions that it knows.",
+        SILENT_NODE: "After that, only QoS 1 and 2 messages wait, for persistent sessions that may still need them",
+        UNNOTICED_END: "So the will of a silent connection replaces the value that its device has meanwhile published with another client id.",
+        CLOCKS_DECIDE: "The times of two nodes are compared by their clocks.",
+        UNCOPIED_WILL: "The Raft log may miss the CONNECT or DISCONNECT of a clean session in the last 0.1 s before a failure, or while there is no quorum.",
+        RETAINED_ALONE: "An isolated node acknowledges them alone, and they are lost if its disk is lost.",
+        DELAYED_ALONE: "Without `quorum`, only one node stores a delayed message. The message is lost with that disk, and a power cut can lose the messages of the last second.",
+    }
+    "guide/sessions.md" {
+        FULL_QUEUE_REFUSES: "`refuse` answers 0x97 to all publishers to the session's filters.",
+        BEYOND_LIMIT: "In-flight messages, wills and delayed messages may exceed the limit. So may QoS 2 messages that have waited in other session groups.",
+        LARGE_BACKLOG: "With `refuse`, and for the buffers of `at_least_once`, messages for a large backlog are refused with 0x97.",
+        NO_ROOM: "If memory or disk still run out, the cluster refuses all messages for replicated sessions.",
+        SWITCH: "During the switch each client is disconnected once, without its will, and a message may arrive twice.",
+        MERGED_SESSION: "It has the later expiry, and the subscriptions and messages of both.",
+        STOP: "The node disconnects 2,000 clients a second",
+        NO_TAKER: "If no other node takes the sessions, those in `memory` end and `local` ones stay on the disk.",
+    }
+    "dev/details/sessions.md" {
+        MERGE_RECONNECTS: "Its persistent clients must reconnect, and so must clients whose will was published.",
+        SLOW_DIVISION: "A node that lags by over 3 s misses the end of a division, and its clients have to reconnect.",
+    }
+    "guide/session-recovery.md" {
+        SHORT_WAIT: "A request that needs a quorum waits, and is then refused. `mqtt.session_quorum_wait` limits the wait.",
+    }
+    "guide/delivery.md" {
+        FULL_BUFFER: "A full buffer refuses publishers",
+        RECORDS_OF_TWO: "After one of two nodes has gone on alone, records may come twice and out of order.",
+    }
+    "guide/cluster.md" {
+        NEW_CLUSTER: "A joining node disconnects its clients and replaces its data with the cluster's data.",
+    }
+    "guide/draining.md" {
+        EVACUATION: "refuses new clients, and disconnects the others",
+    }
+    "limits.md" {
+        MEMORY_ADMISSION: "new clients are refused, unless they have queued messages",
+    }
+}
+
+pub mod defects {
+    use super::Quote;
+
+    quotes! {
+        "dev/defects.md" {
+            EARLY_EXPIRY: "With twelve groups, a session can expire up to 6 s early.",
+            LATE_WILL: "After a stall of seconds, a persistent subscriber can get an old will behind the next announcement.",
+            OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
+            QOS_0_AT_RESUME: "With `quorum`, a QoS 0 message may miss the queue just as its subscriber disconnects or resumes.",
+            LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
+            EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
+            ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
+            OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
+        }
+    }
+}

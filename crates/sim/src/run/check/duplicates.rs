@@ -1,0 +1,63 @@
+//! A message that is published and delivered with QoS 0 or 2 reaches a session once for each matching subscription, and one member
+//! of each shared group.
+
+use std::collections::BTreeSet;
+
+use broker::SessionDurability;
+use mqtt::QoS;
+
+use crate::client::Delivery;
+use crate::excuses::{self, Quote, first_of};
+use crate::run::Run;
+use crate::run::history::Published;
+use crate::run::session::matches;
+use crate::violation::{Check, violated};
+
+/// Records the delivery in the session.
+pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) {
+    let (device, message) = (&mut run.devices[n], &mut run.history.messages[number as usize]);
+    let (audience, count) = (device.audience(), device.session.deliveries.entry(number).or_default());
+    // A retained message comes again with each SUBSCRIBE.
+    if [message.qos, delivery.qos].contains(&QoS::AtLeastOnce) || delivery.is_retained {
+        return;
+    }
+    *count += 1;
+    message.deliveries += 1;
+    let is_match = |filter: &&&str| matches(filter, &delivery.topic);
+    let mut is_repeated = *count > device.session.subscriptions.keys().filter(is_match).count().max(1)
+        || audience.is_some_and(|it| it.is_shared() && message.receivers.contains(&it));
+    if message.topic.starts_with("s/") && message.qos == QoS::AtMostOnce {
+        let groups: BTreeSet<_> = run.devices.iter().flat_map(|it| it.filters.keys()).filter(is_match).collect();
+        is_repeated |= message.deliveries > groups.len();
+    }
+    if is_repeated {
+        let explanation = explain(run, n, run.history.message(number));
+        run.judge(violated(Check::Duplicates, explanation, format!("c{n} got m{number} to {} again", delivery.topic)));
+    }
+}
+
+fn explain(run: &Run<'_>, n: usize, message: &Published) -> Option<Quote> {
+    let (troubles, from, now, device) = (&run.troubles, message.sent_at, run.world.now, &run.devices[n]);
+    let has_failed = message.hosts.len() > 1
+        && message
+            .hosts
+            .iter()
+            .map(|host| &troubles.hosts[*host])
+            .any(|own| own.no_leader.since(from) || own.is_apart(from, now));
+    let is_local = run.plan.replication.durability == SessionDurability::Local;
+    let mut members = run.devices.iter().filter(|it| it.audience().is_some() && it.role == device.role);
+    // The session that has remained may have further subscriptions.
+    let has_second = (device.audience().is_none() && device.second_session.since(0))
+        || members.any(|it| it.second_session.since(from))
+        || run.devices[message.publisher].second_session.since(from);
+    first_of([
+        (run.plan.is_quorum() && !run.is_replicated(n) && has_failed, excuses::CLEAN_TWICE),
+        (is_local && message.hosts.len() > 1 && troubles.has_loss(from, now), excuses::LOCAL_TWICE),
+        (has_second, excuses::SECOND_SESSION),
+    ])
+    .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
+    .or(run.history.forks.explain(0, now, troubles, excuses::MERGED_SESSION).filter(|_| {
+        let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
+        filters.into_iter().any(|filter| !device.session.subscriptions.contains_key(filter))
+    }))
+}

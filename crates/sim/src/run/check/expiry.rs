@@ -1,0 +1,62 @@
+//! No session ends early, and none outlives a clean start. The expiry interval cannot begin before the last request that the cluster has
+//! confirmed to the client.
+
+use broker::SessionDurability;
+
+use crate::excuses::{self, Quote, defects, first_of};
+use crate::run::Run;
+use crate::run::device::Role;
+use crate::violation::{Check, Verdict, require, violated};
+
+/// The bound of [`defects::EARLY_EXPIRY`].
+const EARLY_MS: u64 = 6_000;
+
+/// To be called for a CONNACK, before the device's session is updated.
+pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
+    let (device, now, connection) = (&run.devices[n], run.world.now, run.connection_of(n));
+    require(!is_present || !connection.is_clean, Check::Expiry, || {
+        format!("c{n} got a session despite a clean start")
+    })?;
+    let Some(alive_at) = device.session.alive_at.filter(|_| !is_present) else { return Ok(()) };
+    let ends_at = alive_at + u64::from(device.client.expiry_secs) * 1_000;
+    if now >= ends_at {
+        return Ok(());
+    }
+    let in_fork = |excuse| run.history.forks.explain(connection.sent_at, now, &run.troubles, excuse);
+    let explanation = match device.role {
+        _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
+        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at),
+        Role::Subscriber(_) => None,
+        Role::Brief if run.is_divided() => {
+            let mut hosts = device.hosts_during(alive_at, alive_at).map(|host| &run.troubles.hosts[host]);
+            let was_lost =
+                hosts.any(|own| own.no_leader.affects(alive_at, alive_at) || own.is_apart(alive_at, alive_at));
+            (was_lost && now + EARLY_MS >= ends_at).then_some(defects::EARLY_EXPIRY)
+        }
+        Role::Brief => in_fork(excuses::SPLIT_EXPIRY),
+        _ => in_fork(excuses::SPLIT_SESSIONS),
+    };
+    violated(Check::Expiry, explanation, format!("the session of c{n} has ended, but was alive at {alive_at}"))
+}
+
+/// The reason why a session with `memory` or `local` may have ended since that time.
+pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quote> {
+    let (device, troubles) = (&run.devices[n], &run.troubles);
+    let is_local = run.plan.replication.durability == SessionDurability::Local;
+    let on_host = troubles.hosts.iter().zip(&device.visits).enumerate().find_map(|(host, (own, visits))| {
+        let is_hit = |time: &u64| *time >= since && visits.during(time.saturating_sub(100), *time);
+        let is_alone = |time: u64| {
+            let mut others = troubles.hosts.iter().enumerate().filter(|(other, _)| *other != host);
+            troubles.delay.is_recent(time) || others.any(|(_, it)| it.down.is_recent(time) && !run.plan.is_routine)
+        };
+        first_of([
+            (own.wiped.ends().any(|at| is_hit(&at) && own.leaving.is_recent(at)), defects::LEAVE_ENDS_SESSIONS),
+            (if is_local { &own.wiped } else { &own.lost }.ends().any(|at| is_hit(&at)), excuses::SESSION_ENDS),
+            (
+                !is_local && own.departing.ends().any(|at| at >= since && visits.is_recent(at) && is_alone(at)),
+                excuses::NO_TAKER,
+            ),
+        ])
+    });
+    on_host.or(device.second_session.since(since).then_some(excuses::SECOND_SESSION))
+}

@@ -1,0 +1,137 @@
+//! No client is disconnected or refused without a cause that the manual names. A trouble excuses only the requests that it concerns.
+
+use broker::ConnectionEndCause as Cause;
+use broker::replica::SessionGroup;
+use config::OverflowPolicy;
+use mqtt::Reason;
+
+use crate::excuses::{self, Quote, defects, first_of};
+use crate::rule::Rule;
+use crate::run::Run;
+use crate::run::device::{Device, Role};
+use crate::run::history::Audience;
+use crate::run::session::matches;
+use crate::run::traffic::{PENDING_MAX, PUBLISHERS};
+use crate::run::troubles::SKEW_MS;
+use crate::violation::{Check, Verdict, violated};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Refusal {
+    Message(u64),
+    Subscription,
+    Connection(Cause),
+}
+
+pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
+    let (connection, now, troubles) = (run.connection_of(n), run.world.now, &run.troubles);
+    let own = &troubles.hosts[connection.host];
+    let pending: Vec<_> = run.devices[n].client.pending.iter().map(|it| it.message).collect();
+    let for_messages = |messages: &[u64]| for_room(run, n, messages).or_else(|| for_quorum(run, n, messages));
+    let explanation = match refusal {
+        Refusal::Message(number) => for_messages(&[number]),
+        Refusal::Subscription => troubles.no_room.is_recent(now).then_some(excuses::NO_ROOM),
+        // Before MQTT 5.0 the refusal of a message ends the connection.
+        Refusal::Connection(Cause::Refused(Reason::QuotaExceeded)) => for_messages(&pending),
+        Refusal::Connection(Cause::Adopted) => run.plan.switches.then_some(excuses::SWITCH),
+        Refusal::Connection(Cause::Evacuated) if run.plan.has_evacuations => Some(excuses::EVACUATION),
+        Refusal::Connection(Cause::TakenOver | Cause::Discarded) => for_rival(run, n),
+        Refusal::Connection(Cause::Refused(Reason::ServerBusy)) if troubles.no_room.is_recent(now) => {
+            Some(excuses::MEMORY_ADMISSION)
+        }
+        Refusal::Connection(Cause::Refused(_)) => for_quorum(run, n, &[]).or_else(|| for_rival(run, n)),
+        Refusal::Connection(Cause::NoQuorum) => for_quorum(run, n, &pending).or_else(|| {
+            let has_will = run.devices[n].client.will.is_some();
+            (has_will && own.is_apart(now, now)).then_some(excuses::FALSE_WILL)
+        }),
+        Refusal::Connection(Cause::Stopping) if troubles.removal.since(0) => Some(excuses::NEW_CLUSTER),
+        Refusal::Connection(_) => None,
+    };
+    let is_stop = matches!(refusal, Refusal::Connection(_)) && own.departing.since(now);
+    let what = format!("c{n} on n{} has met the refusal {refusal:?}", connection.host);
+    violated(Check::Refusals, is_stop.then_some(excuses::STOP).or(explanation), what)
+}
+
+/// An earlier CONNECT of the same device may have reached its node later.
+fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
+    let (device, own, troubles) = (&run.devices[n], run.connection_of(n), &run.troubles);
+    let mut rivals = device.attempts.iter().rev().skip(1).map(|attempt| &run.history.connections[attempt]);
+    rivals.find_map(|rival| {
+        let read_at = rival.read_at?;
+        let is_split = troubles.split.affects(read_at, own.sent_at) || device.second_session.is_recent(run.world.now);
+        let has_waited = rival.accepted_at.is_none() && troubles.slow.over_at(read_at, 500) >= own.sent_at;
+        first_of([
+            (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),
+            (is_split && troubles.clocks_differ.during(read_at, own.sent_at), excuses::CLOCKS_DECIDE),
+            (has_waited, defects::OLD_CONNECT_WINS),
+        ])
+    })
+}
+
+/// The requests of a client need its own session group, and those of the subscribers and records of its messages.
+fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
+    if !run.plan.is_quorum() {
+        return None;
+    }
+    let (connection, now, troubles) = (run.connection_of(n), run.world.now, &run.troubles);
+    let own = &troubles.hosts[connection.host];
+    let topics = || messages.iter().map(|number| &run.history.message(*number).topic);
+    let is_subscriber = |it: &&Device| it.filters.keys().any(|filter| topics().any(|topic| matches(filter, topic)));
+    let clients = run.devices.iter().filter(is_subscriber).chain([&run.devices[n]]);
+    let mut groups = clients.map(|it| SessionGroup::part_for(it.client.id.as_bytes())).chain([SessionGroup::WHOLE]);
+    let needs_any = own.down.is_recent(now)
+        || topics().any(|topic| topic.starts_with("late/") || (run.sink.is_some() && Rule::selects(topic)));
+    let lacks_quorum = groups.any(|group| own.no_quorum[group.index()].is_recent(now))
+        || (needs_any && own.no_quorum.iter().any(|periods| periods.is_recent(now)));
+    // One of two nodes refuses nobody while it waits to continue alone. A node that has not met the other since its start may not do so.
+    let is_survivor = run.plan.is_pair
+        && !own.down.since(troubles.slow.began_at(now, 3_000))
+        && run.stage(connection.host) == Some(Default::default());
+    let is_merging =
+        run.history.forks.any_since(now.saturating_sub(1_000)) && (!is_survivor || troubles.split.is_recent(now));
+    first_of([
+        (lacks_quorum && !is_survivor, excuses::NO_QUORUM),
+        (is_merging, excuses::MERGE_RECONNECTS),
+        (run.plan.quorum_wait.is_some() && troubles.slow.is_recent(now), excuses::SHORT_WAIT),
+        (own.slow_division.is_recent(now), excuses::SLOW_DIVISION),
+    ])
+}
+
+fn for_room(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
+    let (role, now, troubles, limit) = (run.devices[n].role, run.world.now, &run.troubles, run.plan.queue_limit);
+    let since = run.history.message(*messages.first()?).sent_at.max(run.connection_of(n).sent_at);
+    let fed = run.history.messages.iter().filter(|it| Audience::Limited.wants(&it.topic));
+    let has_record = messages.iter().any(|number| Rule::selects(&run.history.message(*number).topic));
+    first_of([
+        (
+            role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed.count() > limit.len,
+            excuses::FULL_QUEUE_REFUSES,
+        ),
+        (
+            role == Role::Broadcaster && run.world.hosts.iter().any(|host| host.memory.limit.is_some()),
+            excuses::BROADCAST,
+        ),
+        (has_record && troubles.full_buffer.since(since), excuses::FULL_BUFFER),
+        (troubles.shortage.affects(since, now) && is_for_large_queue(run, messages), excuses::LARGE_BACKLOG),
+        (troubles.no_room.affects(since, now), excuses::NO_ROOM),
+    ])
+}
+
+/// True if one of these messages is for a queue that refuses instead of dropping, and has at least half the length of
+/// the longest in the cluster. The buffer of the sink is such a queue.
+fn is_for_large_queue(run: &Run<'_>, messages: &[u64]) -> bool {
+    let nodes = || run.world.hosts.iter().filter_map(|host| host.replicas());
+    let queues = run.devices.iter().map(|device| {
+        // The replicas list only absent sessions.
+        let listed = nodes().filter_map(|node| Some(node.client(&device.client.id)?.mqueue_len)).max();
+        (listed.unwrap_or(device.session.debts.len()), device)
+    });
+    let buffered = if run.sink.is_some() { run.history.missing_rows().count() } else { 0 };
+    let longest = queues.clone().map(|(len, _)| len).fold(buffered.max(1), usize::max);
+    let topics = messages.iter().map(|it| &run.history.message(*it).topic);
+    let drops = |device: &Device| device.audience().is_some_and(|it| run.plan.drops_in_shortage(it));
+    let large = queues.filter(|(len, device)| 2 * len >= longest && !drops(device));
+    large.flat_map(|(_, device)| device.filters.keys()).any(|filter| topics.clone().any(|topic| matches(filter, topic)))
+        || (2 * buffered >= longest
+            && buffered > PUBLISHERS * PENDING_MAX
+            && topics.clone().any(|it| Rule::selects(it)))
+}

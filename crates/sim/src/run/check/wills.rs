@@ -1,0 +1,98 @@
+//! The will of a lost or silent client arrives, once and not before its delay. A DISCONNECT removes it.
+
+use broker::ConnectionEndCause;
+
+use super::{expiry, presence};
+use crate::excuses::{self, Quote, first_of};
+use crate::run::Run;
+use crate::run::device::Role;
+use crate::run::history::{Audience, Connection};
+use crate::violation::{Check, Verdict, require, violated};
+
+/// The time in [`excuses::UNCOPIED_WILL`].
+const COPY_MS: u64 = 100;
+/// Milliseconds after which the other nodes have published the will for a node that is lost or stopped.
+const ORPHAN_MS: u64 = 11_000;
+
+/// A will comes again if its PUBACK is lost, with the same packet identifier. With another one it was published twice.
+pub fn delivered(run: &mut Run<'_>, n: usize, attempt: u64, packet_id: u16) {
+    let connection = run.history.connection_mut(attempt);
+    let (is_first, is_clean, delay) = (connection.will_packet_id.is_none(), connection.is_clean, connection.will_delay);
+    let is_second = connection.will_packet_id.replace(packet_id).is_some_and(|last| last != packet_id);
+    if is_first {
+        let counts = &mut run.history.counts;
+        counts.wills += 1;
+        counts.clean_wills += u64::from(is_clean);
+        counts.delayed_wills += u64::from(delay > 0);
+        run.judge(is_due(run, attempt));
+        run.judge(presence::is_will_in_order(run, n, attempt));
+    } else if is_second {
+        let (from, now, troubles) = (run.history.connections[&attempt].sent_at, run.world.now, &run.troubles);
+        let has_failure = troubles.split.since(from) || troubles.hosts.iter().any(|own| own.down.since(from));
+        let explanation = first_of([
+            (is_clean && has_failure, excuses::CLEAN_TWICE),
+            (run.devices[n].second_session.since(from), excuses::SECOND_SESSION),
+        ]);
+        let explanation = explanation.or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS));
+        run.judge(violated(Check::Wills, explanation, format!("the will of attempt {attempt} was published twice")));
+    }
+}
+
+fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
+    let (connection, now) = (&run.history.connections[&attempt], run.world.now);
+    let is_due = now >= connection.sent_at + connection.will_delay;
+    require(is_due, Check::Wills, || format!("the will of attempt {attempt} has come before its delay"))?;
+    let Some(ended_at) = connection.ended_at.filter(|_| connection.cause == Some(ConnectionEndCause::Normal)) else {
+        return Ok(());
+    };
+    // A DISCONNECT has no acknowledgement, so it is lost with a node that has not committed it.
+    let (own, until) = (&run.troubles.hosts[connection.host], run.troubles.slow.over_at(ended_at + COPY_MS, COPY_MS));
+    let explanation = first_of([
+        (own.is_apart(ended_at, until), excuses::FALSE_WILL),
+        (connection.is_clean && is_uncopied(run, connection, ended_at), excuses::UNCOPIED_WILL),
+        (own.lost.during(ended_at, until), excuses::IN_TRANSIT),
+    ]);
+    violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
+}
+
+/// True if the node of a connection had no 0.1 s with a quorum between that time and its failure.
+fn is_uncopied(run: &Run<'_>, connection: &Connection, time: u64) -> bool {
+    let own = &run.troubles.hosts[connection.host];
+    own.down.during(time, own.no_leader.over_at(time + COPY_MS, 2 * COPY_MS))
+}
+
+pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
+    run.history.connections.iter().filter_map(|(attempt, connection)| {
+        let is_owed = run.devices[connection.device].role == Role::Mortal && !connection.has_disconnected;
+        let accepted_at = connection.accepted_at.filter(|_| is_owed && connection.will_packet_id.is_none())?;
+        let explanation = match run.plan.is_quorum() {
+            true => {
+                (connection.is_clean && is_uncopied(run, connection, accepted_at)).then_some(excuses::UNCOPIED_WILL)
+            }
+            false => explain_loss_in_memory(run, connection),
+        };
+        Some(violated(Check::Wills, explanation, format!("the will of attempt {attempt} never came")))
+    })
+}
+
+/// The will may have waited on any node, and for its subscriber on any other.
+fn explain_loss_in_memory(run: &Run<'_>, connection: &Connection) -> Option<Quote> {
+    let n = run.position_of(Role::Subscriber(if connection.will_delay > 0 { Audience::Late } else { Audience::Wills }));
+    let (from, troubles) = (connection.sent_at, &run.troubles);
+    let to = connection.left_at? + connection.will_delay + ORPHAN_MS;
+    let is_down = troubles.hosts.iter().any(|own| own.down.affects(from, to)) && !run.plan.is_routine;
+    let on_its_way =
+        first_of([(is_down, excuses::IN_TRANSIT), (troubles.split.affects(from, to), excuses::SILENT_NODE)]);
+    on_its_way.or(expiry::explain_end_in_memory(run, n, 0))
+}
+
+/// True if no will of a connection that its device has left can still be published.
+pub fn are_all_published(run: &Run<'_>) -> bool {
+    use ConnectionEndCause::{Evacuated, Stopping};
+    let has_will = |it: &&Connection| run.devices[it.device].client.will.is_some() && it.read_at.is_some();
+    run.history.connections.values().filter(has_will).filter(|it| it.will_packet_id.is_none()).all(|it| {
+        let is_orphan = it.ended_at.is_none() || matches!(it.cause, Some(Stopping | Evacuated));
+        let wait = it.will_delay + if is_orphan { ORPHAN_MS } else { 2 * COPY_MS };
+        it.left_at.is_none_or(|left_at| run.world.now >= left_at.max(it.ended_at.unwrap_or(0)) + wait)
+    })
+}

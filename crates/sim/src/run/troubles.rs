@@ -1,0 +1,168 @@
+//! The troubles of a run and their times. They decide whether an excuse applies.
+
+use broker::Pressure;
+use broker::replica::{DivisionStage, SessionGroup};
+use cluster::ClusterId;
+use consensus::{NodeKey, Role};
+
+use super::periods::Periods;
+use crate::network::Conditions;
+use crate::process::Host;
+use crate::world::World;
+
+/// A sync of this time or more makes a disk slow. The manual allows up to 2 s.
+pub(super) const SLOW_SYNC_MS: u64 = 100;
+/// "A node that stalls for a second disconnects no client." The others cannot tell a longer pause from a split.
+pub(super) const STALL_MS: u64 = 1_000;
+const LONG_DIVISION_MS: u64 = 3_000;
+/// Milliseconds by which the wall clocks differ without a fault.
+pub(super) const SKEW_MS: u64 = 3;
+
+#[derive(Clone, Default)]
+pub(super) struct HostTroubles {
+    /// The node has lost its memory: by a crash, or with its data.
+    pub lost: Periods,
+    /// The node has lost its data, or has changed its cluster.
+    pub wiped: Periods,
+    /// The node stops or leaves.
+    pub departing: Periods,
+    pub leaving: Periods,
+    /// The node admits no clients.
+    pub down: Periods,
+    /// The pause of the process is longer than a stall until then.
+    pub frozen_until: u64,
+    /// By other host: the network is cut between the two, or one of them is frozen.
+    pub apart: Vec<Periods>,
+    /// By session group: the node does not reach a majority of the voters and their leader, or has no copy.
+    pub no_quorum: [Periods; SessionGroup::PARTS + 1],
+    /// The node knows no running leader of some group.
+    pub no_leader: Periods,
+    pub slow_division: Periods,
+    dividing_since: Option<u64>,
+    cluster: Option<ClusterId>,
+}
+
+impl HostTroubles {
+    pub fn is_apart(&self, from: u64, to: u64) -> bool {
+        self.apart.iter().any(|periods| periods.affects(from, to))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Troubles {
+    pub hosts: Vec<HostTroubles>,
+    /// The cluster has not been whole since the last trouble of a host or of the network.
+    pub is_impaired: bool,
+    /// Requests may take long: the cluster is impaired, a disk is slow, or the nodes divide their log or apply a broadcast.
+    pub slow: Periods,
+    /// Messages between nodes may take long: the network is cut, slow or lossy, or a process pauses.
+    pub delay: Periods,
+    /// Any two hosts are apart.
+    pub split: Periods,
+    /// A node is short of memory or disk, or has run out of one.
+    pub shortage: Periods,
+    pub no_room: Periods,
+    pub full_buffer: Periods,
+    pub clocks_differ: Periods,
+    /// An operator has removed a running node.
+    pub removal: Periods,
+}
+
+impl Troubles {
+    pub fn new(hosts: usize) -> Troubles {
+        let host = HostTroubles { apart: vec![Periods::default(); hosts], ..HostTroubles::default() };
+        Troubles { hosts: vec![host; hosts], ..Troubles::default() }
+    }
+
+    /// True if any node has crashed or was wiped in that time.
+    pub fn has_loss(&self, from: u64, to: u64) -> bool {
+        self.hosts.iter().any(|host| host.lost.during(from, to))
+    }
+
+    pub fn update(&mut self, world: &World) {
+        let now = world.now;
+        let is_delayed = !world.network.cuts.is_empty()
+            || world.network.conditions != Conditions::GOOD
+            || world.hosts.iter().any(|host| host.paused_until > now);
+        self.delay.note_if(is_delayed, now);
+        self.is_impaired |= is_delayed;
+        (0..world.hosts.len()).for_each(|n| self.update_host(world, n));
+        self.slow.note_if(self.is_impaired, now);
+        if self.is_impaired {
+            (0..world.hosts.len()).for_each(|n| self.update_quorums(world, n));
+        }
+    }
+
+    fn are_apart(&self, world: &World, a: usize, b: usize) -> bool {
+        a != b && (world.network.is_cut(a, b) || [a, b].iter().any(|n| self.hosts[*n].frozen_until > world.now))
+    }
+
+    fn update_host(&mut self, world: &World, n: usize) {
+        let (host, now) = (&world.hosts[n], world.now);
+        for other in 0..world.hosts.len() {
+            if self.are_apart(world, n, other) {
+                self.hosts[n].apart[other].note(now);
+                self.split.note(now);
+            }
+        }
+        let (own, known) = (host.replicated(), &mut self.hosts[n]);
+        let is_departing = own.is_some_and(|own| own.stop.is_some());
+        known.departing.note_if(is_departing, now);
+        known.down.note_if(!world.admits_clients(n), now);
+        if let Some(cluster) = host.process.as_ref().map(|process| process.identity().cluster)
+            && known.cluster.replace(cluster).is_some_and(|former| former != cluster)
+        {
+            known.lost.note(now);
+            known.wiped.note(now);
+            self.is_impaired = true;
+        }
+        self.is_impaired |= is_departing || !world.admits_clients(n) || host.frame_loss > 0.0;
+        let stage = host.replicas().map(|replicas| replicas.division_stage());
+        let is_dividing = matches!(stage, Some(DivisionStage::Closing | DivisionStage::Writing));
+        known.dividing_since = is_dividing.then(|| known.dividing_since.unwrap_or(now));
+        known.slow_division.note_if(known.dividing_since.is_some_and(|since| now >= since + LONG_DIVISION_MS), now);
+        let is_slow = host.sync_ms.1 >= SLOW_SYNC_MS || host.disk.journals.busy_until > now + SLOW_SYNC_MS;
+        self.slow.note_if(is_slow || is_dividing || own.is_some_and(|own| own.turn_ends_at > now + 1), now);
+        self.clocks_differ.note_if(host.skew.abs_diff(world.hosts[0].skew) > SKEW_MS, now);
+        let budget = host.process.as_ref().map(|it| it.memory.budget()).unwrap_or_default();
+        let disk = host.disk_space.size.map(|_| host.disk.journals.capacity(host.disk_space));
+        let has_less_than = |reserves: u64| disk.is_some_and(|disk| disk.disk_free < reserves * disk.disk_reserve);
+        let is_full = host.backlog_limit.is_some() || has_less_than(1) || budget.pressure() >= Pressure::Admission;
+        // A shortage may be over before the next look.
+        let was_short = host.process.as_ref().is_some_and(|it| it.memory.was_short.take());
+        self.shortage.note_if(is_full || was_short || has_less_than(3), now);
+        self.no_room.note_if(is_full, now);
+    }
+
+    /// The faults decide whom a node reaches. Only the list of the voters is the node's own.
+    fn update_quorums(&mut self, world: &World, n: usize) {
+        let (host, now) = (&world.hosts[n], world.now);
+        let key_of = |host: &Host| Some(NodeKey::from_uuid(host.process.as_ref()?.identity().id.0));
+        let keys: Vec<_> = world.hosts.iter().map(key_of).collect();
+        let running = |key: &NodeKey| keys.iter().position(|other| *other == Some(*key));
+        for group in host.disk.journals.groups().iter() {
+            let metrics = host.replicas().and_then(|all| all.seat(group)?.metrics(world.log_clock(n)));
+            let (has_routes, report) = metrics.map(|it| (it.has_routes, it.group)).unwrap_or_default();
+            let voters = || report.voters.iter().filter_map(running);
+            let reached = voters().filter(|voter| !self.are_apart(world, n, *voter)).count();
+            let leader = report.leader.as_ref().and_then(running);
+            let is_cut_off = 2 * reached <= report.voters.len()
+                || report.role == Role::Waiting
+                || !has_routes
+                || voters()
+                    .any(|voter| self.are_apart(world, n, voter) && self.is_followed(world, voter, group, &keys));
+            let known = &mut self.hosts[n];
+            let is_electing = leader.is_none() && known.no_quorum[group.index()].since(now);
+            known.no_quorum[group.index()].note_if(is_cut_off || is_electing, now);
+            known.no_leader.note_if(is_cut_off || leader.is_none(), now);
+        }
+    }
+
+    /// True if a node leads a group, and reaches a majority. The voters then elect no leader for the nodes that it does not reach.
+    fn is_followed(&self, world: &World, n: usize, group: SessionGroup, keys: &[Option<NodeKey>]) -> bool {
+        let metrics = world.hosts[n].replicas().and_then(|all| all.seat(group)?.metrics(world.log_clock(n)));
+        let Some(report) = metrics.map(|it| it.group).filter(|it| it.role == Role::Leader) else { return false };
+        let voters = (0..keys.len()).filter(|other| keys[*other].is_some_and(|key| report.voters.contains(&key)));
+        2 * voters.filter(|voter| !self.are_apart(world, n, *voter)).count() > report.voters.len()
+    }
+}
