@@ -7,10 +7,13 @@
 #![forbid(unsafe_code)]
 #![allow(async_fn_in_trait, reason = "a procedure stays on one thread, so its future needs no `Send`")]
 
+pub mod delayed;
+pub mod lifecycle;
 mod machine;
 pub mod memory;
 mod messages;
 pub mod replica;
+pub mod shard_task;
 mod timer;
 pub mod wipe;
 pub mod wire_ids;

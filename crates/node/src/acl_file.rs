@@ -141,7 +141,7 @@ impl Node {
     }
 
     /// Puts the current record in force, and has the permissions of all clients checked again.
-    pub(crate) async fn apply_acl_file(&self) {
+    pub async fn apply_acl_file(&self) {
         loop {
             let records = self.records(ACL_FILE).all();
             let text = text_in(&records);

@@ -1,35 +1,22 @@
 //! Delayed messages (`$delayed/SECONDS/TOPIC`). They wait on this node's disk, not in memory, and are read in the order in which
-//! they are due. `broker` recognises the topics.
-
-pub(crate) mod copies;
-pub(crate) mod scheduler;
+//! they are due. [`control::delayed`] publishes them.
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use broker::Stamp;
 use broker::delayed::key;
 pub use broker::delayed::{Key, due_time};
-use mqtt::{Epoch, Message, MessageRef, QoS};
+use control::delayed::{DueBatch, needs_sync};
+use mqtt::{Epoch, Message, MessageRef};
 use parking_lot::Mutex;
 use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
 
-use platform::Clock;
 use platform::disk::{Callback, Change, Disk, RecordWrite};
-
-/// Maximum number of messages in a batch. The shard does other work between two batches.
-const BATCH_MAX: usize = 256;
-/// Maximum size of a batch in bytes. The last message of a batch may exceed it.
-const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Maximum sleep time while a delayed message is waiting, because the system clock may be adjusted.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// Maximum time that later messages wait for the Raft log to commit an earlier batch.
-pub const LOG_LIMIT: Duration = Duration::from_secs(1);
 
 /// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
 pub struct DelayedStore {
@@ -43,22 +30,9 @@ pub struct DelayedStore {
     /// Number of messages that are on disk or being written.
     count: AtomicU64,
     /// Lower bound of the stored keys. Scans start here, to skip deleted records that the store has not purged yet.
-    first: Mutex<Key>,
+    pub(crate) first: Mutex<Key>,
     /// Notified when a message is due before all others.
-    is_sooner: Notify,
-}
-
-/// Messages that are due, and the keys to remove once they are published. Keys of unreadable records come last.
-#[derive(Default)]
-struct DueBatch {
-    keys: Vec<Key>,
-    messages: Vec<Message>,
-}
-
-impl DueBatch {
-    fn size_in_bytes(&self) -> usize {
-        size_of_val(&*self.keys) + self.messages.iter().map(|message| message.as_bytes().len()).sum::<usize>()
-    }
+    pub(crate) is_sooner: Notify,
 }
 
 impl DelayedStore {
@@ -109,8 +83,7 @@ impl DelayedStore {
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
         let delayed = Arc::clone(self);
-        // Sync to disk first: a merge of Raft histories may discard the message's backup copy, which must then be resent.
-        let needs_sync = self.has_copies && message.qos > QoS::AtMostOnce;
+        let needs_sync = self.has_copies && needs_sync(message.qos);
         let (on_synced, on_written) = if needs_sync { (Some(then), None) } else { (None, Some(then)) };
         let done = Box::new(move || {
             delayed.update_earliest_key(key);
@@ -191,59 +164,57 @@ impl DelayedStore {
         self.disk.write(RecordWrite { space: self.space.clone(), change, done: then });
     }
 
-    /// Waits until the first message may be due.
-    async fn wait_until_due(&self) {
-        loop {
-            let due = due_time(*self.first.lock());
-            let left = Duration::from_millis(due.0.saturating_sub(Clock::epoch().0));
-            if left.is_zero() {
-                return;
-            }
-            // Sleep without a limit while no message is stored, because clock changes do not matter then.
-            let sleep = if due.0 == u64::MAX { Duration::MAX } else { left.min(SLEEP_MAX) };
-            let _ = tokio::time::timeout(sleep, self.is_sooner.notified()).await;
+    /// Stores messages regardless of the limit.
+    pub(crate) async fn restore(&self, messages: Vec<(Key, Message)>) -> Option<()> {
+        self.count.fetch_add(messages.len() as u64, Ordering::Relaxed);
+        for (key, message) in &messages {
+            self.write_change(Change::Put { key: key.to_be_bytes().into(), value: message.as_bytes().into() }, None);
         }
+        self.wait_for_pending_writes().await?;
+        messages.iter().for_each(|(key, _)| self.update_earliest_key(*key));
+        Some(())
+    }
+
+    pub(crate) async fn wait_for_pending_writes(&self) -> Option<()> {
+        let (done, written) = oneshot::channel();
+        self.disk.when_written(Box::new(move || _ = done.send(())));
+        written.await.ok()
+    }
+
+    /// Reads on another thread: a slow disk must not block the control thread, which serves the links to the peers.
+    pub(crate) async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce(&DelayedStore) -> Result<T, StoreError> + Send + 'static,
+    ) -> Option<T> {
+        let delayed = Arc::clone(self);
+        let result = tokio::task::spawn_blocking(move || read(&delayed)).await.ok()?;
+        result.inspect_err(|error| tracing::error!(%error, "delayed messages cannot be read, trying again")).ok()
+    }
+
+    pub(crate) fn missing_keys(&self, keys: Vec<Key>) -> Result<Vec<Key>, StoreError> {
+        keys.into_iter().filter_map(|key| self.contains_key(key).map(|has| (!has).then_some(key)).transpose()).collect()
     }
 
     /// Reads the messages that are due, in their order.
-    fn take_due(&self, now: Epoch) -> Result<DueBatch, StoreError> {
+    pub(crate) fn take_due(&self, now: Epoch) -> Result<DueBatch, StoreError> {
         // Reset the lower bound of the keys. Records that are stored during the scan lower it again.
         let from = std::mem::replace(&mut *self.first.lock(), Key::MAX);
-        let mut batch = DueBatch::default();
-        let next = self.read_due(from, now, &mut batch);
-        let first = *next.as_ref().unwrap_or(&from);
-        let mut present = self.first.lock();
-        *present = first.min(*present);
-        next.map(|_| batch)
+        let read = self.read_due(from, now);
+        let mut first = self.first.lock();
+        *first = read.as_ref().map_or(from, |(_, next)| *next).min(*first);
+        read.map(|(batch, _)| batch)
     }
 
-    /// Reads the records that are due into `batch`, starting at `from`. Returns the key of the first record that was not
-    /// read.
-    fn read_due(&self, from: Key, now: Epoch, batch: &mut DueBatch) -> Result<Key, StoreError> {
-        let mut bytes = 0;
-        for record in self.store.scan_from(&self.space, &from.to_be_bytes())? {
-            let (key, value) = record?;
-            let key = Key::from_be_bytes((*key).try_into().expect("every key of this space was made by `write`"));
-            if due_time(key) > now || batch.keys.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
-                return Ok(key);
-            }
-            bytes += value.len();
-            match Message::from_bytes(&value) {
-                Ok(message) => {
-                    batch.keys.insert(batch.messages.len(), key);
-                    batch.messages.push(message);
-                }
-                Err(_) => {
-                    tracing::error!(key, "a delayed message cannot be read and is left out");
-                    batch.keys.push(key);
-                }
-            }
-        }
-        Ok(Key::MAX)
+    pub(crate) fn read_due(&self, from: Key, now: Epoch) -> Result<(DueBatch, Key), StoreError> {
+        let decode =
+            |key: &[u8]| Key::from_be_bytes(key.try_into().expect("every key of this space was made by `write`"));
+        let from = from.to_be_bytes();
+        let records = self.store.scan_from(&self.space, &from)?;
+        DueBatch::read(records.map(|record| record.map(|(key, value)| (decode(&key), value))), now)
     }
 
     /// Removes the records of a batch, and waits until the removal is on disk. Until then a scan would read them again.
-    async fn remove(&self, keys: &[Key]) {
+    pub(crate) async fn remove(&self, keys: &[Key]) {
         let (done, removed) = oneshot::channel();
         let mut then: Option<Callback> = Some(Box::new(move || {
             let _ = done.send(());
@@ -259,7 +230,7 @@ impl DelayedStore {
 
 #[cfg(test)]
 mod tests {
-    use mqtt::Properties;
+    use mqtt::{Properties, QoS};
 
     use super::*;
 

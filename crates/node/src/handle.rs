@@ -22,11 +22,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::Settings;
+use control::lifecycle::LifecyclePhase;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::alarms::problems::ActiveProblems;
-use crate::availability::LifecyclePhase;
 use crate::control::message::{ControlCommand, ControlHandle};
 use crate::control::{Control, Dialer};
 use crate::drop_alarms::NodeDrops;
@@ -44,7 +44,6 @@ pub use gateway::GatewayClient;
 pub use metrics::NodeMetrics;
 pub use publish::{Busy, PublishReceipt, Publisher};
 pub use records::Records;
-pub use replica::HandOver;
 
 /// Handle of a running node, usable from any thread.
 pub struct Node {
@@ -120,11 +119,7 @@ impl Node {
     }
 
     pub fn phase(&self) -> LifecyclePhase {
-        self.shared.service.read().phase
-    }
-
-    pub fn set_phase(&self, phase: LifecyclePhase) {
-        self.shared.service.write().phase = phase;
+        self.shared.service.read().phase()
     }
 
     pub async fn uptime(&self) -> Duration {
@@ -208,7 +203,11 @@ impl Node {
 
     /// Returns the next shard in round-robin order. Shard 0 comes last, because it also drives the replica.
     fn next_shard(&self) -> &ShardHandle {
-        &self.shards[(self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()]
+        &self.shards[self.next_shard_index()]
+    }
+
+    fn next_shard_index(&self) -> usize {
+        (self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()
     }
 
     fn home_shard(&self, client: &str) -> &ShardHandle {

@@ -3,7 +3,6 @@
 pub mod acl_file;
 pub mod alarms;
 pub mod atomic_file;
-mod availability;
 pub mod control;
 pub mod delayed;
 pub mod doctor;
@@ -11,7 +10,6 @@ mod downtime;
 mod drop_alarms;
 mod events;
 mod expiry;
-pub mod hand_over;
 mod handle;
 pub mod listener;
 pub mod listeners;
@@ -30,15 +28,14 @@ pub mod settings;
 pub mod shard;
 pub mod status;
 
-pub use availability::{Availability, LifecyclePhase};
+pub use ::control::lifecycle::{Availability, LifecyclePhase};
 pub use broker::{RemainingClientCounts, SessionMoveCounts};
 pub use control::message::{ClusterMetrics, RouteOwner};
 pub use drop_alarms::{DropReasonStats, NodeDrops};
 pub use events::NodeEvent;
 pub use handle::observe::{ObserverHandle, Subscriber};
 pub use handle::{
-    AlarmHandle, Busy, GatewayClient, HandOver, Node, NodeMetrics, PublishReceipt, Publisher, Records,
-    SinkBuffersHandle,
+    AlarmHandle, Busy, GatewayClient, Node, NodeMetrics, PublishReceipt, Publisher, Records, SinkBuffersHandle,
 };
 pub use reconfigure::PreparedSettings;
 pub use records::{RecordKind, RecordMap, RecordSnapshot, RecordStore, RecordWrite};

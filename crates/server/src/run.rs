@@ -18,7 +18,6 @@ mod takeover;
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use broker::routing::routes::Destination;
 use broker::{ShardConfig, StoredSession};
@@ -26,17 +25,19 @@ use tokio::sync::oneshot;
 use tokio::task::{self, spawn_local};
 
 use crate::stop;
+use ::control::lifecycle::{self, StartSettings, StartStep};
 use auth::Authorizer;
 use config::Settings;
 use discovery::{DiscoveryHandle, DiscoveryTask};
 use gateways::Gateways;
 use integration::Integration;
 use net::tls;
+use node::Node;
 use node::control;
 use node::ready::{StartError, StartupReporter};
 use node::replica::ReplicaHost;
 use node::shard::{ShardHandle, SharedNodeState, UnstartedShard};
-use node::{LifecyclePhase, Node};
+use node::status::ClusterStatus;
 use observe::metrics::{Kind, Metric, Metrics, Values};
 use platform::disk::DiskThread;
 use prepare::PreparedNode;
@@ -45,9 +46,6 @@ use takeover::TakenMessages;
 pub use examine::{StartCheckResults, check_start_files};
 pub use import::{RecordCounts, import, import_with_sessions};
 use node::settings::broker_settings;
-
-/// Maximum time that clients wait at a start for members that do not answer.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
@@ -69,22 +67,15 @@ pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError>
 async fn serve(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
     let mut stop_signal = std::pin::pin!(stop::wait_for_signal());
     let hangup = stop::reload_signal();
-    let mut prepared = PreparedNode::new(&settings).await?;
-    let stored_sessions = std::mem::take(&mut prepared.stored_sessions);
-    let first_wait = prepared.first_wait;
-    let (mut node, first_round) = RunningNode::start(prepared, &settings)?;
+    let (mut node, pending) = RunningNode::start(PreparedNode::new(&settings).await?, &settings)?;
     own_data::mark_as_used(&settings.node.data_dir).map_err(StartError)?;
-    let prepared = tokio::select! {
-        () = &mut stop_signal => None,
-        prepared = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => Some(prepared),
-    };
-    if let Some(Ok(has_all_crls)) = prepared {
-        node.admit_clients(&settings, &ready, has_all_crls).await;
+    let opened = node.open(&settings, pending, &ready, &mut stop_signal).await;
+    if opened == Ok(true) {
         hangup.into_iter().for_each(|signal| node.admin.reload_on_sighup(signal));
         stop_signal.await;
     }
     node.stop().await;
-    prepared.transpose().map(drop)
+    opened.map(drop)
 }
 
 /// A node whose threads and tasks run.
@@ -119,12 +110,17 @@ impl StoppableTask {
     }
 }
 
-/// Signals the end of the first round of discovery; `None` without automatic discovery.
-type FirstDiscoveryRound = Option<oneshot::Receiver<()>>;
+/// The inputs of the steps that follow the start of the threads.
+struct PendingStart {
+    may_replace_member: bool,
+    /// Signals the end of the first round of discovery; `None` without automatic discovery.
+    first_round: Option<oneshot::Receiver<()>>,
+    stored_sessions: Vec<StoredSession>,
+}
 
 impl RunningNode {
     /// Starts all threads and tasks. Clients cannot connect yet.
-    fn start(prepared: PreparedNode, settings: &Settings) -> Result<(RunningNode, FirstDiscoveryRound), StartError> {
+    fn start(prepared: PreparedNode, settings: &Settings) -> Result<(RunningNode, PendingStart), StartError> {
         let PreparedNode { name, peers, registration, listeners, store, disk, .. } = prepared;
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
@@ -177,65 +173,71 @@ impl RunningNode {
             taken_messages,
             background,
         };
-        Ok((node, first_round))
+        let PreparedNode { may_replace_member, stored_sessions, .. } = prepared;
+        Ok((node, PendingStart { may_replace_member, first_round, stored_sessions }))
     }
 
-    /// Waits for the data without which clients must not connect. Returns `true` if every revocation list could be fetched.
-    async fn prepare_for_clients(
-        &self,
+    /// Runs the steps of [`lifecycle::start`]. Returns true if the node serves.
+    async fn open(
+        &mut self,
         settings: &Settings,
-        first_wait: Duration,
-        first_round: FirstDiscoveryRound,
-        stored_sessions: Vec<StoredSession>,
+        mut pending: PendingStart,
+        ready: &StartupReporter,
+        stop_signal: impl Future<Output = ()>,
     ) -> Result<bool, StartError> {
-        let began = Instant::now();
-        self.integration.exhook.load().await;
-        if !first_wait.is_zero() {
-            tracing::info!(time = ?first_wait, "the node is new: clients wait in case a cluster knows its name");
-            tokio::time::sleep(first_wait).await;
-        }
-        // Joining a cluster disconnects all clients, so none are accepted until the first round of discovery has ended.
-        if let Some(first_round) = first_round {
-            let limit = settings.cluster.join_wait;
-            if tokio::time::timeout(limit, first_round).await.is_err() {
-                tracing::warn!(
-                    limit_ms = limit.as_millis(),
-                    "discovery takes longer than cluster.join_wait: clients are let in before it ends"
-                );
+        let waits =
+            StartSettings { join_wait: settings.cluster.join_wait, may_replace_member: pending.may_replace_member };
+        let (node, mut has_all_crls, mut status) = (self.node.clone(), false, ClusterStatus::default());
+        let run = async |step| {
+            match step {
+                StartStep::LoadHooks => self.integration.exhook.load().await,
+                StartStep::AwaitDiscovery => {
+                    if let Some(first_round) = pending.first_round.take() {
+                        let _ = first_round.await;
+                    }
+                }
+                StartStep::StartRules => {
+                    self.admin.apply_rules().await;
+                    self.integration.bridges.start().await;
+                }
+                StartStep::RestoreSessions => node.restore_sessions(std::mem::take(&mut pending.stored_sessions)).await,
+                StartStep::ApplyAcl => node.apply_acl_file().await,
+                StartStep::CatchUpFeatures => {
+                    self.taken_messages.iter().for_each(|taken| taken.drop_if_taken_twice(&node));
+                    self.admin.catch_up_with_files().await?;
+                    self.admin.catch_up_with_settings().await;
+                    self.admin.catch_up_with_rules().await;
+                    self.integration.delivery.resume();
+                    self.admin.create_configured_users().await;
+                    // Without its revocation lists a listener refuses valid clients.
+                    has_all_crls = node.fetch_crls(settings.revocation).await;
+                }
+                StartStep::OpenListeners => {
+                    if self.admin.resume_evacuation().await {
+                        ready.warn("The node is evacuated, and refuses clients until `emqx_ctl rebalance stop`.");
+                    }
+                    self.admin
+                        .security_warnings()
+                        .await
+                        .iter()
+                        .for_each(|line| ready.warn(&format!("WARNING: {line}")));
+                    status = node.cluster_status().await;
+                    self.background.extend(node.start_serving(ready, has_all_crls).await);
+                    self.admin.create_configured_applications();
+                }
+                StartStep::Announce => {
+                    self.gateways.apply().await;
+                    self.background.push(spawn_local(self.gateways.clone().follow_listener_changes()));
+                    announce::log_started(settings, node.listeners(), &status);
+                    ready.report_ready();
+                    tracing::info!(shards = node.shard_count(), "the node serves");
+                    // Release the program's code pages from memory: most of the code has run only for the start.
+                    platform::host::release_code_pages();
+                }
             }
-        }
-        self.admin.apply_rules().await;
-        self.integration.bridges.start().await;
-        self.node.restore_sessions(stored_sessions).await;
-        self.node.catch_up_with_peers(began + CONNECT_LIMIT.min(settings.cluster.join_wait)).await;
-        self.node.wait_for_replica().await;
-        self.taken_messages.iter().for_each(|taken| taken.drop_if_taken_twice(&self.node));
-        self.admin.catch_up_with_files().await?;
-        self.admin.catch_up_with_settings().await;
-        self.admin.catch_up_with_rules().await;
-        self.integration.delivery.resume();
-        self.admin.create_configured_users().await;
-        // Without its revocation lists a listener refuses valid clients.
-        Ok(self.node.fetch_crls(settings.revocation).await)
-    }
-
-    /// Opens the listeners, starts the remaining tasks and the gateways, and reports that the node is ready.
-    async fn admit_clients(&mut self, settings: &Settings, ready: &StartupReporter, has_all_crls: bool) {
-        if self.admin.resume_evacuation().await {
-            ready.warn("The node is evacuated, and refuses clients until `emqx_ctl rebalance stop`.");
-        }
-        self.admin.security_warnings().await.iter().for_each(|line| ready.warn(&format!("WARNING: {line}")));
-        let status = self.node.cluster_status().await;
-        self.background.extend(self.node.start_serving(ready, has_all_crls).await);
-        self.admin.create_configured_applications();
-        self.node.set_phase(LifecyclePhase::Running);
-        self.gateways.apply().await;
-        self.background.push(spawn_local(self.gateways.clone().follow_listener_changes()));
-        announce::log_started(settings, self.node.listeners(), &status);
-        ready.report_ready();
-        tracing::info!(shards = self.node.shard_count(), "the node serves");
-        // Release the program's code pages from memory: most of the code has run only for the start.
-        platform::host::release_code_pages();
+            Ok(())
+        };
+        lifecycle::start(&*node, waits, stop_signal, run).await
     }
 }
 

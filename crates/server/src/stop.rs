@@ -3,11 +3,10 @@
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
+use control::lifecycle::LAST_STEPS;
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Time limit for the last steps of a stop, after the handover of clients. It also applies if the stop never begins.
-pub const LAST_STEPS: Duration = Duration::from_secs(9);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// The current step of the start or the stop.

@@ -1,11 +1,15 @@
 //! The surroundings of the control machine. Implements [`control::Driver`].
 
+use std::rc::Rc;
+
 use broker::retained::Retained;
 use broker::routing::routes::Change;
 use cluster::{MapId, NodeId, NodeName, Now, Records, Stamp};
 use control::wire_ids::RETAINED;
 use control::{Effect, HandoffStatus, RouteVersions};
 
+use crate::life::Life;
+use crate::memory::MemoryGauge;
 use crate::retained::RetainedStore;
 use crate::shard_io::ShardMessage;
 use crate::world::{Call, World};
@@ -21,7 +25,9 @@ pub struct ControlIo {
     published: u64,
     /// The version that each shard uses.
     pub seen: Vec<u64>,
-    pub is_stopping: bool,
+    pub life: Rc<Life>,
+    pub memory: Rc<MemoryGauge>,
+    is_closed: bool,
     /// Effects that the world has not executed yet.
     pub effects: Vec<Call>,
     /// The bytes that the machine has written to each link in this turn.
@@ -31,6 +37,10 @@ pub struct ControlIo {
 impl ControlIo {
     pub fn new(shards: usize, now: Now) -> ControlIo {
         ControlIo { store: RetainedStore { now, ..Default::default() }, seen: vec![0; shards], ..Default::default() }
+    }
+
+    pub fn accepts_offer(&self, bytes: u64) -> bool {
+        self.memory.budget().accepts_offer(bytes) && self.life.service.borrow().is_serving() && !self.is_closed
     }
 
     fn defer(&mut self, effect: impl FnOnce(&mut World, usize) + 'static) {
@@ -66,7 +76,7 @@ impl control::Driver for ControlIo {
     }
 
     fn handoff_status(&self) -> HandoffStatus {
-        if self.is_stopping { HandoffStatus::Stopping } else { HandoffStatus::Recipient }
+        self.life.service.borrow().handoff_status(self.accepts_offer(0))
     }
 
     fn is_preceded_by_old_node(&self, _: impl Fn(&NodeName) -> bool) -> bool {
@@ -113,8 +123,10 @@ impl control::Driver for ControlIo {
             Effect::SessionArrives => self.defer(|world, host| {
                 world.hosts[host].process.iter().for_each(|process| process.memory.arrival_at.set(Some(world.now)));
             }),
-            // Simulated shards read these states from the machine.
-            Effect::HasPeers(_) | Effect::RefuseClients | Effect::AdmitClients { .. } => {}
+            Effect::RefuseClients => self.is_closed = true,
+            Effect::AdmitClients { .. } => self.is_closed = false,
+            // Simulated shards read this from the machine.
+            Effect::HasPeers(_) => {}
             // Features and discovery are not simulated.
             Effect::WantsSys(_) | Effect::PeerFailed(..) | Effect::ApiRequest(..) | Effect::Discover => {}
         }

@@ -19,6 +19,7 @@ pub mod flow;
 pub mod journal;
 pub mod journals;
 pub mod lanes;
+pub mod life;
 pub mod memory;
 pub mod network;
 pub mod process;

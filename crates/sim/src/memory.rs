@@ -34,7 +34,6 @@ pub struct MemoryGauge {
     /// The time at which the last piece of a large session has arrived.
     pub arrival_at: Cell<Option<u64>>,
     pub(crate) is_monitored: Cell<bool>,
-    pub(crate) has_served: Cell<bool>,
     pub(crate) peak_ends_at: Cell<Option<u64>>,
     /// The time of the monitor's next check, and its signal.
     pub(crate) check: RefCell<Option<(u64, Reply<()>)>>,

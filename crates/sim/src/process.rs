@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use broker::access::AllowAll;
 use broker::replica::Replicas;
 use broker::routing::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
 use cluster::{Identity, NodeName, Now, Origin, Records, Setup, Stamp};
+use control::lifecycle::{StopOutcome, StopSettings};
 use control::wire_ids::{ACCESS, RETAINED, TABLES};
 use control::{Control, node_key};
 use rand::RngExt;
@@ -16,6 +18,7 @@ use rand::rngs::StdRng;
 use crate::control_io::ControlIo;
 use crate::delayed::DelayedStore;
 use crate::journals::{DiskSpace, Journals};
+use crate::life::Life;
 use crate::memory::{Memory, MemoryGauge};
 use crate::replicated::{Replicated, Replication};
 use crate::retained::DiskRecord;
@@ -54,6 +57,9 @@ pub struct Host {
     /// The number of the host's boot.
     pub boot: u64,
     pub process: Option<Process>,
+    pub stop: StopSettings,
+    /// The texts of the last orderly stop for the operator.
+    pub last_stop: Option<StopOutcome>,
     /// Number of the current or last run of the node.
     pub run: u64,
     /// The process is suspended until then.
@@ -80,6 +86,12 @@ impl Host {
             backlog_limit: None,
             boot: 1,
             process: None,
+            stop: StopSettings {
+                timeout: Duration::from_secs(30),
+                health_check_wait: Duration::ZERO,
+                will_delay: Duration::from_secs(10),
+            },
+            last_stop: None,
             run: 0,
             paused_until: 0,
             skew,
@@ -160,7 +172,7 @@ impl Process {
         });
         let mut workers: Vec<_> = workers.collect();
         let replicated = replication.map(|settings| {
-            let replicated = Replicated::new(settings, &mut disk.journals, shards, now, rng);
+            let replicated = Replicated::new(settings, &mut disk.journals, shards, rng);
             for worker in workers.iter_mut().filter(|_| settings.buffer_bytes_max.is_some()) {
                 let buffer = replicated.sink_task.as_ref().map(|task| task.buffer.clone());
                 worker.io.rule = Some(Rule::new(buffer, rng.random()));
@@ -170,6 +182,9 @@ impl Process {
         });
         let memory = Rc::new(MemoryGauge { started_at: now.at, ..MemoryGauge::default() });
         workers.iter_mut().for_each(|worker| worker.io.memory = memory.clone());
+        let life =
+            Rc::new(Life { shards, replicates: replication.is_some_and(Replication::is_quorum), ..Life::default() });
+        (control.driver_mut().life, control.driver_mut().memory) = (life.clone(), memory.clone());
         Self {
             run: *run,
             control,
@@ -177,7 +192,7 @@ impl Process {
             workers,
             replicated,
             memory,
-            tasks: Default::default(),
+            tasks: crate::world::Tasks::new(life),
             wake: None,
         }
     }

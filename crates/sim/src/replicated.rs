@@ -1,17 +1,16 @@
-//! The parts of a node that work with the Raft log: its replica, the consumer of a buffer, and the tasks of delayed messages.
+//! The parts of a node that work with the Raft log: its replica, and the consumer of a buffer.
 
 use std::time::Duration;
 
 use broker::replica::{DivisionJob, DivisionStage, Replicas, ReplicasOutput, SeatTurn, SessionGroup, Sessions};
 use broker::{Selection, SessionDurability, Settings};
-use cluster::{NodeId, Now};
+use cluster::NodeId;
 use consensus::{Bytes, JournalRead, Rack};
 use control::Reply;
 use control::replica::{ReplicaDriver, ReplicaMessage, ReplicaSettings};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use crate::delayed::DelayedTasks;
 use crate::journals::Journals;
 use crate::rule::Rule;
 use crate::sink_task::SinkTask;
@@ -135,38 +134,11 @@ pub struct Replicated {
     pub wipes: u64,
     /// The last stage of the division that the world has reported.
     pub stage: DivisionStage,
-    pub started_at: u64,
-    /// The node has opened its listeners.
-    pub is_open: bool,
-    pub stop: Option<Stop>,
     pub sink_task: Option<SinkTask>,
-    pub delayed: DelayedTasks,
-}
-
-/// The progress of an orderly stop.
-#[derive(Clone, Copy, Debug)]
-pub struct Stop {
-    pub step: StopStep,
-    /// The beginning of the step.
-    pub since: u64,
-    /// The node leaves its cluster, and its process goes on.
-    pub is_leave: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopStep {
-    HandOverClients,
-    HandOverVote,
 }
 
 impl Replicated {
-    pub fn new(
-        settings: Replication,
-        journals: &mut Journals,
-        shards: usize,
-        now: Now,
-        rng: &mut StdRng,
-    ) -> Replicated {
+    pub fn new(settings: Replication, journals: &mut Journals, shards: usize, rng: &mut StdRng) -> Replicated {
         let seed = rng.random();
         let recovery = journals.recover(shards, seed);
         let buffer_bytes_max = settings.buffer_bytes_max.filter(|_| settings.is_quorum());
@@ -184,11 +156,7 @@ impl Replicated {
             division: None,
             wipes: 0,
             stage: DivisionStage::Undivided,
-            started_at: now.at,
-            is_open: false,
-            stop: None,
             sink_task: buffer_bytes_max.map(|bytes_max| SinkTask::new(bytes_max, seed)),
-            delayed: DelayedTasks::new(now.at),
         }
     }
 
@@ -229,8 +197,7 @@ impl Replicated {
     }
 
     pub fn wake_at(&self) -> Option<u64> {
-        let delayed = self.replicas().map(|_| self.delayed.wake_at);
-        let on_shard = self.driver.wake_at.into_iter().chain(delayed).filter(|_| self.turn.is_none());
+        let on_shard = self.driver.wake_at.into_iter().filter(|_| self.turn.is_none());
         on_shard.chain(self.sink_task.as_ref().and_then(|task| task.wake_at)).min()
     }
 }

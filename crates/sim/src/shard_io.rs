@@ -172,7 +172,7 @@ impl NodeEffects for ShardEffects<'_> {
     }
 
     fn accepts_offer(&self, bytes: u64) -> bool {
-        self.io.memory.budget().accepts_offer(bytes)
+        self.control.driver().accepts_offer(bytes)
     }
 }
 

@@ -207,10 +207,7 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
 async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     let former = node.cluster_id().await;
-    let hand_over = node.hand_over_replicas().await;
-    let outcome = if hand_over.is_some() { Some(node.change_membership(Command::Leave).await) } else { None };
-    drop(hand_over);
-    match outcome {
+    match node.leave_cluster().await {
         None => {
             let text = "the other nodes have not taken over the replicated sessions yet: see `emqx_ctl durable status`, and try again";
             Err(Refusal::new(Code::Unknown, "busy", text))

@@ -17,7 +17,6 @@ use super::data::NodeData;
 use super::dial::Dialer;
 use super::links::Links;
 use super::message::ControlMessage;
-use crate::availability::LifecyclePhase;
 use crate::events::NodeEvent;
 use crate::replica::ReplicaMessage;
 use crate::shard::SharedNodeState;
@@ -86,12 +85,8 @@ impl control::Driver for ControlIo {
     }
 
     fn handoff_status(&self) -> HandoffStatus {
-        let phase = self.shared.service.read().phase;
-        match phase {
-            LifecyclePhase::Stopping => HandoffStatus::Stopping,
-            _ if self.shared.accepts_offered_session(0) => HandoffStatus::Recipient,
-            _ => HandoffStatus::NotNow,
-        }
+        let has_capacity = self.shared.accepts_offered_session(0);
+        self.shared.service.read().handoff_status(has_capacity)
     }
 
     fn is_preceded_by_old_node(&self, is_wanted: impl Fn(&NodeName) -> bool) -> bool {

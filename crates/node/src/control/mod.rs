@@ -83,9 +83,6 @@ pub struct ControlParts {
     pub discovery: Arc<DiscoveryHandle>,
 }
 
-/// Time for the links to send the last messages before the thread ends.
-const FAREWELL: Duration = Duration::from_millis(100);
-
 /// The control thread's state.
 pub struct Control {
     machine: control::Control<ControlIo>,
@@ -177,7 +174,7 @@ impl Control {
         }
         self.machine.input(Node::stop);
         self.data().release_retained_lock();
-        tokio::time::sleep(FAREWELL).await;
+        tokio::time::sleep(control::lifecycle::FAREWELL).await;
     }
 
     fn handle(&mut self, message: ControlMessage) {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use control::lifecycle::LifecyclePhase;
 use mqtt::Reason;
 use net::pipe::ClientEnd;
 use net::tls::identity::Credential;
@@ -12,7 +13,6 @@ use platform::Clock;
 use tokio::sync::oneshot;
 
 use super::Node;
-use crate::availability::LifecyclePhase;
 use crate::control::message::RecordCommand;
 use crate::listener::Listener;
 use crate::registrations::{NEW_INSTALLATION, Registrations};

@@ -1,21 +1,23 @@
-//! The steps of a start and a stop that involve the threads of the node. The crate `server` sets their order.
+//! The steps of a start and a stop that involve the threads of the node. [`control::lifecycle`] sets their order.
 
+use std::ops::DerefMut;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use broker::StoredSession;
-use tokio::task::{JoinHandle, spawn_local};
+use control::lifecycle::{LifecycleDriver, NodeFacts, ServiceState, StopSettings};
+use control::shard_task::{AskShards, ShardTask};
+use control::{CatchUpProgress, PeerHandoffStatus, delayed};
+use tokio::task::{JoinHandle, spawn_blocking, spawn_local};
 
 use super::Node;
-use crate::control::message::{CatchUpProgress, ControlCommand};
+use crate::control::message::ControlCommand;
 use crate::listeners::crl;
 use crate::ready::StartupReporter;
+use crate::replica::is_replication_enabled;
 use crate::settings::broker_settings;
 use crate::shard::message::{ShardCommand, ShardMessage, home_shard_index, send_to_all_shards};
-use crate::{delayed, downtime, drop_alarms, expiry, reclaim};
-
-/// Maximum time that clients wait at a start for the tables of the members that answer.
-const COPY_LIMIT: Duration = Duration::from_secs(30);
+use crate::{downtime, drop_alarms, expiry, reclaim};
 
 impl Node {
     /// Starts the tasks that remove expired records, and that watch the memory, the dropped messages and the edited ACL file.
@@ -28,28 +30,6 @@ impl Node {
             spawn_local(async move { control::memory::monitor_memory(&*node).await }),
             spawn_local(drop_alarms::run_drop_alarms(drops.clone(), shards.clone(), control.clone())),
         ]
-    }
-
-    /// Waits for the routes and the client ids of the other nodes. Without them a client would not find its session, and an acknowledged
-    /// message would miss its subscribers. An ACL file that was edited there is in force afterwards.
-    pub async fn catch_up_with_peers(&self, connect_until: Instant) {
-        self.wait_for_tables_of_peers(connect_until).await;
-        self.apply_acl_file().await;
-    }
-
-    async fn wait_for_tables_of_peers(&self, connect_until: Instant) {
-        let began = Instant::now();
-        loop {
-            match self.control.ask(ControlCommand::CatchUp).await {
-                Ok(CatchUpProgress::Connecting) if Instant::now() < connect_until => {}
-                Ok(CatchUpProgress::Copying) if began.elapsed() < COPY_LIMIT => {}
-                Ok(CatchUpProgress::Copying) => {
-                    return tracing::warn!("the routes of a member are still missing: clients are let in without them");
-                }
-                _ => return,
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
     }
 
     /// Gives the sessions of the last run to their shards, and waits until they are in the new session logs.
@@ -101,34 +81,18 @@ impl Node {
             tasks.push(spawn_local(downtime::record_last_run(self.settings().node.data_dir.clone())));
         }
         listeners.open(shards, ready).await;
-        let copies = delayed::copies::DelayedCopySynchronizer {
-            delayed: shared.delayed.clone(),
-            shard: shards[0].clone(),
-            clock: shared.clock.clone(),
-        };
+        let node = self.clone();
         tasks.extend([
             spawn_local(listeners.clone().run_background_tasks(shards.clone(), control.clone())),
-            spawn_local(delayed::scheduler::run(self.clone())),
-            spawn_local(copies.run(self.live_settings())),
+            spawn_local(delayed::publish_when_due(self.clone(), self.next_shard_index())),
+            spawn_local(async move { delayed::sync_copies(&*node).await }),
             spawn_local(reclaim::run(shared.memory.clone(), control.clone())),
         ]);
         tasks
     }
 
-    /// Closes the listeners, tells all clients that the node stops, and waits up to `limit` for their output to be flushed.
-    pub async fn drain(&self, limit: Duration) {
-        self.listeners.begin_stop();
-        for shard in &self.shards {
-            let _ = shard.ask(ShardCommand::Drain).await;
-        }
-        let all_are_flushed = async {
-            while self.ask_all(ShardCommand::Unflushed).await.iter().any(|count| *count > 0) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        if tokio::time::timeout(limit, all_are_flushed).await.is_err() {
-            tracing::warn!("some clients did not take their last bytes and are cut off");
-        }
+    /// Closes the last sockets of the listeners, and reports the messages that the stop drops.
+    pub async fn abandon_output(&self) {
         self.listeners.close_quic_connections().await;
         self.listeners.remove_socket_files();
         drop_alarms::report_shutdown_drops(&self.drops, &self.shards, &self.control).await;
@@ -137,5 +101,77 @@ impl Node {
     /// Tells the shard threads to end.
     pub fn stop_shards(&self) {
         send_to_all_shards(&self.shards, || ShardMessage::Stop);
+    }
+}
+
+impl AskShards for Node {
+    fn shard_count(&self) -> usize {
+        self.shards.len()
+    }
+
+    fn send_task(&self, shard: usize, task: ShardTask) {
+        self.shards[shard].tell(match task {
+            ShardTask::Query(query) => ShardMessage::Query(Box::new(|view| query(view.shard))),
+            task => ShardCommand::Task(task).into(),
+        });
+    }
+}
+
+impl LifecycleDriver for Node {
+    fn service(&self) -> impl DerefMut<Target = ServiceState> {
+        self.shared.service.write()
+    }
+
+    async fn facts(&self) -> NodeFacts {
+        let settings = self.settings();
+        NodeFacts {
+            stop: StopSettings {
+                timeout: settings.node.stop_timeout,
+                health_check_wait: settings.node.stop_wait_health_check,
+                will_delay: settings.node.stop_will_delay,
+            },
+            replicates: is_replication_enabled(&settings),
+            is_divided: self.is_divided(),
+            has_peers: self.has_peers(),
+            has_delayed_copies: self.has_delayed_copies(),
+            delayed_count: self.delayed_count(),
+        }
+    }
+
+    /// The files are read on another thread, so that peer links stay alive.
+    async fn will_replicate(&self) -> bool {
+        let root = self.settings().root.clone();
+        let read = move || {
+            config::load(&root, &config::Environment::from_process()).is_ok_and(|next| is_replication_enabled(&next))
+        };
+        spawn_blocking(read).await.unwrap_or(false)
+    }
+
+    async fn catch_up_progress(&self) -> CatchUpProgress {
+        self.control.ask(ControlCommand::CatchUp).await.unwrap_or(CatchUpProgress::Done)
+    }
+
+    async fn handoff_statuses(&self) -> Vec<PeerHandoffStatus> {
+        if !self.settings().broker.enable_session_registry {
+            return Vec::new();
+        }
+        self.ask_control(ControlCommand::HandoffStatuses).await
+    }
+
+    async fn has_queued_handoffs(&self) -> bool {
+        self.ask_control(ControlCommand::HasQueuedHandoffs).await
+    }
+
+    async fn close_listeners(&self) {
+        self.listeners.begin_stop();
+        self.ask_all(ShardCommand::UnlistenAll).await;
+    }
+
+    async fn drain_shard(&self, shard: usize) {
+        let _ = self.shards[shard].ask(ShardCommand::Drain).await;
+    }
+
+    async fn has_unflushed_output(&self) -> bool {
+        self.ask_all(ShardCommand::Unflushed).await.iter().any(|count| *count > 0)
     }
 }

@@ -1,15 +1,18 @@
 //! The retained and the delayed messages.
 
 use config::Settings;
-use mqtt::Message;
+use control::delayed::{DelayedDriver, DueBatch};
+use mqtt::{Epoch, Message};
 use parking_lot::RwLockReadGuard;
+use platform::Clock;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use super::Node;
+use super::{Node, PublishReceipt, Publisher};
 use crate::control::message::RecordCommand;
-use crate::delayed::{Key, LOG_LIMIT, copies};
+use crate::delayed::Key;
 use crate::retained::RetainedStore;
+use crate::shard::message::{FullQueuePolicy, ShardCommand};
 
 impl Node {
     /// Locks the retained messages for reading. Shards that retain a message wait until the guard is dropped.
@@ -51,20 +54,78 @@ impl Node {
 
     /// Deletes a delayed message. Returns false if this node has none with that key.
     pub async fn delete_delayed(&self, key: Key) -> bool {
-        // Nothing may wait between the two removals, or the restore after a start could bring the message back from its copy.
-        let (delayed, is_divided) = (self.shared.delayed.clone(), copies::is_divided(&self.shards[0]).await);
-        let is_deleted = matches!(spawn_blocking(move || delayed.delete(key)).await, Ok(Ok(true)));
-        if is_deleted {
-            // The timeout is ignored: without a quorum, the copy of the message in the Raft log is removed later.
-            let removed = copies::remove_copies(&self.shards[0], vec![key], is_divided);
-            let _ = tokio::time::timeout(LOG_LIMIT, removed).await;
-        }
-        is_deleted
+        let delayed = self.shared.delayed.clone();
+        let delete = async move { matches!(spawn_blocking(move || delayed.delete(key)).await, Ok(Ok(true))) };
+        control::delayed::delete(self, key, delete).await
     }
 
     /// Applies the settings of delayed messages, when their module is loaded or unloaded.
     pub async fn configure_delayed(&self, settings: &Settings) {
         self.shared.delayed.set_limit(settings.modules.max_delayed_messages);
         self.configure_shards(settings).await;
+    }
+}
+
+impl DelayedDriver for Node {
+    type Receipt = PublishReceipt;
+
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        tokio::task::spawn_local(task);
+    }
+
+    async fn until_enabled(&self) {
+        let _ = self.live_settings().wait_for(|settings| settings.modules.delayed).await;
+    }
+
+    fn has_copies(&self) -> bool {
+        self.has_delayed_copies()
+    }
+
+    fn is_banned(&self, client: &str) -> bool {
+        self.shared.access_control.lists().is_client_id_banned(client, Clock::epoch().0 / 1_000)
+    }
+
+    async fn next_stamp(&self) -> broker::Stamp {
+        self.shared.clock.stamp()
+    }
+
+    fn first_key(&self) -> Key {
+        *self.shared.delayed.first.lock()
+    }
+
+    async fn until_earlier_key(&self) {
+        self.shared.delayed.is_sooner.notified().await;
+    }
+
+    async fn take_due(&self) -> Option<DueBatch> {
+        self.shared.delayed.read(|store| store.take_due(Clock::epoch())).await
+    }
+
+    async fn read_from(&self, first: Key) -> Option<(DueBatch, Key)> {
+        self.shared.delayed.wait_for_pending_writes().await?;
+        self.shared.delayed.read(move |store| store.read_due(first, Epoch(u64::MAX))).await
+    }
+
+    async fn missing_keys(&self, keys: Vec<Key>) -> Option<Vec<Key>> {
+        self.shared.delayed.wait_for_pending_writes().await?;
+        self.shared.delayed.read(|store| store.missing_keys(keys)).await
+    }
+
+    async fn restore(&self, messages: Vec<(Key, Message)>) -> Option<()> {
+        self.shared.delayed.restore(messages).await
+    }
+
+    async fn remove(&self, keys: Vec<Key>) {
+        self.shared.delayed.remove(&keys).await;
+    }
+
+    async fn publish(&self, shard: usize, messages: Vec<Message>) -> Option<PublishReceipt> {
+        let publisher = Publisher { shard: self.shards[shard].clone() };
+        let receipt = publisher.publish(messages, FullQueuePolicy::Accepted).await.ok()?;
+        publisher.shard.ask(ShardCommand::Barrier).await.ok().map(|()| receipt)
+    }
+
+    async fn is_confirmed(&self, receipt: PublishReceipt) -> bool {
+        receipt.confirmed().await
     }
 }

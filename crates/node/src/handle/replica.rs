@@ -1,29 +1,13 @@
-//! The replicated sessions: their status, and their hand-over to the other nodes before this node stops or leaves.
+//! The replicated sessions: their status, and the commands about them.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use config::Settings;
-use control::replica::{AskReplica, LeaveProgress, ReplicaMessage, Routes, is_replication_enabled};
-use tokio::time::{Instant, timeout_at};
+use control::lifecycle;
+use control::replica::{AskReplica, ReplicaMessage, Routes};
 
 use super::Node;
-use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
+use crate::shard::message::ShardCommand;
 use crate::status::StoredSessions;
-
-/// Time limit for the hand-over before a leave. In a divided cluster it is `MOVE_PATIENCE`, from the last progress on.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
-const MOVE_PATIENCE: Duration = Duration::from_secs(30);
-
-/// Keeps the replicas of a node away until it is dropped. A node that is still a member then takes its share again.
-pub struct HandOver(ShardHandle);
-
-impl Drop for HandOver {
-    fn drop(&mut self) {
-        let (reply, _) = futures_channel::oneshot::channel();
-        self.0.sender.send(ShardMessage::Replica(ReplicaMessage::SetLeaving(false, reply)));
-    }
-}
 
 impl Node {
     /// True if the replicated sessions are in twelve groups, of which this node may have only some.
@@ -83,87 +67,13 @@ impl Node {
         self.poll_replica_until_true(ReplicaMessage::IsReady).await;
     }
 
-    /// Tells the other replicas whether this node is about to stop.
-    pub async fn set_replica_stopping(&self, is_stopping: bool) {
-        self.ask_replica(|reply| ReplicaMessage::SetStopping(is_stopping, reply)).await;
+    /// Hands over the replicas, and leaves the cluster. Returns `None` if the hand-over takes too long.
+    pub async fn leave_cluster(&self) -> Option<cluster::Outcome> {
+        lifecycle::leave(self, self.change_membership(cluster::Command::Leave)).await
     }
 
-    /// Waits until no journal is left to import, and the other nodes have taken over the replicas of this one. Returns `None` if
-    /// that takes too long.
-    pub async fn hand_over_replicas(&self) -> Option<HandOver> {
-        let hand_over = HandOver(self.shards[0].clone());
-        let (mut last, mut since) = (LeaveProgress::default(), Instant::now());
-        loop {
-            let progress = self.ask_replica(|reply| ReplicaMessage::SetLeaving(true, reply)).await?;
-            if progress.is_done {
-                return Some(hand_over);
-            }
-            let is_divided = self.is_divided();
-            if is_divided && progress != last {
-                (last, since) = (progress, Instant::now());
-            }
-            if since.elapsed() >= if is_divided { MOVE_PATIENCE } else { HAND_OVER_LIMIT } {
-                return None;
-            }
-            tokio::time::sleep(Duration::from_millis(if is_divided { 50 } else { 5 })).await;
-        }
-    }
-
-    /// Starts replicating all persistent sessions of this node. Returns the number of sessions that are not replicated yet.
+    /// See [`lifecycle::replicate_all_sessions`].
     pub async fn replicate_all_sessions(&self) -> usize {
-        self.shards[0].sender.send(ShardMessage::Replica(ReplicaMessage::Want));
-        let mut left = 0;
-        for shard in &self.shards {
-            left += shard.ask(ShardCommand::AdoptAll).await.unwrap_or(0);
-        }
-        left
+        lifecycle::replicate_all_sessions(self).await
     }
-
-    /// Replicates the in-memory sessions if the node is being restarted to switch to `quorum`, because they would be lost. The
-    /// switch is detected from the configuration files, or from another node that already runs with that setting.
-    pub async fn replicate_before_mode_switch(&self, settings: &Settings, deadline: Instant) {
-        if is_replication_enabled(settings)
-            || !(self.ask_replica(ReplicaMessage::IsWantedByOthers).await == Some(true)
-                || is_enabled_in_config_files(settings, deadline).await)
-        {
-            return;
-        }
-        loop {
-            let sessions = self.replicate_all_sessions().await;
-            if sessions == 0 {
-                return;
-            }
-            if Instant::now() >= deadline {
-                return tracing::error!(
-                    sessions,
-                    "sessions are not replicated yet, and those in memory end with this node: run `emqx_ctl durable adopt` before the next \
-                 node stops"
-                );
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    /// Waits until the remaining voters form a quorum without this node. Returns false if they do not by the deadline.
-    pub async fn hand_over_vote(&self, deadline: Instant) -> bool {
-        let handed_over = self.poll_replica_until_true(|reply| ReplicaMessage::SetStopping(true, reply));
-        let is_in_time = timeout_at(deadline, handed_over).await.is_ok();
-        if !is_in_time {
-            tracing::error!(
-                "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
-             start this node again and wait until they have caught up"
-            );
-        }
-        is_in_time
-    }
-}
-
-/// Returns whether the configuration files enable replication. They are read on another thread, so that peer links stay
-/// alive.
-async fn is_enabled_in_config_files(settings: &Settings, deadline: Instant) -> bool {
-    let root = settings.root.clone();
-    let read = move || {
-        config::load(&root, &config::Environment::from_process()).is_ok_and(|next| is_replication_enabled(&next))
-    };
-    matches!(timeout_at(deadline, tokio::task::spawn_blocking(read)).await, Ok(Ok(true)))
 }

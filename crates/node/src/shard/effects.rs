@@ -17,6 +17,7 @@ use broker::{
     AllowedPackets, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason, Drops, Event,
     InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket,
 };
+use control::lifecycle::LifecyclePhase;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
 use platform::Clock;
@@ -34,7 +35,6 @@ use super::observers::Observers;
 use super::output::{AwaitedDiskTurn, InputPause, Outputs};
 use super::retaining::RetainedWriteBatch;
 use super::reviews::PendingReviews;
-use crate::availability::LifecyclePhase;
 use crate::shard::traffic::Traffic;
 
 /// Maximum bytes of records that wait for the disk.
@@ -230,7 +230,7 @@ impl NodeEffects for ShardEffects {
     }
 
     fn has_complete_acl(&self) -> bool {
-        self.shared.service.read().phase != LifecyclePhase::Starting && !self.shared.is_closed.load(Ordering::Acquire)
+        self.shared.service.read().phase() != LifecyclePhase::Starting && !self.shared.is_closed.load(Ordering::Acquire)
     }
 
     fn is_banned(&self, client: broker::Profile<'_>) -> bool {

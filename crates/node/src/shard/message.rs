@@ -180,14 +180,6 @@ pub enum ClientCommand {
     Ban { kind: Kind, who: String },
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
-    /// Disconnects up to `count` clients during an evacuation or stop. See [`broker::Shard::evict_clients`].
-    SendAway { count: usize, eviction: broker::EvictionOptions, reply: Reply<usize> },
-    /// Starts offering up to `count` offline sessions to peers. See [`broker::Shard::begin_session_push`].
-    BeginPush { count: usize, recipients: Vec<Destination> },
-    /// Offers the next batch of offline sessions to peers. See [`broker::Shard::continue_session_push`].
-    ContinuePush { batch: usize, reply: Reply<Option<broker::SessionMoveCounts>> },
-    /// Hands the pending wills of evicted clients to these peers. See [`broker::Shard::pass_on_wills`].
-    PassOnWills(Vec<Destination>),
     /// Returns the clients that use the most memory.
     LargestClients { count: usize, reply: Reply<LargestClients> },
     /// Returns the clients whose socket send buffer is full, in zones with `conn_congestion.alarm`.
@@ -225,8 +217,8 @@ pub enum ShardCommand {
     LaneBacklogs(Reply<Vec<LaneBacklog>>),
     /// Returns the number of sessions on disk, and of connections that wait for the disk.
     DurableSessions(Reply<StoredSessions>),
-    /// Starts moving all persistent sessions into the Raft log. See [`broker::Shard::adopt_all`].
-    AdoptAll(Reply<usize>),
+    /// A step of a procedure.
+    Task(control::shard_task::ShardTask),
     /// The node stops, so messages that still wait for other nodes count as dropped.
     Abandon,
     /// Publishes a message of the node itself.
@@ -239,9 +231,6 @@ pub enum ShardCommand {
     PublishAll { messages: Vec<Message>, admission: FullQueuePolicy, reply: Reply<Option<oneshot::Receiver<()>>> },
     /// Tells for each message whether its topic has subscribers.
     HaveSubscribers(Vec<Message>, Reply<Vec<bool>>),
-    /// Splits the messages into those that the replicated sessions currently refuse, and the rest. `is_behind` means that
-    /// earlier messages were refused; then all messages for replicated sessions are refused too, to keep their order.
-    SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
     /// Returns the routes that only the replicated sessions have. Must be sent to shard 0.
     ReplicatedRoutes(Reply<Option<Routes>>),
     /// The metrics of the shard.

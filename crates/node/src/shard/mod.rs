@@ -38,12 +38,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use auth::AccessControl;
 use broker::routing::routes::Interest;
+use control::lifecycle::ServiceState;
 use parking_lot::{Mutex, RwLock};
 use platform::Clock;
 use platform::disk::Disk;
 use platform::double_buffer::Reader;
 
-use crate::availability::ServiceState;
 use crate::control::message::ControlHandle;
 use crate::delayed::DelayedStore;
 use crate::events::NodeEventWatchers;

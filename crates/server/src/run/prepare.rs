@@ -3,7 +3,6 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use broker::StoredSession;
 use broker::routing::routes::Interest;
@@ -50,8 +49,8 @@ pub(super) struct PreparedNode {
     pub replica: Box<ReplicaHost>,
     /// The persistent sessions that were stored before the node was restarted.
     pub stored_sessions: Vec<StoredSession>,
-    /// The time that clients wait at the first start of a node. See [`first_start::client_delay`].
-    pub first_wait: Duration,
+    /// See [`first_start::may_replace_member`].
+    pub may_replace_member: bool,
     pub taken_messages: Option<TakenMessages>,
     /// See [`reunion::old_members`].
     pub old_members: Vec<String>,
@@ -114,7 +113,7 @@ impl PreparedNode {
         let saved = SavedState::read(&settings.node.data_dir).map_err(StartError)?;
         let setup = cluster_setup(settings, name.clone(), &saved);
         control::ensure_data_is_not_a_copy(&setup, &bus, &clock).await.map_err(StartError)?;
-        let first_wait = first_start::client_delay(settings, &name, &saved);
+        let may_replace_member = first_start::may_replace_member(settings, &name, &saved);
         let parts = ControlParts {
             setup,
             saved,
@@ -149,7 +148,7 @@ impl PreparedNode {
             discovery,
             replica,
             stored_sessions,
-            first_wait,
+            may_replace_member,
             taken_messages,
             old_members,
         })

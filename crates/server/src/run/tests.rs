@@ -3,6 +3,8 @@
 #[path = "../../../auth/tests/back_ends/process/ports.rs"]
 mod ports;
 
+use std::time::Duration;
+
 use broker::{ClientNames, Event, EventKind, InvalidRewrite, Rewritable, Rewritten, Selector, SelectorScope};
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use net::pipe::{ClientEnd, Closed};
@@ -29,9 +31,9 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     task::LocalSet::new().block_on(&runtime, async {
         let prepared = PreparedNode::new(&settings).await.expect("sockets and data");
-        let (mut running, first_round) = RunningNode::start(prepared, &settings).expect("threads");
-        running.prepare_for_clients(&settings, Duration::ZERO, first_round, Vec::new()).await.expect("no shared files");
-        running.admit_clients(&settings, &StartupReporter::without_output(), true).await;
+        let (mut running, pending) = RunningNode::start(prepared, &settings).expect("threads");
+        let (ready, no_stop) = (StartupReporter::without_output(), std::future::pending());
+        assert_eq!(running.open(&settings, pending, &ready, no_stop).await, Ok(true));
         tokio::time::timeout(Duration::from_secs(60), feature(&running.node)).await.expect("no step hangs");
         running.stop().await;
     });

@@ -76,7 +76,7 @@ impl Run<'_> {
         for host in 0..self.plan.hosts {
             let is_idle =
                 self.world.hosts[host].process.as_ref().is_some_and(|process| !process.control.node.is_joining())
-                    && self.world.hosts[host].replicated().is_some_and(|own| own.stop.is_none())
+                    && !self.world.is_departing(host)
                     && self.world.hosts[host].paused_until <= self.world.now;
             if !is_idle || self.is_member(host) || self.is_retired[host] || self.joins.contains_key(&host) {
                 continue;

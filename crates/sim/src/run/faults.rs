@@ -123,18 +123,8 @@ impl Run<'_> {
         }
         self.after(1..40, Timer::Evacuate);
         let (host, clients) = (self.world.rng.random_range(0..self.plan.hosts), self.world.rng.random_ratio(1, 15));
-        let shard = self.world.rng.random_range(0..self.world.shards);
-        let Some((process, now)) = self.world.process(host) else { return };
-        let recipients = process.control.running_peers().map(|peer| peer.0).collect();
-        self.history.counts.pushed += process.shard_input(shard, now, |shard, now, fx| {
-            shard.evict_clients(clients.into(), &Default::default(), now, fx);
-            let moves = shard.continue_session_push(2, now, fx);
-            if moves.is_none() {
-                shard.begin_session_push(usize::MAX, recipients);
-            }
-            moves.unwrap_or_default().moved
-        });
-        self.world.drain(host);
+        self.world.evacuate(host, clients.into(), usize::MAX);
+        self.history.counts.pushed = self.world.sessions_pushed;
     }
 
     fn disturb_network(&mut self, fault: Fault, n: usize) {

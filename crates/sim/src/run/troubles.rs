@@ -106,7 +106,7 @@ impl Troubles {
             }
         }
         let (own, known) = (host.replicated(), &mut self.hosts[n]);
-        let is_departing = own.is_some_and(|own| own.stop.is_some());
+        let is_departing = world.is_departing(n);
         known.departing.note_if(is_departing, now);
         known.down.note_if(!world.admits_clients(n), now);
         if let Some(cluster) = host.process.as_ref().map(|process| process.identity().cluster)

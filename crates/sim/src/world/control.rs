@@ -1,6 +1,6 @@
 //! The control thread of a node: its turns, and its queues to the shards.
 
-use control::{Control, PeerHandoffStatus, ShardNotification};
+use control::{Control, ShardNotification};
 
 use super::{Event, Handle, World};
 use crate::control_io::ControlIo;
@@ -21,6 +21,10 @@ impl World {
         let Some((process, now)) = self.process(host).filter(|(process, now)| process.control_turn_at <= now.at) else {
             return false;
         };
+        if process.tasks.handle.life().has_control_ended.get() {
+            process.control_turn_at = now.at + 1_000;
+            return false;
+        }
         let turn = process.control_input(now, Control::expire);
         let (control, handle) = (&mut process.control, &process.tasks.handle);
         if turn.events.iter().any(|event| matches!(event, cluster::Event::Identity)) {
@@ -63,9 +67,5 @@ impl Handle {
     /// Gives an input to the control machine.
     pub async fn control<T: 'static>(&self, input: impl FnOnce(&mut Control<ControlIo>) -> T + 'static) -> T {
         self.call(|world, host| world.control(host, input)).await.expect("a call runs only in its process")
-    }
-
-    pub async fn handoff_statuses(&self) -> Vec<PeerHandoffStatus> {
-        self.control(Control::ask_handoff_statuses).await.await
     }
 }

@@ -25,8 +25,6 @@ pub enum Event {
     ToReplica { host: usize, run: u64, input: ReplicaInput },
     /// An answer of the replica or of the sink reaches the consumer of the buffer.
     ToSinkTask { host: usize, run: u64, input: SinkInput },
-    /// A node with a replica goes on with its stop.
-    StopStep { host: usize, run: u64 },
     /// Records are on disk. The tickets are those of the shards that wait for them. A delayed message asks for a sync.
     Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, ShardMessage)>, is_synced: bool },
     /// Bytes of a client reach its node; `end` closes the connection.

@@ -1,8 +1,10 @@
 //! Queries about the hosts: their clocks, and the processes that run on them.
 
 use cluster::Now;
+use control::lifecycle::LifecyclePhase;
 
 use super::{EPOCH, World};
+use crate::life::Life;
 use crate::process::Process;
 
 impl World {
@@ -26,5 +28,25 @@ impl World {
     pub fn process(&mut self, host: usize) -> Option<(&mut Process, Now)> {
         let now = self.clock(host);
         self.hosts[host].process.as_mut().map(|process| (process, now))
+    }
+
+    pub(super) fn life(&self, host: usize) -> Option<&Life> {
+        Some(self.hosts[host].process.as_ref()?.tasks.handle.life())
+    }
+
+    /// True if the listeners of a node are open, and it is neither evacuated nor changes its cluster.
+    pub fn admits_clients(&self, host: usize) -> bool {
+        let Some(process) = &self.hosts[host].process else { return false };
+        let life = process.tasks.handle.life();
+        life.is_listening.get() && life.service.borrow().refusal_reason().is_none() && !process.control.is_closed()
+    }
+
+    pub fn phase(&self, host: usize) -> Option<LifecyclePhase> {
+        Some(self.life(host)?.service.borrow().phase())
+    }
+
+    /// True during the stop or the leave of a node.
+    pub fn is_departing(&self, host: usize) -> bool {
+        self.life(host).is_some_and(|life| life.is_leaving.get() || life.stop_signal.borrow().is_none())
     }
 }

@@ -30,7 +30,6 @@ impl World {
             + process.workers.iter().map(|worker| top_memory_users(worker, 0).1 as u64).sum::<u64>();
         gauge.used.set(used);
         gauge.peak.set(gauge.peak().max(used));
-        gauge.has_served.set(gauge.has_served.get() || self.admits_clients(host));
         let new =
             || MemoryBudget::new(memory.limit.map_or(MemoryLimit::Off, MemoryLimit::Bytes), 0, None, gauge.measure());
         if !gauge.is_monitored.replace(true) {
@@ -104,7 +103,7 @@ impl MemoryDriver for Monitor {
     }
 
     fn is_starting(&self) -> bool {
-        !self.gauge.has_served.get()
+        self.handle.life().service.borrow().phase() == control::lifecycle::LifecyclePhase::Starting
     }
 
     fn since_session_arrival(&self) -> Option<Duration> {

@@ -3,16 +3,17 @@
 
 mod clients;
 mod control;
+mod delayed;
 mod dials;
 mod event;
 mod holds;
 mod hosts;
 mod journals;
+mod lifecycle;
 mod memory;
 mod node;
 mod replica;
 mod report;
-mod stopping;
 mod streams;
 mod tasks;
 mod wipe;
@@ -25,12 +26,12 @@ use cluster::{Cause, Command, CommandId, Outcome};
 use rand::rngs::StdRng;
 
 use crate::network::{Network, Role};
-use crate::process::{Host, Process};
+use crate::process::Host;
 pub use event::Event;
 use event::{EventKey, Priority};
 pub use holds::HELD;
+pub use lifecycle::AfterStop;
 pub use report::Report;
-pub use stopping::AfterStop;
 pub use tasks::{Call, Handle, Tasks};
 
 /// Wall clock at the start of a run, in milliseconds since 1970.
@@ -72,6 +73,8 @@ pub struct World {
     pub reports: VecDeque<Report>,
     pub trace: Option<VecDeque<String>>,
     pub steps: u64,
+    /// Sessions that evacuations have moved.
+    pub sessions_pushed: u64,
     /// An event is large, and the map moves its values often.
     events: BTreeMap<EventKey, Box<Event>>,
     last_id: u64,
@@ -98,6 +101,7 @@ impl World {
             reports: VecDeque::new(),
             trace: is_traced.then(VecDeque::new),
             steps: 0,
+            sessions_pushed: 0,
             events: BTreeMap::new(),
             last_id: 0,
             client_streams: BTreeMap::new(),
@@ -176,7 +180,7 @@ impl World {
             | Event::ToSinkTask { host, .. }
             | Event::Stored { host, .. } => Some((*host, None)),
             Event::ToShard { host, shard, .. } => Some((*host, Some(*shard))),
-            Event::ToReplica { host, .. } | Event::StopStep { host, .. } => Some((*host, Some(0))),
+            Event::ToReplica { host, .. } => Some((*host, Some(0))),
             Event::ToNode { attempt, .. } => {
                 self.client_streams.get(attempt).map(|stream| (stream.host, stream.shard.or(Some(0))))
             }
@@ -233,33 +237,9 @@ impl World {
                     self.drain(host);
                 }
             }
-            Event::StopStep { host, run } => {
-                if self.runs(host, run) {
-                    self.stop_step(host);
-                }
-            }
             Event::ToNode { attempt, bytes, end } => self.node_receives(attempt, &bytes, end),
             Event::ToClient { attempt, bytes, end } => self.client_receives(attempt, &bytes, end),
         }
-    }
-
-    /// Starts a host's node, unless it runs.
-    pub fn start(&mut self, host: usize) {
-        if self.hosts[host].process.is_some() {
-            return;
-        }
-        let now = self.clock(host);
-        let (shards, rng) = (self.shards, &mut self.rng);
-        let known = &mut self.hosts[host];
-        known.run += 1;
-        known.has_no_power = false;
-        known.process = Some(Process::start(known, shards, now, rng));
-        self.disturb(format!("n{host} starts"));
-        // The host resets the streams of the former run.
-        let old = self.streams_with(|end| end.host == host);
-        self.break_streams(&old);
-        self.restore_sessions(host);
-        self.drain(host);
     }
 
     /// Ends a node at once. If the host loses power too, nobody notices that its streams have ended.
@@ -284,40 +264,6 @@ impl World {
         for attempt in attempts {
             self.break_client_stream(attempt);
         }
-    }
-
-    /// Ends the clients of a node that is about to stop. Its lanes go on.
-    pub fn begin_stop(&mut self, host: usize) {
-        self.disturb(format!("n{host} begins to stop"));
-        let Some((process, now)) = self.process(host) else { return };
-        for shard in 0..process.workers.len() {
-            process.shard_input(shard, now, |shard, now, fx| shard.drain(now, fx));
-        }
-        self.drain(host);
-    }
-
-    /// True if the peers that serve have everything that a node has for them.
-    pub fn is_flushed(&mut self, host: usize) -> bool {
-        let Some((process, now)) = self.process(host) else { return true };
-        (0..process.workers.len()).all(|shard| {
-            process.shard_input(shard, now, |shard, _, fx| {
-                !fx.io.lanes.has_unacknowledged_messages() && !shard.has_pending_redispatch(fx)
-            })
-        })
-    }
-
-    /// Stops a node in order.
-    pub fn stop(&mut self, host: usize) {
-        if self.hosts[host].paused_until > self.now {
-            return;
-        }
-        let Some((process, now)) = self.process(host) else { return };
-        for shard in 0..process.workers.len() {
-            process.shard_input(shard, now, |shard, now, fx| shard.drain(now, fx));
-        }
-        process.node_input(now, |node, fx| node.stop(now, fx));
-        self.drain(host);
-        self.crash(host, false);
     }
 
     /// Suspends a node's process.

@@ -86,6 +86,7 @@ impl World {
             any |= self.flush_shards(host);
             any |= self.replicate(host);
             self.watch_memory(host);
+            self.confirm_receipts(host);
             any |= self.poll_tasks(host);
             if !any {
                 break;
@@ -195,10 +196,11 @@ impl World {
         let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
         let run = process.run;
         let records = std::mem::take(&mut process.control.driver_mut().store.unsynced);
-        let is_synced = process.workers.iter().any(|worker| !worker.io.delayed.is_empty());
+        let (life, mut delayed) = (process.tasks.handle.life(), process.workers.iter().flat_map(|it| &it.io.delayed));
+        let is_synced = life.replicates && delayed.any(|(_, message)| control::delayed::needs_sync(message.view().qos));
         let mut tickets = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {
-            worker.io.delayed.drain(..).for_each(|(key, message)| disk.delayed.insert(key, message, self.now));
+            worker.io.delayed.drain(..).for_each(|(key, message)| disk.delayed.insert(key, message, self.now, life));
             tickets.extend(worker.io.storing.drain(..).map(|ticket| (shard, ticket)));
         }
         if !records.is_empty() || !tickets.is_empty() {

@@ -2,7 +2,6 @@
 
 use broker::replica::{BufferAnswer, Replicas, SessionGroup};
 use broker::routing::routes::Destination;
-use cluster::LinkState;
 use consensus::{Capacity, Uptime};
 use control::replica::{AskReplica, JournalState, REPLICA_ROUTES, ReplicaEffect, ReplicaMessage, Resources};
 use control::{Reply, ShardNotification};
@@ -12,16 +11,13 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{Event, Handle, Report, World};
-use crate::delayed::{self};
 use crate::journals::{DiskSpace, Journals};
 use crate::memory::MemoryGauge;
-use crate::process::{Host, Process, Worker};
+use crate::process::{Host, Process};
 use crate::replicated::{ReplicaInput, Replicated};
-use crate::shard_io::{ShardEffects, ShardMessage};
+use crate::shard_io::ShardMessage;
 use crate::sink_task::{SinkInput, SinkOutput};
 
-/// Milliseconds for which a node that starts waits for its members.
-const CONNECT_MS: u64 = 2_000;
 /// The thread of the sinks, among the threads of a node.
 const SINKS: usize = usize::MAX - 1;
 
@@ -70,12 +66,6 @@ impl World {
         consensus::Now { at: now.at, unix: now.unix }
     }
 
-    /// True if a node has begun to serve, and neither stops nor changes its cluster.
-    pub fn admits_clients(&self, host: usize) -> bool {
-        let Some(Process { control, replicated, .. }) = &self.hosts[host].process else { return false };
-        replicated.as_ref().is_none_or(|own| own.is_open && own.stop.is_none() && !control.is_closed())
-    }
-
     /// Sends a message to the task of a node's sink. It arrives after a delay.
     pub fn tell_sink_task(&mut self, host: usize, delay: u64, input: SinkInput) {
         self.push(self.now + delay, Event::ToSinkTask { host, run: self.hosts[host].run, input });
@@ -87,7 +77,7 @@ impl World {
         if own.sink_task.as_ref().and_then(|task| task.wake_at).is_some_and(|at| at <= self.now) {
             self.sink_task_input(host, SinkInput::Wake);
         }
-        let mut any = self.serve_shards(host);
+        let any = self.serve_shards(host);
         self.start_importer(host);
         let now = self.log_clock(host);
         let Some((own, gauges)) = self.with_gauges(host).filter(|(own, _)| own.turn.is_none()) else { return any };
@@ -102,8 +92,6 @@ impl World {
             }
             return true;
         }
-        any |= self.step_delayed(host);
-        self.open_when_ready(host);
         any
     }
 
@@ -273,38 +261,5 @@ impl World {
                 SinkOutput::Check => self.reports.push_back(Report::SinkCheck { host }),
             }
         }
-    }
-
-    fn step_delayed(&mut self, host: usize) -> bool {
-        let (now, log_now) = (self.clock(host), self.log_clock(host));
-        let Host { process: Some(Process { replicated: Some(own), workers, control, .. }), disk, .. } =
-            &mut self.hosts[host]
-        else {
-            return false;
-        };
-        let (Some(replica), Worker { shard, io }) = (own.driver.replicas(), &mut workers[0]) else { return false };
-        control.driver_mut().store.now = now;
-        let fx = &mut ShardEffects { now, io, control };
-        let has_worked =
-            own.delayed.step(&mut delayed::Node { replica, store: &mut disk.delayed, shard, fx, now: log_now });
-        std::mem::take(&mut own.delayed.queries).into_iter().for_each(|query| self.replica_message(host, query));
-        has_worked
-    }
-
-    /// A node that starts opens its listeners when it has the tables of its peers, and its replica is ready.
-    fn open_when_ready(&mut self, host: usize) {
-        let (now, log_now) = (self.clock(host), self.log_clock(host));
-        let Some(Process { control: control::Control { node, .. }, replicated: Some(own), .. }) =
-            &mut self.hosts[host].process
-        else {
-            return;
-        };
-        if own.is_open || !own.replicas().is_some_and(|replica| replica.is_ready(log_now)) {
-            return;
-        }
-        own.is_open = node.member_links(now).iter().all(|link| match link.state {
-            LinkState::Connected => node.copied_table_sequence(link.id).is_some(),
-            LinkState::Silent | LinkState::Down => link.failure.is_some() || now.at >= own.started_at + CONNECT_MS,
-        });
     }
 }

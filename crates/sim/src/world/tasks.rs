@@ -13,6 +13,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 
 use super::{Event, World};
+use crate::life::Life;
 
 /// A step of a procedure. It gets the world and the number of its host.
 pub type Call = Box<dyn FnOnce(&mut World, usize)>;
@@ -30,6 +31,7 @@ pub struct Handle(Rc<Requests>);
 
 #[derive(Default)]
 struct Requests {
+    life: Rc<Life>,
     now: Cell<cluster::Now>,
     calls: RefCell<Vec<(Turn, Call)>>,
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
@@ -37,6 +39,7 @@ struct Requests {
 }
 
 /// The moment at which a call runs.
+#[derive(PartialEq)]
 enum Turn {
     After(Duration),
     /// In a shard, behind the earlier messages of the control thread to it.
@@ -52,7 +55,17 @@ impl Wake for WakeFlag {
     }
 }
 
+impl Tasks {
+    pub fn new(life: Rc<Life>) -> Tasks {
+        Tasks { handle: Handle(Rc::new(Requests { life, ..Requests::default() })), ..Tasks::default() }
+    }
+}
+
 impl Handle {
+    pub fn life(&self) -> &Rc<Life> {
+        &self.0.life
+    }
+
     /// Starts a procedure in the next [`World::drain`].
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.0.spawned.borrow_mut().push(Box::pin(task));
@@ -108,7 +121,12 @@ impl World {
         running.extend(requests.spawned.take());
         let waker = Waker::from(requests.woken.clone());
         while running.poll_next_unpin(&mut Context::from_waker(&waker)) == Poll::Ready(Some(())) {}
-        for (turn, call) in requests.calls.take() {
+        let mut calls = requests.calls.take().into_iter().peekable();
+        while let Some((turn, mut call)) = calls.next() {
+            // A shard takes the messages that were sent together in one turn.
+            while let Some((_, next)) = calls.next_if(|(next, _)| *next == turn && matches!(turn, Turn::OfShard(_))) {
+                call = Box::new(|world, host| [call, next].into_iter().for_each(|step| step(world, host)));
+            }
             let (at, shard) = match turn {
                 Turn::After(time) => (self.now.saturating_add(time.as_micros().div_ceil(1_000) as u64), None),
                 Turn::OfShard(shard) => (self.queue_time(host, self.shards, shard), Some(shard)),

@@ -48,9 +48,6 @@ impl World {
             }
         }
         let host = &mut self.hosts[host];
-        host.replicated_mut()
-            .into_iter()
-            .for_each(|own| (own.stop, own.delayed) = (None, crate::delayed::DelayedTasks::new(self.now)));
         host.disk.retained.clear();
         if !matches!(why, WipeReason::Join(_)) {
             host.disk.delayed = Default::default();

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use auth::{AclRequest, Authorizer, ClientProfile};
 use broker::access::{AclAnswer, AclFailure, Operation, Verdict};
+use control::lifecycle::LifecyclePhase;
 use mqtt::Frame;
 
 use super::*;
-use crate::availability::LifecyclePhase;
 use crate::shard::message::{AclAnswers, ShardCommand};
 
 /// The state of a client whose ACL is checked by back ends.
@@ -132,7 +132,7 @@ impl Worker {
     /// so that of a node that starts or joins is not used.
     #[cold]
     pub(super) fn give_acl_to_replica(&mut self) {
-        let has_started = self.shared.service.read().phase != LifecyclePhase::Starting;
+        let has_started = self.shared.service.read().phase() != LifecyclePhase::Starting;
         let Some(host) = self.host.as_mut().filter(|_| has_started) else { return };
         let (sources, is_joining) = (self.sources.clone(), self.shared.is_closed.clone());
         host.driver.set_read_rule_source(Arc::new(move |who| {

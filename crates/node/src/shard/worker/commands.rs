@@ -53,7 +53,7 @@ impl Worker {
             }
             ShardCommand::LaneLags(reply) => send_reply(reply, fx.lanes.lags(cluster::Now::new(now.0, fx.epoch.0))),
             ShardCommand::DurableSessions(reply) => send_reply(reply, self.durable_sessions(now)),
-            ShardCommand::AdoptAll(reply) => send_reply(reply, shard.replicate_all_sessions()),
+            ShardCommand::Task(task) => task.run(shard, now, fx),
             ShardCommand::LaneBacklogs(reply) => send_reply(reply, fx.lanes.backlogs()),
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, admission, reply } => {
@@ -65,13 +65,6 @@ impl Worker {
             ShardCommand::BatchReviewed(result) => self.resume_batch_review(*result),
             ShardCommand::Reviewed(result) => {
                 self.publish_finished_reviews(|all| all.finish_review(result.0, result.1), now)
-            }
-            ShardCommand::SortOutRefused { messages, is_behind, reply } => {
-                let refuses = |message: &Message| {
-                    (is_behind && shard.is_for_replicated_sessions(message, fx))
-                        || shard.lacks_capacity_for(message, fx)
-                };
-                send_reply(reply, messages.into_iter().partition(refuses));
             }
             ShardCommand::Metrics(reply) => send_reply(reply, Box::new(self.metrics(now))),
             ShardCommand::Unlisten { listener, reply } => {
@@ -190,14 +183,6 @@ impl Worker {
                 shard.evict(&client, now, fx);
                 send_reply(reply, ());
             }
-            ClientCommand::SendAway { count, eviction, reply } => {
-                send_reply(reply, shard.evict_clients(count, &eviction, now, fx))
-            }
-            ClientCommand::BeginPush { count, recipients } => shard.begin_session_push(count, recipients),
-            ClientCommand::ContinuePush { batch, reply } => {
-                send_reply(reply, shard.continue_session_push(batch, now, fx))
-            }
-            ClientCommand::PassOnWills(recipients) => shard.pass_on_wills(&recipients, now, fx),
             ClientCommand::LargestClients { count, reply } => {
                 send_reply(reply, shard.top_memory_users(count, |conn| fx.outs[conn.0 as usize].out.len()));
             }
