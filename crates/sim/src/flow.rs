@@ -11,6 +11,8 @@ pub const SLOW_BYTES: usize = 512 << 10;
 pub struct Flow {
     /// The shard takes only these packets for now.
     pub passing: Option<AllowedPackets>,
+    /// The next packet waits until the memory is less short.
+    pub awaits_memory: bool,
     /// The client has closed its side. The node notices that behind the last packet.
     pub has_eof: bool,
     /// The client does not read, and the buffers of the kernels are full.

@@ -220,7 +220,8 @@ impl ConnectionEffects for ShardEffects<'_> {
 
     fn is_being_read(&self, conn: ConnId, _: mqtt::Now) -> bool {
         let socket = self.io.sockets[conn.0 as usize].as_ref();
-        socket.is_some_and(|it| !it.paused && it.flow.passing.is_none()) && self.accepts_client_messages()
+        socket.is_some_and(|it| !it.paused && it.flow.passing.is_none() && !it.flow.awaits_memory)
+            && self.accepts_client_messages()
     }
 }
 

@@ -11,6 +11,7 @@ use broker::stats::{Gauges, Stats};
 use broker::{ClientInfo, ReviewResult, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
+use control::replica::{ReplicaMessage, Routes};
 pub use control::{ShardInput, ShardNotification, home_shard_index};
 use mqtt::{Message, Reason};
 use net::listen::ListenSocket;
@@ -33,7 +34,7 @@ use super::reviews::ReviewId;
 use super::traffic::Traffic;
 use super::view::ShardView;
 use crate::listener::Listener;
-use crate::replica::{OpenedParts, ReplicaMessage, Routes};
+use crate::replica::OpenedParts;
 use crate::status::{Denials, ReplicaStatus, StoredSessions};
 
 /// The sender for the answer to a command. Dropping it tells the caller that the thread is stopping.

@@ -55,6 +55,7 @@ use broker::routing::routes::Destination;
 use broker::{
     ConnId, ConnectionEffects as _, ConnectionEndCause, NodeEffects as _, PacketInput, Pressure, Shard, ShardConfig,
 };
+use control::replica::ReplicaMessage;
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
 use mqtt::session::OutputBuffer;
@@ -84,7 +85,7 @@ use super::renewal::SettingsRollout;
 use super::ring::Ring;
 use super::wake_timer::WakeTimer;
 use crate::listener::Listener;
-use crate::replica::{ReplicaHost, ReplicaMessage};
+use crate::replica::ReplicaHost;
 use acl::BackendAclClient;
 use pending_conns::PendingConns;
 use replicating::{REPLICA_ROUTES, ReplicaThreadState, needs_replica};

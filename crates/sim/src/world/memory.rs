@@ -48,9 +48,11 @@ impl World {
     pub(super) fn awaits_memory(&mut self, host: usize, shard: usize, conn: ConnId, packet: &Packet<'_>) -> bool {
         let (Some(process), Packet::Publish(publish)) = (&mut self.hosts[host].process, packet) else { return false };
         let Worker { shard, io, .. } = &mut process.workers[shard];
-        let Some(socket) = &io.sockets[conn.0 as usize] else { return false };
-        pauses_publisher(|| io.memory.budget().pressure(), socket.version, publish.qos > QoS::AtMostOnce)
-            && !shard.allow_publish_in_shortage(conn)
+        let Some(socket) = &mut io.sockets[conn.0 as usize] else { return false };
+        socket.flow.awaits_memory =
+            pauses_publisher(|| io.memory.budget().pressure(), socket.version, publish.qos > QoS::AtMostOnce)
+                && !shard.allow_publish_in_shortage(conn);
+        socket.flow.awaits_memory
     }
 }
 

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use broker::replica::SessionGroup;
 use consensus::CheckpointStep;
+use control::replica::ReplicaMessage;
 use platform::disk::Callback;
 use store::segments::{Catalog, NewCheckpoint};
 
 use super::disk::Disk;
 use super::parts::LiveBytes;
-use crate::replica::ReplicaMessage;
 use crate::shard::message::ShardHandle;
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);

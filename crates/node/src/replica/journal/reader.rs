@@ -8,9 +8,9 @@ use std::{io, slice, thread};
 
 use broker::replica::SessionGroup;
 use consensus::{Bytes, Effect, JournalRead};
+use control::replica::ReplicaMessage;
 use store::segments::Catalog;
 
-use crate::replica::ReplicaMessage;
 use crate::shard::message::ShardHandle;
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);

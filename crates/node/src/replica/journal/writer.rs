@@ -10,6 +10,7 @@ use std::{fs, io, thread};
 
 use broker::replica::{DivisionJob, SessionGroup, SessionGroups};
 use consensus::{Bytes, Effect, Fork};
+use control::replica::ReplicaMessage;
 use platform::allocator::{RELEASE_EVERY, release_free_memory};
 use platform::disk::Callback;
 use store::segments::Segments;
@@ -17,7 +18,7 @@ use store::segments::Segments;
 use super::checkpoints::CheckpointJob;
 use super::disk::Disk;
 use super::{OpenedParts, division, layout, spawn_with_inbox, stamp};
-use crate::replica::{ReplicaMessage, imports};
+use crate::replica::imports;
 use crate::shard::message::{ShardHandle, ShardMessage};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
