@@ -85,6 +85,13 @@ while IFS= read -r line; do fault "only sessions/calls offers methods to the sha
 fields=$(sed -n '/^pub struct Shard {/,/^}/p' $broker/shard.rs | grep -cE '^ +(pub[^ ]* )?[a-z_]+: ')
 ((fields <= 20)) || fault "Shard has $fields fields; the limit is 20"
 
+# Imports point one way: from the shard to the replica, and from both to the files below them. Re-exports and detours count too.
+imports=$(node tools/cycles.mjs --reach replica $broker)
+while IFS= read -r line; do fault "the replica depends on the shard: $line"; done < <(
+	grep -E -- '-> (clients|sessions|shard|effects|observers)[/.]' <<<"$imports" || true)
+while IFS= read -r line; do fault "a file below the replica imports from it: $line"; done < <(
+	grep -E -- '-> replica[/.]' <<<"$imports" | grep -v '^replica[/.]' || true)
+
 # Every file of a crate is in its module tree.
 while IFS= read -r f; do
 	name=$(basename "$f" .rs)

@@ -3,11 +3,9 @@
 pub(crate) mod client;
 pub(crate) mod counts;
 pub(crate) mod directory;
-pub(crate) mod endpoint;
 pub(crate) mod gateway_clients;
 pub(crate) mod info;
 pub(crate) mod mailbox;
-
 pub(crate) mod ownership;
 pub(crate) mod pending;
 pub(crate) mod pending_conn;

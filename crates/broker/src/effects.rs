@@ -9,9 +9,10 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::access::{Operation, WillDropCause, WillQuery};
-use crate::clients::client::ConnId;
+use crate::common::ending::ConnectionEndCause;
+use crate::common::info::ConnId;
 use crate::drops::DropReason;
-use crate::observers::event::{ConnectionEndCause, Event, Profile};
+use crate::observers::event::{Event, Profile};
 use crate::observers::review::PostponedMessage;
 use crate::observers::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::retained::RetainedSearch;

@@ -6,6 +6,7 @@
 pub mod access;
 mod clients;
 pub mod collections;
+mod common;
 pub mod delayed;
 mod drops;
 mod effects;
@@ -19,14 +20,15 @@ mod shard;
 pub mod stats;
 
 pub use access::mountpoint::fill_mountpoint;
-pub use clients::client::ConnId;
-pub use clients::counts::{MessageCounts, OutgoingDropCounts};
-pub use clients::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
-pub use clients::info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
 pub use clients::pending_conn::{ConnInfo, validate_connect};
 pub use clients::tickets::Tickets;
 pub use cluster::Stamp;
 pub use collections::byte_chain::ByteChain;
+pub use common::ending::{ConnectionEndCause, SessionChange};
+pub use common::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
+pub use common::info::{
+    ClientIdentity, ClientInfo, ClientListFields, ConnId, MessageCounts, OutgoingDropCounts, SubscriptionInfo,
+};
 pub use config::{SessionDurability, Zone};
 pub use delayed::target_topic as delayed_target;
 pub use drops::{DropReason, DropTally, Drops};
@@ -34,10 +36,7 @@ pub use effects::{
     AllowedPackets, Completion, ConnectionEffects, Effects, InterestChange, NodeEffects, ObserverEffects, PeerEffects,
     Pressure, RouteSyncScope, StorageEffects, Ticket,
 };
-pub use observers::event::{
-    ConnectRequest, ConnectionEndCause, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange,
-    SubscribeDetails,
-};
+pub use observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SubscribeDetails};
 pub use observers::profile::OwnedProfile;
 pub use observers::review::{PostponedMessage, ReviewResult};
 pub use observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};

@@ -5,7 +5,7 @@
 //! | file | task |
 //! |---|---|
 //! | `replicas`, `replicas/` | all groups on one node: the interface of the drivers |
-//! | `session_group`, `division` | the group of a client id; the steps from one group to twelve |
+//! | `division` | the steps from one group to twelve |
 //! | `remote`, `remote/` | guests, which have no replica of a group, and their servers |
 //! | `relay`, `relay_feed` | messages that wait for another session group, and their way to a shard of the leader |
 //! | `ended` | subscriptions that have ended while a relayed message may be on its way to them |
@@ -22,7 +22,7 @@
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
 //! | `patience`, `unreleased` | the time that clients wait for a quorum; QoS 2 messages that a client may repeat |
 //!
-//! The side of a shard is in `sessions/quorum/`.
+//! The side of a shard is in `sessions/quorum/`. No file here imports from the shard, see `tools/tidy.sh`.
 
 pub(crate) mod admission;
 mod backlog;
@@ -58,7 +58,6 @@ mod rezoning;
 mod route_feed;
 pub(crate) mod run;
 mod session;
-mod session_group;
 mod sessions;
 mod shortage;
 mod standing;
@@ -86,7 +85,8 @@ pub use replicas::{
     DivisionJob, DivisionRefusal, DivisionStage, LayoutChange, Recoveries, Replicas, ReplicasOutput, SeatTurn,
 };
 pub use request::RequestBatch;
-pub use session_group::{SessionGroup, SessionGroups};
 pub use sessions::Sessions;
 pub use standing::member_states;
 pub use sweep::{QueueMetrics, TopQueues};
+
+pub use crate::common::session_group::{SessionGroup, SessionGroups};

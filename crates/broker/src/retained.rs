@@ -293,7 +293,8 @@ impl Retained {
     fn expires_at(&self, message: &MessageRef<'_>, stamp: Stamp) -> Option<u64> {
         let own = message.expiry.map(|secs| message.created.0.saturating_add(u64::from(secs) * 1000));
         // A will is published later than its timestamp says, so its creation time is used.
-        let written = if crate::clients::will::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
+        let written =
+            if crate::common::will_time::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
         let rule = self.rules.expiry_interval.map(|time| written + time.as_millis() as u64);
         own.or(rule)
     }

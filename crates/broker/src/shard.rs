@@ -62,13 +62,14 @@ use mqtt::{Message, Now, QoS};
 
 use crate::access::Access;
 use crate::access::permissions::Permissions;
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::State;
 use crate::clients::directory::Directory;
 use crate::clients::gateway_clients::GatewayClients;
 use crate::clients::pending::PendingAnswers;
 use crate::clients::pending_conn::{ConnInfo, validate_connect};
 use crate::clients::tickets::Tickets;
 use crate::collections::shrink::Shrink;
+use crate::common::info::ConnId;
 use crate::drops::Drops;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;

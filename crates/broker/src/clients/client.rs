@@ -10,20 +10,17 @@ use mqtt::{Epoch, Now, QoS, Version};
 
 use crate::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
 use crate::clients::counts::Counts;
-use crate::clients::endpoint::{Endpoint, Protocol};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
 use crate::clients::pending_conn::PendingConn;
 use crate::clients::will::Will;
 use crate::collections::timers;
+use crate::common::ending::NEVER;
+use crate::common::endpoint::{Endpoint, Protocol};
+use crate::common::info::ConnId;
 use crate::routing::routes::Set;
 use crate::routing::subscription::{Options, Subscription};
 use crate::routing::targets::RouteCache;
 use crate::sessions::{ArrivingSession, OpaqueDurability, OpaqueTransit};
-
-/// Identifies a connection of a shard's driver. The numbers are small, and may be reused after [`crate::ConnectionEffects::close`] or
-/// [`crate::Shard::on_connection_closed`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ConnId(pub u32);
 
 /// A client id and everything that belongs to it.
 pub(crate) struct Client {
@@ -113,9 +110,6 @@ impl From<CompactSocketAddr> for SocketAddr {
         SocketAddr::new(address.ip, address.port)
     }
 }
-
-/// The session expiry of a session that does not expire.
-pub(crate) const NEVER: u32 = u32::MAX;
 
 /// Data that a publishing client needs for each message.
 #[derive(Debug)]

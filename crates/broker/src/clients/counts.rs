@@ -2,6 +2,7 @@
 
 use mqtt::QoS;
 
+use crate::common::info::{MessageCounts, OutgoingDropCounts};
 use crate::drops::DropReason;
 
 /// Packet and message counters of a client. QoS 0 has no counter: its count is the total minus QoS 1 and QoS 2.
@@ -24,30 +25,6 @@ struct RareCounts {
     out_dropped: OutgoingDropCounts,
     /// PUBREL and PUBCOMP packets sent.
     releases_out: u64,
-}
-
-/// Counts of the messages for a client that were dropped before delivery.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OutgoingDropCounts {
-    /// All dropped messages, including QoS 0 messages that a slow or offline client missed.
-    pub total: u64,
-    pub expired: u64,
-    pub queue_full: u64,
-    /// Messages that were larger than the client accepts.
-    pub too_large: u64,
-}
-
-/// Messages in one direction. `by_qos` has one count for each QoS.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MessageCounts<D> {
-    pub by_qos: [u64; 3],
-    pub dropped: D,
-}
-
-impl<D> MessageCounts<D> {
-    pub fn total(&self) -> u64 {
-        self.by_qos.iter().sum()
-    }
 }
 
 impl Counts {

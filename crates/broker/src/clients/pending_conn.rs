@@ -12,10 +12,12 @@ use mqtt::{Epoch, Now, Reason};
 
 use crate::access::mountpoint::fill_percent_forms;
 use crate::access::{AclSubject, Grant};
-use crate::clients::client::{ConnId, LatestConnection, LoginAttributes, NEVER};
+use crate::clients::client::{LatestConnection, LoginAttributes};
 use crate::clients::counts::Counts;
-use crate::clients::endpoint::Endpoint;
 use crate::clients::will::Will;
+use crate::common::ending::zone_expiry_secs;
+use crate::common::endpoint::Endpoint;
+use crate::common::info::ConnId;
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]
@@ -81,11 +83,6 @@ pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
         return 0;
     }
     zone_expiry_secs(zone)
-}
-
-/// The expiry of a persistent session whose client cannot set one.
-pub(crate) fn zone_expiry_secs(zone: &Zone) -> u32 {
-    u32::try_from(zone.session_expiry_interval.as_secs()).unwrap_or(NEVER)
 }
 
 impl PendingConn {

@@ -3,18 +3,18 @@
 use std::net::SocketAddr;
 
 use config::Zone;
-use config::gateways::Kind;
-use mqtt::gateway::EndReason;
 use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
 use mqtt::session::DeliveryOptions;
-use mqtt::{MessageRef, Properties, Reason, Version};
+use mqtt::{MessageRef, Properties, QoS, Reason, Version};
 
 use crate::access::{AclDecider, Attributes, Operation, Verdict};
-use crate::clients::endpoint::{Gateway, Protocol};
-use crate::clients::info::ClientIdentity;
 use crate::clients::pending_conn::expiry_secs;
+use crate::common::ending::{ConnectionEndCause, SessionChange};
+use crate::common::endpoint::{Gateway, Protocol};
+use crate::common::info::ClientIdentity;
 use crate::drops::DropReason;
 pub use crate::observers::profile::Profile;
+use crate::replica::RecordTrigger;
 use crate::routing::subscription::Options;
 
 /// Declares [`Event`] and [`EventKind`].
@@ -175,32 +175,6 @@ impl<'a> ConnectRequest<'a> {
     }
 }
 
-/// A step in the life of a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SessionChange {
-    Created,
-    /// A newer connection has taken over the session. The event describes the client of the older connection.
-    TakenOver,
-    Resumed,
-    /// The session ends because its client begins a new session.
-    Discarded,
-    /// The session ends for another reason: `expired`, or the name of a [`ConnectionEndCause`].
-    Terminated(&'static str),
-}
-
-impl SessionChange {
-    pub(crate) const EXPIRED: SessionChange = SessionChange::Terminated("expired");
-
-    /// Returns the change for a session that ends together with its connection.
-    pub(crate) fn ended_by(cause: ConnectionEndCause, packet: Option<Disconnect<'_>>) -> SessionChange {
-        match cause {
-            ConnectionEndCause::TakenOver => SessionChange::TakenOver,
-            ConnectionEndCause::Discarded => SessionChange::Discarded,
-            _ => SessionChange::Terminated(cause.name_with_reason_code(packet)),
-        }
-    }
-}
-
 /// The parts of a SUBSCRIBE that a subscription does not keep.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SubscribeDetails<'a> {
@@ -237,72 +211,12 @@ pub enum NextHop {
     RaftLog,
 }
 
-/// The reason for the end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConnectionEndCause {
-    /// The client sent DISCONNECT.
-    Normal,
-    /// The stream ended without a DISCONNECT packet.
-    Lost,
-    /// The client was silent longer than its keep-alive allows.
-    KeepAlive,
-    /// The client broke a rule, or was refused.
-    Refused(Reason),
-    /// A newer connection has the session.
-    TakenOver,
-    /// A newer connection has begun a new session.
-    Discarded,
-    /// An operator has kicked the client.
-    Kicked,
-    /// More messages waited for the client than its zone allows.
-    Overfull,
-    /// The node is short of memory, and this client is among those for which the most bytes are buffered.
-    Overload,
-    /// The node stops, or joins or leaves a cluster.
-    Stopping,
-    /// An evacuation or a rebalance sends the client to another node.
-    Evacuated,
-    /// This node could not keep the client's replicated session up to date.
-    NoQuorum,
-    /// The client's session moves from memory into the Raft log.
-    Adopted,
-    /// The client's listener was removed from the settings.
-    ListenerRemoved,
-    /// The client's gateway has ended the connection.
-    Gateway(Kind, EndReason),
-}
-
-impl ConnectionEndCause {
-    /// The name of the cause in listener counters and in client events.
-    pub fn name(self) -> &'static str {
-        match self {
-            ConnectionEndCause::Gateway(kind, EndReason::Normal) => kind.properties().normal_reason,
-            ConnectionEndCause::Gateway(kind, EndReason::TimedOut) => kind.properties().timeout_reason,
-            ConnectionEndCause::Gateway(kind, EndReason::Lost) => kind.properties().lost_reason,
-            ConnectionEndCause::Gateway(_, EndReason::Overslept) => "asleep_timeout",
-            ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => "frame_error",
-            ConnectionEndCause::Normal | ConnectionEndCause::Gateway(_, EndReason::Unwanted) => "normal",
-            ConnectionEndCause::Lost => "tcp_closed",
-            ConnectionEndCause::KeepAlive => "keepalive_timeout",
-            ConnectionEndCause::Refused(reason) => reason.name(),
-            ConnectionEndCause::TakenOver => "takeovered",
-            ConnectionEndCause::Discarded => "discarded",
-            ConnectionEndCause::Kicked => "kicked",
-            ConnectionEndCause::Overfull => "message_queue_too_long",
-            ConnectionEndCause::Overload => "overload",
-            ConnectionEndCause::Stopping | ConnectionEndCause::Gateway(_, EndReason::Shutdown) => {
-                "server_shutting_down"
-            }
-            ConnectionEndCause::Evacuated => "use_another_server",
-            ConnectionEndCause::NoQuorum => "no_quorum",
-            ConnectionEndCause::ListenerRemoved => "listener_removed",
-            ConnectionEndCause::Adopted => "session_replicated",
+impl From<&Event<'_>> for RecordTrigger {
+    fn from(event: &Event<'_>) -> RecordTrigger {
+        match event {
+            Event::Published { is_lowered: true, .. } => RecordTrigger::Published(QoS::AtLeastOnce),
+            Event::Published { message, .. } => RecordTrigger::Published(message.qos),
+            _ => RecordTrigger::Event,
         }
-    }
-
-    /// Like `name`, but returns the name of the reason code if the DISCONNECT has one other than success.
-    pub fn name_with_reason_code(self, packet: Option<Disconnect<'_>>) -> &'static str {
-        let reason = packet.map(|packet| packet.reason).filter(|reason| *reason != Reason::Success);
-        reason.map_or(self.name(), Reason::name)
     }
 }

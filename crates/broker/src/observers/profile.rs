@@ -10,8 +10,9 @@ use mqtt::Version;
 use crate::access::{AclSubject, Attributes, Grant};
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
-use crate::clients::endpoint::{Endpoint, Protocol};
-use crate::clients::info::{ClientIdentity, ClientInfo};
+use crate::common::endpoint::{Endpoint, Protocol};
+use crate::common::info::{ClientIdentity, ClientInfo};
+use crate::replica::notice::StoredProfile;
 
 /// The client of an event. The full client information is built only on request.
 #[derive(Clone, Copy)]
@@ -134,6 +135,18 @@ impl OwnedProfile {
     /// Borrows the profile for an event.
     pub fn view(&self) -> Profile<'_> {
         Profile(&self.0)
+    }
+}
+
+impl From<StoredProfile> for OwnedProfile {
+    #[cold]
+    fn from(stored: StoredProfile) -> OwnedProfile {
+        let identity =
+            ClientIdentity { client_id: &stored.id, username: stored.username.as_deref(), peer: stored.peer };
+        let version = [Version::V31, Version::V311].into_iter().find(|version| version.level() == stored.level);
+        let mut client = OwnedProfile::new(identity, version.unwrap_or(Version::V5), &stored.mount);
+        client.0.info.listener = Endpoint::from_listener_id(&stored.listener);
+        client
     }
 }
 

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use mqtt::MessageRef;
 use smallvec::SmallVec;
 
-use crate::clients::info::ClientIdentity;
+use crate::common::info::ClientIdentity;
 use crate::observers::event::EventKind;
+use crate::replica::Replicas;
+use crate::replica::notice::WantedEvents;
 use crate::routing::routes::{Member, Table};
 
 /// The events that one observer wants.
@@ -154,5 +156,16 @@ impl Selection {
         if let Some(table) = &self.by_topic {
             table.matches(topic, |_, entries| entries.iter().for_each(&mut found));
         }
+    }
+}
+
+impl Replicas {
+    /// Sets which events the present seats report to observers. A driver calls it before each turn.
+    pub fn set_event_selection(&mut self, selection: &Selection) {
+        self.set_wanted_events(WantedEvents {
+            sessions: selection.wants_event_kind(EventKind::Session),
+            wills: selection.wants_event_kind(EventKind::Published) || selection.wants_event_kind(EventKind::Dropped),
+            drops: selection.wants_event_kind(EventKind::DroppedOnDisk),
+        });
     }
 }

@@ -20,8 +20,8 @@ use super::records::{
     Buffer, DEAD_LETTERS, RECORDS, encode_append_record, encode_create_buffer, encode_record_message,
 };
 use super::request::{BufferRequest, Extension};
-use super::session_group::SessionGroup;
 use super::sessions::buffers::Lease;
+use crate::common::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::routing::groups::stable_hash;
 

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::admission::filter_weight;
 use super::request::Subscription;
 use super::session::Session;
-use super::session_group::SessionGroup;
 use crate::Options;
 use crate::collections::slots::Slots;
+use crate::common::session_group::SessionGroup;
 use crate::routing::routes::{GroupCount, Table, split_shared_filter};
 use crate::routing::subscription::Target;
 

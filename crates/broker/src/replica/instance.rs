@@ -24,11 +24,11 @@ use super::remote::wire::{self, Call};
 use super::request::{Extension, RequestBatch, has_subscription, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
-use super::session_group::SessionGroup;
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
 use super::sweep::{self, QueueMetrics, Sweep, TopQueues};
 use crate::collections::shrink::Shrink;
+use crate::common::session_group::SessionGroup;
 use crate::routing::routes::Change;
 
 /// Milliseconds that a starting node waits for a Raft leader before it serves clients from its local state.
@@ -228,11 +228,6 @@ impl Replica {
         self.copying.members =
             nodes.iter().filter(|(_, standing)| *standing != MemberState::Gone).map(|(node, _)| *node).collect();
         self.group.set_nodes(nodes.iter().copied(), now);
-    }
-
-    /// Sets which events the replica reports to observers from now on.
-    pub fn set_event_selection(&mut self, selection: &crate::Selection) {
-        self.group.machine_mut().wanted = selection.into();
     }
 
     /// See [`Group::set_may_bootstrap`].

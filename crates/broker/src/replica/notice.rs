@@ -1,6 +1,7 @@
 //! Notices of the replica to the shards of its node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use consensus::{BlobContents, CommitOutlook, NodeKey};
@@ -12,10 +13,10 @@ use super::id_filter::IdFilter;
 use super::item::{Delivery, QueueItem};
 use super::relay::{RelayEnds, RelayNotice};
 use super::request::{AttachmentToken, ConnAddress, Subscription};
-use super::session_group::SessionGroup;
-use crate::clients::will::ConnectionEnd;
+use crate::common::session_group::SessionGroup;
+use crate::common::will_time::ConnectionEnd;
 use crate::routing::groups::PassStep;
-use crate::{ConnectionEndCause, DropReason, EventKind, OwnedProfile, Selection, SessionChange};
+use crate::{ConnectionEndCause, DropReason, SessionChange};
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
 pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
@@ -86,7 +87,7 @@ pub(crate) enum Notice {
     /// A session event to count in the metrics of the node.
     Count(CountedSessionEvent),
     /// A session event to report to the observers.
-    Event(OwnedProfile, Box<SessionEvent>),
+    Event(Box<StoredProfile>, Box<SessionEvent>),
     /// The next message for this connection was taken over from a shared group member that has left.
     Inherits(ConnAddress),
     /// The connection has lost its session.
@@ -139,7 +140,19 @@ pub(crate) struct LoggedWill {
     pub is_presumed: bool,
     pub is_in_charge: bool,
     /// The client of the will, for the observers of the shard that reports it.
-    pub owner: Option<OwnedProfile>,
+    pub owner: Option<Box<StoredProfile>>,
+}
+
+/// The client of an event, as its replicated session describes it. Guests get it in this encoding.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StoredProfile {
+    pub id: String,
+    pub username: Option<String>,
+    pub peer: SocketAddr,
+    /// The protocol level of MQTT.
+    pub level: u8,
+    pub mount: String,
+    pub listener: String,
 }
 
 /// A session event that is counted in the metrics.
@@ -153,20 +166,10 @@ pub(crate) enum CountedSessionEvent {
 
 /// The events that observers of this node want.
 #[derive(Clone, Copy, Default)]
-pub(super) struct WantedEvents {
+pub(crate) struct WantedEvents {
     pub sessions: bool,
     pub wills: bool,
     pub drops: bool,
-}
-
-impl From<&Selection> for WantedEvents {
-    fn from(selection: &Selection) -> WantedEvents {
-        WantedEvents {
-            sessions: selection.wants_event_kind(EventKind::Session),
-            wills: selection.wants_event_kind(EventKind::Published) || selection.wants_event_kind(EventKind::Dropped),
-            drops: selection.wants_event_kind(EventKind::DroppedOnDisk),
-        }
-    }
 }
 
 /// An event of a replicated session whose client is not connected to any shard.
@@ -179,7 +182,7 @@ pub(crate) enum SessionEvent {
 
 /// The reason why a shard has to read a queued message from disk: usually to find a member of a shared group for it.
 #[derive(Debug)]
-pub(crate) enum FetchPurpose {
+pub(crate) enum FetchPurpose<C = Box<StoredProfile>> {
     /// No replicated member of the shared group takes the message. It may be forwarded `hops` more times.
     Orphan { key: Arc<str>, hops: u8 },
     /// The shard has asked for the message, for its own members of this shared group.
@@ -192,7 +195,21 @@ pub(crate) enum FetchPurpose {
     /// member.
     Left(Arc<str>),
     /// The session of this client has dropped the message, and an observer wants to see it.
-    Dropped(OwnedProfile, DropReason),
+    Dropped(C, DropReason),
+}
+
+impl FetchPurpose {
+    /// Converts the client of a dropped message to the form that a shard gives to its observers.
+    pub fn convert<C: From<StoredProfile>>(self) -> FetchPurpose<C> {
+        match self {
+            FetchPurpose::Orphan { key, hops } => FetchPurpose::Orphan { key, hops },
+            FetchPurpose::Yielded(key) => FetchPurpose::Yielded(key),
+            FetchPurpose::Denied(step) => FetchPurpose::Denied(step),
+            FetchPurpose::Stray => FetchPurpose::Stray,
+            FetchPurpose::Left(id) => FetchPurpose::Left(id),
+            FetchPurpose::Dropped(client, reason) => FetchPurpose::Dropped((*client).into(), reason),
+        }
+    }
 }
 
 /// A summary of the queued messages that a connection has not got yet.

@@ -7,9 +7,9 @@ use consensus::codec::{self, Raw};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::request::{CheckedMessageBytes, Request, SessionParameters, SessionRules, SessionUpdate};
-use super::session_group::SessionGroup;
-use crate::clients::client::NEVER;
-use crate::{DropReason, Event, Options};
+use crate::common::ending::NEVER;
+use crate::common::session_group::SessionGroup;
+use crate::{DropReason, Options};
 
 /// Id prefixes of the two pseudo-sessions that store a sink buffer. They cannot collide with client ids, which have no
 /// U+0000. [MQTT-1.5.4-2]
@@ -59,16 +59,6 @@ pub enum RecordTrigger {
     #[default]
     Event,
     Published(QoS),
-}
-
-impl From<&Event<'_>> for RecordTrigger {
-    fn from(event: &Event<'_>) -> RecordTrigger {
-        match event {
-            Event::Published { is_lowered: true, .. } => RecordTrigger::Published(QoS::AtLeastOnce),
-            Event::Published { message, .. } => RecordTrigger::Published(message.qos),
-            _ => RecordTrigger::Event,
-        }
-    }
 }
 
 /// The records of one observer, until its shard takes them by [`crate::ObserverEffects::drain_records`].

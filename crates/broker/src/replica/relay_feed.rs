@@ -7,9 +7,9 @@ use super::instance::Replica;
 use super::item::{Delivery, QueueItem};
 use super::notice::Notice;
 use super::relay::{OfferedItems, RelayNotice, RelayOffer, history_of};
-use super::session_group::{SessionGroup, SessionGroups};
 use super::sessions::Sessions;
 use super::trail::LAG_MS;
+use crate::common::session_group::{SessionGroup, SessionGroups};
 
 /// Maximum number of items in an offer, and the bytes at which an offer is full.
 const OFFER_ITEMS_MAX: usize = 2_048;

@@ -28,10 +28,10 @@ use consensus::{Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Pla
 use super::buffer_query::{BufferAnswer, BufferQuery};
 use super::copies::{DelayedCopyAnswer, DelayedCopyQuery};
 use super::instance::{Replica, ReplicaMetrics};
-use super::notice::Notices;
+use super::notice::{Notices, WantedEvents};
 use super::readers::ReadRuleSource;
 use super::request::RequestBatch;
-use super::session_group::{SessionGroup, SessionGroups};
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::routing::routes::Change;
 use dividing::LocalDivision;
 use growth::QueueGrowth;
@@ -154,9 +154,8 @@ impl Replicas {
         self.read_rule_source = Some(source);
     }
 
-    /// Sets which events the present seats report to observers. A driver calls it before each turn.
-    pub fn set_event_selection(&mut self, selection: &crate::Selection) {
-        self.seats.iter_mut().for_each(|seat| seat.set_event_selection(selection));
+    pub(crate) fn set_wanted_events(&mut self, wanted: WantedEvents) {
+        self.seats.iter_mut().for_each(|seat| seat.group.machine_mut().wanted = wanted);
     }
 
     /// Sets the free disk space and memory of the node.

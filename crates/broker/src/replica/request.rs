@@ -14,9 +14,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::division::{DivideStep, DivisionAck};
 use super::item::{BufferRecordId, JournalMessage};
 use super::relay::RelayRequest;
-use super::session_group::{SessionGroup, SessionGroups};
 use super::unreleased::Fingerprint;
-use crate::clients::ownership::TakeoverRestriction;
+use crate::common::ownership::{OwnerIdentity, TakeoverRestriction};
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::delayed::Key;
 
 /// The first byte of an [`Extension`]. No message frame begins with this byte.
@@ -276,7 +276,7 @@ pub(crate) enum WillRequest<'a> {
     /// Another Raft history has treated `node` as lost for `for_ms` milliseconds. That history knew the sessions that were
     /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
-    /// The connection has ended at this [`crate::clients::will::ConnectionEnd::Seen`] time, but its copy has to stay until other
+    /// The connection has ended at this [`crate::common::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
     /// groups have the will. Only parts get this request.
     Ended { id: &'a str, stamp: u64, time: u64 },
 }
@@ -446,6 +446,21 @@ pub(crate) struct ConnectionFacts<'a> {
 /// Ends [`ConnectionFacts::listener`]. A session stays with another mountpoint only at the same listener, so replicas of release
 /// 0.4 come to the same decision without knowing this mark (ADR 0103).
 pub(crate) const GRANTED_MOUNT_MARK: char = ' ';
+
+impl<'a> OwnerIdentity<'a> {
+    pub fn from_facts(facts: &ConnectionFacts<'a>) -> OwnerIdentity<'a> {
+        OwnerIdentity {
+            listener: facts.listener,
+            username: facts.username.filter(|name| !name.is_empty()),
+            mount: facts.mount,
+            is_mount_granted: false,
+            // Without its own password, a gateway's client would have a stricter restriction than `SameUser`.
+            is_authenticated: facts.restriction == TakeoverRestriction::SameUser,
+            is_anonymous_device: facts.restriction == TakeoverRestriction::SameUserAndProtocol,
+        }
+        .for_persistent_session()
+    }
+}
 
 impl<'a> ConnectionFacts<'a> {
     pub fn listener_id(&self) -> &'a str {

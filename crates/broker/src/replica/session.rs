@@ -13,8 +13,8 @@ use super::packed::SessionQueue;
 use super::queue::{Queue, QueueLimits};
 use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
 use super::unreleased::AwaitingRel;
-use crate::clients::client::NEVER;
-use crate::clients::will::ConnectionEnd;
+use crate::common::ending::NEVER;
+use crate::common::will_time::ConnectionEnd;
 
 /// Minimum milliseconds between the loss of a session's node and the publication of its will or its expiry. Subscribers of
 /// the lost node need this time to reconnect.

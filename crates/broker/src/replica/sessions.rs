@@ -35,16 +35,15 @@ use super::backlog::BlockPool;
 use super::division::DivisionState;
 use super::ended::EndedSubscriptions;
 use super::filters::{Subscriber, SubscriptionIndex};
-use super::notice::{FlushBarrier, Notice, WantedEvents};
+use super::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
 use super::relay::RelayProgress;
 use super::remote::audience::Audience;
 use super::request::{AttachmentToken, SessionUpdate, Subscription};
 use super::session::{DetachReason, Session, SessionPresence};
-use super::session_group::SessionGroup;
 use super::table::SessionTable;
 use super::walk::{QueueOwner, WorkQueues};
-use crate::OwnedProfile;
-use crate::clients::will::ConnectionEnd;
+use crate::common::session_group::SessionGroup;
+use crate::common::will_time::ConnectionEnd;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Target;
 use queues::{PinnedAddresses, QueueFill};
@@ -102,7 +101,7 @@ struct DueWill {
     end: ConnectionEnd,
     node: NodeKey,
     address: u64,
-    owner: Option<OwnedProfile>,
+    owner: Option<Box<StoredProfile>>,
     fan_out: Option<FanOut>,
 }
 

@@ -7,8 +7,8 @@ use consensus::{Capacity, Machine, Now, StateSize};
 use super::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use super::notice::Notice;
 use super::relief::{ReliefConditions, ShortageRelief};
-use super::session_group::SessionGroup;
 use super::sessions::ITEM_BYTES;
+use crate::common::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 
 /// Number of filters that add one millisecond to the pause before the shards get the next list of admission weights.

@@ -7,8 +7,8 @@ use foldhash::fast::FixedState;
 use mqtt::{Epoch, MessageRef, Now};
 
 use super::log_position::LogPosition;
-use super::session_group::SessionGroups;
-use crate::clients::will::client_hash;
+use crate::common::session_group::SessionGroups;
+use crate::common::will_time::client_hash;
 
 /// Milliseconds within which every healthy node has applied a request.
 pub(crate) const LAG_MS: u64 = 3_000;

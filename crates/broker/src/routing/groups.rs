@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
 pub(crate) use crate::collections::stable_hash::stable_hash;
-use crate::replica::SessionGroup;
+use crate::common::session_group::SessionGroup;
 use crate::routing::routes::{Destination, GroupCount};
 use crate::routing::subscription::Target;
 use crate::settings::Settings;

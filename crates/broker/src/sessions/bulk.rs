@@ -5,11 +5,11 @@ use std::ops::Range;
 use mqtt::{Now, Reason};
 
 use crate::access::WillDropCause;
-use crate::clients::client::{Client, ConnId, State};
-use crate::clients::info::ClientIdentity;
+use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
+use crate::common::ending::{ConnectionEndCause, SessionChange};
+use crate::common::info::{ClientIdentity, ConnId};
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, SessionChange};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
 

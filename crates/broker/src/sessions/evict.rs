@@ -10,8 +10,8 @@ use std::sync::Arc;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
+use crate::common::ending::ConnectionEndCause;
 use crate::effects::Effects;
-use crate::observers::event::ConnectionEndCause;
 use crate::replica::request::{Extension, WillRequest};
 use crate::shard::Shard;
 

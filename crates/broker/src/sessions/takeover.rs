@@ -8,8 +8,8 @@ use mqtt::session::InflightState;
 
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, SessionChange};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
 

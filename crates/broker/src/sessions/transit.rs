@@ -8,8 +8,8 @@ use mqtt::session::InflightState;
 
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::clients::ownership::TakeoverRestriction;
 use crate::clients::pending_conn::WaitingConn;
+use crate::common::ownership::TakeoverRestriction;
 use crate::replica::request::SessionProbe;
 use crate::routing::routes::Destination;
 

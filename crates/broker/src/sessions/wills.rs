@@ -9,7 +9,8 @@ use mqtt::{MessageRef, Now};
 
 use crate::access::WillDropCause;
 use crate::clients::client::Client;
-use crate::clients::will::{ConnectionEnd, Will, writer_node};
+use crate::clients::will::Will;
+use crate::common::will_time::{ConnectionEnd, writer_node};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::Profile;

@@ -4,8 +4,9 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::should_send_retained;
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::State;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
+use crate::common::info::ConnId;
 use crate::effects::{AllowedPackets, Effects, Ticket};
 use crate::observers::event::SubscribeDetails;
 use crate::sessions::Changed;

@@ -11,8 +11,9 @@ use crate::access::{Attributes, SessionRights};
 use crate::clients::client::{LatestConnection, State};
 use crate::clients::pending_conn::PendingConn;
 use crate::collections::timers;
+use crate::common::ending::SessionChange;
 use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind, Profile, SessionChange};
+use crate::observers::event::{Event, EventKind, Profile};
 use crate::routing::groups::PassStep;
 
 impl Shard {

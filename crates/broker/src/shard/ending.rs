@@ -5,10 +5,11 @@ use mqtt::session::CloseCause;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::State;
+use crate::common::ending::ConnectionEndCause;
+use crate::common::info::ConnId;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::observers::event::ConnectionEndCause;
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.

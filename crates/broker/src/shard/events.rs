@@ -7,11 +7,13 @@ use mqtt::{Epoch, MessageRef, QoS, Reason};
 
 use super::Shard;
 use super::deliver::to_delivery_options;
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::State;
 use crate::clients::pending_conn::ConnInfo;
+use crate::common::ending::SessionChange;
+use crate::common::info::ConnId;
 use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
-use crate::observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange};
+use crate::observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields};
 use crate::observers::profile::OwnedProfile;
 use crate::observers::selection::Selection;
 use crate::replica::records::{PublishOrigin, RecordingOutcome};

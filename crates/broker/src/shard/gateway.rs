@@ -11,12 +11,13 @@ use mqtt::{MessageRef, Now, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
 use crate::access::{AllTopicsVerdicts, Operation, Verdict};
-use crate::clients::client::{Client, ConnId};
-use crate::clients::pending_conn::zone_expiry_secs;
+use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
+use crate::common::ending::{ConnectionEndCause, zone_expiry_secs};
+use crate::common::info::ConnId;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, Event, Profile};
+use crate::observers::event::{Event, Profile};
 use crate::sessions::Changed;
 
 impl Shard {

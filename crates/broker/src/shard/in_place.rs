@@ -4,7 +4,8 @@ use mqtt::packet::{Packet, Publish};
 use mqtt::{Epoch, Message, Now};
 
 use super::{PacketInput, Shard};
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::State;
+use crate::common::info::ConnId;
 use crate::effects::Effects;
 
 impl Shard {

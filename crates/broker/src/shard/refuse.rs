@@ -6,10 +6,10 @@ use mqtt::session::refuse_connect;
 
 use super::Shard;
 use super::events::report_connack;
-use crate::clients::client::ConnId;
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
+use crate::common::ending::ConnectionEndCause;
+use crate::common::info::ConnId;
 use crate::effects::Effects;
-use crate::observers::event::ConnectionEndCause;
 
 impl Shard {
     pub(crate) fn refuse_connect(

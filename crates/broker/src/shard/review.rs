@@ -5,8 +5,9 @@ use mqtt::MessageRef;
 use mqtt::session::AckTicket;
 
 use super::Shard;
-use crate::clients::client::{ConnId, State};
-use crate::clients::will::ConnectionEnd;
+use crate::clients::client::State;
+use crate::common::info::ConnId;
+use crate::common::will_time::ConnectionEnd;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::profile::OwnedProfile;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use consensus::{Blob, NodeKey};
 
 use super::{ImageRecord, SessionsImage};
+use crate::common::session_group::SessionGroup;
 use crate::delayed::group_of;
 use crate::replica::division::DivisionProgress;
 use crate::replica::packed::SessionQueue;
 use crate::replica::paged::PagedMap;
 use crate::replica::session::Session;
-use crate::replica::session_group::SessionGroup;
 use crate::replica::sessions::buffers::facts_in_part;
 use crate::replica::sessions::delayed::{DelayedRecord, MapByOwner};
 use crate::replica::sessions::wills::{WillCopy, WillRecord};

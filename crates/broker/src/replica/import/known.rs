@@ -6,9 +6,9 @@ use std::sync::Arc;
 use consensus::NodeKey;
 use serde::{Deserialize, Serialize};
 
+use crate::common::session_group::SessionGroup;
 use crate::replica::queue::Queue;
 use crate::replica::session::Session;
-use crate::replica::session_group::SessionGroup;
 use crate::replica::sessions::Sessions;
 use crate::replica::walk::QueueWalk;
 

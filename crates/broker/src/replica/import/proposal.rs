@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use consensus::codec::{self, Raw};
 use serde::{Deserialize, Serialize};
 
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::request::{CheckedMessageBytes, Extension, Publisher, Recipient, Request, WillRequest};
-use crate::replica::session_group::{SessionGroup, SessionGroups};
 use crate::routing::frame;
 
 #[derive(Serialize, Deserialize)]

@@ -2,11 +2,11 @@
 
 use consensus::{Capacity, Effect, NodeKey, Now, codec};
 
+use crate::common::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::replica::notice::{Notice, ReplicaMode};
 use crate::replica::remote::wire::{GroupTotals, buffer_frame};
 use crate::replica::request::Request;
-use crate::replica::session_group::SessionGroup;
 use crate::replica::sessions::Sessions;
 
 impl Replica {

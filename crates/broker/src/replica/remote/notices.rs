@@ -1,21 +1,20 @@
 //! The notices that a server sends to a guest, in their form on the wire. The guest makes all other notices itself.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use consensus::NodeKey;
-use mqtt::{Epoch, Version};
+use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
-use crate::clients::will::ConnectionEnd;
+use crate::common::will_time::ConnectionEnd;
 use crate::replica::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use crate::replica::item::QueueItem;
 use crate::replica::notice::{
-    AttachAnswer, AttachedSession, BacklogSummary, CountedSessionEvent, LoggedWill, Notice, SessionEvent,
+    AttachAnswer, AttachedSession, BacklogSummary, CountedSessionEvent, LoggedWill, Notice, SessionEvent, StoredProfile,
 };
 use crate::replica::request::{CheckedMessage, ConnAddress, Subscription};
-use crate::{ClientIdentity, ConnectionEndCause, Endpoint, OwnedProfile, SessionChange};
+use crate::{ConnectionEndCause, SessionChange};
 
 /// A notice for one shard.
 #[derive(Serialize, Deserialize)]
@@ -32,7 +31,7 @@ pub(super) enum ShardNotice {
     AskAgain(ConnAddress, Option<u64>),
     Foreign(ConnAddress),
     Count(CountedSessionEvent),
-    Event(Box<WireProfile>, WireEvent),
+    Event(Box<StoredProfile>, WireEvent),
     WillPublished(String, u64),
     Flushed(u64, Vec<String>),
     RelaysDrained(u64),
@@ -43,16 +42,6 @@ pub(super) enum Displacement {
     TakenOver,
     Discarded,
     NoQuorum,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct WireProfile {
-    id: String,
-    username: Option<String>,
-    peer: SocketAddr,
-    level: u8,
-    mount: String,
-    listener: String,
 }
 
 /// The events that a connection or an operator causes. The leader reports all others.
@@ -84,7 +73,7 @@ impl ShardNotice {
             }
             Notice::Answer(to, AttachAnswer::Foreign) => ShardNotice::Foreign(to),
             Notice::Count(event) => ShardNotice::Count(event),
-            Notice::Event(client, event) => ShardNotice::Event(Box::new((&client).into()), (*event).into()),
+            Notice::Event(client, event) => ShardNotice::Event(client, (*event).into()),
             Notice::WillPublished(id, stamp) => ShardNotice::WillPublished(id.to_string(), stamp),
             Notice::Flushed(round, keys) => ShardNotice::Flushed(round, to_strings(&keys)),
             Notice::RelaysDrained(number) => ShardNotice::RelaysDrained(number),
@@ -107,7 +96,7 @@ impl ShardNotice {
             ShardNotice::AskAgain(to, at) => Notice::Answer(to, AttachAnswer::AskAgain { rival_at: at.map(Epoch) }),
             ShardNotice::Foreign(to) => Notice::Answer(to, AttachAnswer::Foreign),
             ShardNotice::Count(event) => Notice::Count(event),
-            ShardNotice::Event(client, event) => Notice::Event((&*client).into(), Box::new(event.into())),
+            ShardNotice::Event(client, event) => Notice::Event(client, Box::new(event.into())),
             ShardNotice::WillPublished(id, stamp) => Notice::WillPublished(id.into(), stamp),
             ShardNotice::Flushed(round, keys) => Notice::Flushed(round, keys.into_iter().map(Arc::from).collect()),
             ShardNotice::RelaysDrained(number) => Notice::RelaysDrained(number),
@@ -117,30 +106,6 @@ impl ShardNotice {
 
 fn to_strings(all: &BTreeSet<Arc<str>>) -> Vec<String> {
     all.iter().map(ToString::to_string).collect()
-}
-
-impl From<&OwnedProfile> for WireProfile {
-    fn from(client: &OwnedProfile) -> WireProfile {
-        let (view, identity) = (client.view(), client.view().identity());
-        WireProfile {
-            id: identity.client_id.into(),
-            username: identity.username.map(Into::into),
-            peer: identity.peer,
-            level: view.version().level(),
-            mount: view.mountpoint().into(),
-            listener: client.0.info.listener.id.to_string(),
-        }
-    }
-}
-
-impl From<&WireProfile> for OwnedProfile {
-    fn from(wire: &WireProfile) -> OwnedProfile {
-        let identity = ClientIdentity { client_id: &wire.id, username: wire.username.as_deref(), peer: wire.peer };
-        let version = [Version::V31, Version::V311].into_iter().find(|version| version.level() == wire.level);
-        let mut client = OwnedProfile::new(identity, version.unwrap_or(Version::V5), &wire.mount);
-        client.0.info.listener = Endpoint::from_listener_id(&wire.listener);
-        client
-    }
 }
 
 impl From<SessionEvent> for WireEvent {

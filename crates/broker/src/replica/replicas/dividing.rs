@@ -16,13 +16,13 @@ use super::job::DivisionJob;
 use super::operator::DivisionStage;
 use super::recoveries::Recoveries;
 use super::{LayoutChange, Replicas};
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::division::{DivideStep, DivisionAck, DivisionProgress};
 use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::ProposalOrigin;
 use crate::replica::notice::{Notice, Notices, ReplicaMode};
 use crate::replica::request::{Extension, Request, RequestBatch};
 use crate::replica::route_feed::catch_all_route;
-use crate::replica::session_group::{SessionGroup, SessionGroups};
 use crate::replica::sessions::Sessions;
 use crate::routing::routes::{Change, Destination};
 

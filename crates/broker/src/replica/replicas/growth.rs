@@ -3,8 +3,8 @@
 
 use consensus::{Capacity, Machine, StateSize};
 
+use crate::common::session_group::SessionGroup;
 use crate::replica::instance::Replica;
-use crate::replica::session_group::SessionGroup;
 
 /// The queues may grow by these fractions (1/N) of the reserves before they are cut. That carries ordinary traffic through a
 /// passing peak.

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use super::Replicas;
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::proposal::requests_by_group;
-use crate::replica::session_group::{SessionGroup, SessionGroups};
 
 /// The proposals of [`Replicas::import`] that are not applied yet, in their order. The importer limits their number.
 #[derive(Default)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use consensus::{CheckpointStep, Division};
 
+use crate::common::session_group::SessionGroup;
 use crate::replica::image::part::FinalState;
-use crate::replica::session_group::SessionGroup;
 use crate::replica::sessions::Sessions;
 
 /// The work of a driver at the division. It may run on any thread, and may be repeated after an error.

@@ -3,11 +3,11 @@
 use consensus::{Effect, Fork, Machine, Now, Recovery, Setup};
 
 use super::{LayoutChange, Replicas, ReplicasOutput};
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::{Replica, ReplicaOutput};
 use crate::replica::notice::Notice;
 use crate::replica::route_feed::catch_all_route;
-use crate::replica::session_group::{SessionGroup, SessionGroups};
 use crate::replica::sessions::Sessions;
 
 /// The Raft log of a part may have this share of [`Setup::log_bytes`]. A node of a larger cluster has about four parts.

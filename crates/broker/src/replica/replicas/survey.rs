@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Replicas;
 use super::envelope::Envelopes;
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::known::{ImportScope, KnownQueue, QueueName, SurvivingQueues};
-use crate::replica::session_group::{SessionGroup, SessionGroups};
 use crate::replica::walk::QueueWalk;
 
 /// Maximum number of queues in one request, and of checksums in one answer.

@@ -7,13 +7,13 @@ use mqtt::message::EncodedMessage;
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
+use crate::common::session_group::SessionGroup;
 use crate::replica::item::{ArrivingMessage, QueueItem};
 use crate::replica::queue::FlowControl;
 use crate::replica::records::RECORDS;
 use crate::replica::request::{BufferRequest, CheckedMessageBytes};
 use crate::replica::run::RequestReader;
 use crate::replica::session::Session;
-use crate::replica::session_group::SessionGroup;
 
 /// Maximum number of records that are queued in one step.
 const RUN_MAX: usize = 256;

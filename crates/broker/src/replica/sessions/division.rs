@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use consensus::NodeKey;
 
 use super::Sessions;
+use crate::common::session_group::SessionGroup;
 use crate::replica::division::{DivideStep, DivisionProgress};
-use crate::replica::session_group::SessionGroup;
 
 impl Sessions {
     pub(super) fn apply_divide_step(&mut self, from: NodeKey, step: DivideStep) {

@@ -2,14 +2,13 @@
 //! no replicated state.
 
 use consensus::{NodeKey, codec};
-use mqtt::Version;
 
 use super::Sessions;
 use crate::replica::item::QueueItem;
-use crate::replica::notice::{FetchPurpose, Notice, SessionEvent, UNREAD_DROPS_MAX};
+use crate::replica::notice::{FetchPurpose, Notice, SessionEvent, StoredProfile, UNREAD_DROPS_MAX};
 use crate::replica::request::{ConnectionFacts, SessionUpdate};
 use crate::replica::session::Session;
-use crate::{ClientIdentity, DropReason, Endpoint, OwnedProfile, SessionChange};
+use crate::{DropReason, SessionChange};
 
 impl Sessions {
     /// Reports a session change to a shard of this node. A session with expiry 0 is skipped, as the shard of its connection
@@ -62,7 +61,7 @@ impl Sessions {
     }
 
     /// Returns the client's profile for the observer events about its will, if this node reports those events.
-    pub(super) fn profile_for_will_events(&self, session: &Session) -> Option<OwnedProfile> {
+    pub(super) fn profile_for_will_events(&self, session: &Session) -> Option<Box<StoredProfile>> {
         (self.wanted.wills && self.at.is_author).then(|| session_profile(session)).flatten()
     }
 
@@ -90,11 +89,14 @@ impl Sessions {
     }
 }
 
-fn session_profile(session: &Session) -> Option<OwnedProfile> {
+fn session_profile(session: &Session) -> Option<Box<StoredProfile>> {
     let facts: ConnectionFacts<'_> = codec::take(&mut &*session.facts)?;
-    let identity = ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer };
-    let version = [Version::V31, Version::V311].into_iter().find(|version| version.level() == facts.level);
-    let mut client = OwnedProfile::new(identity, version.unwrap_or(Version::V5), facts.mount);
-    client.0.info.listener = Endpoint::from_listener_id(facts.listener_id());
-    Some(client)
+    Some(Box::new(StoredProfile {
+        id: session.id.to_string(),
+        username: facts.username.map(Into::into),
+        peer: facts.peer,
+        level: facts.level,
+        mount: facts.mount.into(),
+        listener: facts.listener_id().into(),
+    }))
 }

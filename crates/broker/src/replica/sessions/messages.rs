@@ -9,21 +9,21 @@ use mqtt::{Epoch, Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::{DueWill, FanOut, Sessions};
-use crate::clients::will::{ConnectionEnd, client_hash};
+use crate::Options;
+use crate::common::session_group::SessionGroup;
+use crate::common::will_time::{ConnectionEnd, client_hash};
 use crate::replica::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
-use crate::replica::notice::{LoggedWill, Notice};
+use crate::replica::notice::{LoggedWill, Notice, StoredProfile};
 use crate::replica::queue::Queue;
 use crate::replica::relay::{OUT_OF_TOUCH, RelayRecipients};
 use crate::replica::request::{CheckedMessageBytes, Publisher};
 use crate::replica::run::RequestReader;
 use crate::replica::session::{DetachReason, Session, SessionPresence};
-use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{self, FrameRecipients};
 use crate::routing::groups::{MemberSelector, shared_key};
 use crate::routing::linked;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Target;
-use crate::{Options, OwnedProfile};
 
 /// Maximum number of consecutive similar messages that are queued together.
 const RUN_MAX: usize = 64;
@@ -149,7 +149,7 @@ impl Sessions {
         self.refill_from_work_queues(slot);
     }
 
-    pub(super) fn publish_will(&mut self, will: &Message, node: NodeKey, owner: Option<OwnedProfile>) {
+    pub(super) fn publish_will(&mut self, will: &Message, node: NodeKey, owner: Option<Box<StoredProfile>>) {
         let message = MessageRef { created: Epoch(self.at.unix), ..will.view() }.to_message();
         let address = self.at.new_blobs + self.new_blobs.len() as u64;
         self.new_blobs.extend_from_slice(message.as_bytes());

@@ -8,7 +8,8 @@ use mqtt::message::EncodedMessage;
 use super::Sessions;
 use super::messages::{MessageAge, delivery_options};
 use crate::DropReason;
-use crate::clients::client::NEVER;
+use crate::common::ending::NEVER;
+use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::item::{ArrivingMessage, JournalMessage, QueueItem};
 use crate::replica::notice::Notice;
 use crate::replica::queue::Queue;
@@ -18,7 +19,6 @@ use crate::replica::relay::{
 };
 use crate::replica::request::{AttachmentToken, SessionParameters, SessionRules};
 use crate::replica::session::DetachReason;
-use crate::replica::session_group::{SessionGroup, SessionGroups};
 use crate::routing::groups::{MemberSelector, group_tag};
 
 /// Number of items, and bytes, above which a relay queue drops new wills. Nobody can refuse or slow a will.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
 
-use crate::clients::client::{Client, ConnId, DisconnectedSession, State};
-use crate::clients::will::{ConnectionEnd, RETURN_SECS};
+use crate::clients::client::{Client, DisconnectedSession, State};
+use crate::common::ending::{ConnectionEndCause, SessionChange};
+use crate::common::info::ConnId;
+use crate::common::will_time::{ConnectionEnd, RETURN_SECS};
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
+use crate::observers::event::{Event, EventKind, Profile};
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::transit::Transit;

@@ -3,9 +3,9 @@
 use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
+use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, SessionChange};
 use crate::replica::request::SessionUpdate;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::transit::{LeavingStep, Transit};

@@ -2,7 +2,7 @@
 //! for it.
 
 use crate::clients::client::Client;
-use crate::clients::ownership::TakeoverRestriction;
+use crate::common::ownership::TakeoverRestriction;
 use crate::effects::Effects;
 use crate::sessions::handoff::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
 use crate::shard::Shard;

@@ -6,8 +6,8 @@ use mqtt::Now;
 
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::effects::{Effects, RouteSyncScope};
-use crate::observers::event::{ConnectionEndCause, SessionChange};
 use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::LEAVING_LIMIT_MS;

@@ -6,9 +6,9 @@ use cluster::Stamp;
 use mqtt::Now;
 
 use crate::clients::client::Client;
-use crate::clients::ownership::TakeoverDecision;
+use crate::common::ending::ConnectionEndCause;
+use crate::common::ownership::TakeoverDecision;
 use crate::effects::Effects;
-use crate::observers::event::ConnectionEndCause;
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::AbsenceReason;

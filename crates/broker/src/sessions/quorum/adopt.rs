@@ -10,8 +10,8 @@ use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
+use crate::common::ending::ConnectionEndCause;
 use crate::effects::Effects;
-use crate::observers::event::ConnectionEndCause;
 use crate::replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::outbox::RaftOutbox;

@@ -6,9 +6,9 @@ use mqtt::packet::Ack;
 use mqtt::{Now, Reason};
 
 use crate::clients::tickets::DeferredAck;
+use crate::common::ending::ConnectionEndCause;
 use crate::drops::DropReason;
 use crate::effects::{Effects, RouteSyncScope};
-use crate::observers::event::ConnectionEndCause;
 use crate::replica::notice::AttachAnswer;
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::targets::Targets;

@@ -10,6 +10,7 @@ use super::feed::{FetchRequester, fill_in_message};
 use super::outbox::RaftOutbox;
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::observers::profile::OwnedProfile;
 use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
@@ -19,7 +20,7 @@ impl Shard {
     pub(super) fn run_or_queue_errand(
         &mut self,
         group: SessionGroup,
-        errand: FetchPurpose,
+        errand: FetchPurpose<OwnedProfile>,
         next: Delivery,
         fx: &mut impl Effects,
     ) {
@@ -86,7 +87,7 @@ impl Shard {
 
 impl RaftOutbox {
     /// Queues a task on a message of a group until that message has been read from disk.
-    pub(crate) fn queue_fetch_task(&mut self, group: SessionGroup, errand: FetchPurpose, next: Delivery) {
+    pub(crate) fn queue_fetch_task(&mut self, group: SessionGroup, errand: FetchPurpose<OwnedProfile>, next: Delivery) {
         let source = self.source_of(group);
         let reads = &mut self[source].reads;
         if reads.errands.is_empty() {

@@ -7,6 +7,7 @@ use consensus::{Blob, BlobContents};
 use mqtt::Message;
 
 use crate::clients::mailbox::QueuedMessage;
+use crate::observers::profile::OwnedProfile;
 use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::notice::FetchPurpose;
@@ -58,7 +59,7 @@ pub(crate) struct GroupReads {
     under_way: BTreeMap<u64, (FetchRequester, Vec<Blob>)>,
     bytes: u64,
     /// Messages that the shard must read from disk but not for a connection. The first is being read.
-    pub errands: VecDeque<(FetchPurpose, Delivery)>,
+    pub errands: VecDeque<(FetchPurpose<OwnedProfile>, Delivery)>,
 }
 
 impl GroupReads {

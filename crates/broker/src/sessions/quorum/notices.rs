@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use mqtt::{Now, Properties, Reason};
 
 use crate::clients::client::State;
+use crate::common::ending::ConnectionEndCause;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, Event, Profile, SubscribeDetails};
+use crate::observers::event::{Event, Profile, SubscribeDetails};
+use crate::observers::profile::OwnedProfile;
 use crate::replica::Notices;
 use crate::replica::SessionGroup;
 use crate::replica::notice::{AttachAnswer, CountedSessionEvent, Notice, ResyncedSession, SessionEvent};
@@ -72,12 +74,12 @@ impl Shard {
             Notice::Deliver(to, item) => self.deliver_from_raft_log(to.slot, to.serial, item, fx),
             Notice::Displaced(to, cause) => self.close_displaced(to, cause, now, fx),
             Notice::Will(mut will) => {
-                self.source.will_of = will.owner.take();
+                self.source.will_of = will.owner.take().map(|client| (*client).into());
                 self.deliver_will(*will, now, fx);
                 self.source.will_of = None;
             }
             Notice::QueuedWill(to, client, end) => self.record_queued_will(to, client, end),
-            Notice::Event(client, event) => report_replicated_event(client.view(), &event, fx),
+            Notice::Event(client, event) => report_replicated_event(OwnedProfile::from(*client).view(), &event, fx),
             Notice::Backlog(to, backlog) => self.update_backlog(to.slot, to.serial, backlog),
             Notice::Moved(to, end) => self.record_inflight_moved(to.slot, to.serial, end),
             Notice::Fetched(number, contents) => self.handle_fetch_result(group, number, contents, fx),
@@ -86,7 +88,7 @@ impl Shard {
             Notice::Count(CountedSessionEvent::TakenOver) => self.stats.session_takeovered += 1,
             Notice::Count(CountedSessionEvent::Discarded) => self.stats.session_discarded += 1,
             Notice::Count(CountedSessionEvent::Terminated) => self.stats.session_terminated += 1,
-            Notice::Errand(errand) => self.run_or_queue_errand(group, errand.0, errand.1, fx),
+            Notice::Errand(errand) => self.run_or_queue_errand(group, errand.0.convert(), errand.1, fx),
             Notice::RenewWills => self.schedule_all_will_copies(group),
             Notice::WillPublished(id, stamp) => {
                 let is_copy = |slot: &u32| self.sessions.outbox.wills.stamps.get(slot) == Some(&stamp);

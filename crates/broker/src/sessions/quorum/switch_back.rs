@@ -20,8 +20,8 @@ use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
 
 use crate::clients::mailbox::QueuedMessage;
+use crate::common::ending::ConnectionEndCause;
 use crate::effects::{Effects, RouteSyncScope};
-use crate::observers::event::ConnectionEndCause;
 use crate::replica::item::QueueItem;
 use crate::replica::request::Extension;
 use crate::replica::{SessionGroup, SessionGroups};

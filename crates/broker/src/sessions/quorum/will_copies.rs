@@ -5,7 +5,8 @@ use mqtt::Now;
 
 use super::outbox::{RaftOutbox, WillCopyKey};
 use crate::clients::client::Client;
-use crate::clients::will::{ConnectionEnd, WillPermission};
+use crate::clients::will::WillPermission;
+use crate::common::will_time::ConnectionEnd;
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
 use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};

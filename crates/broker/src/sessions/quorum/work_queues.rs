@@ -11,6 +11,7 @@ use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::Event;
+use crate::observers::profile::OwnedProfile;
 use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::log_position::LogPosition;
@@ -104,7 +105,7 @@ impl Shard {
     pub(super) fn run_errand(
         &mut self,
         group: SessionGroup,
-        errand: FetchPurpose,
+        errand: FetchPurpose<OwnedProfile>,
         next: Delivery,
         fx: &mut impl Effects,
     ) {

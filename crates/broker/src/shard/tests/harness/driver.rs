@@ -9,14 +9,15 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::access::{Operation, WillQuery};
-use crate::clients::client::ConnId;
+use crate::common::ending::ConnectionEndCause;
+use crate::common::info::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
 use crate::effects::{
     AllowedPackets, Completion, ConnectionEffects, InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure,
     RouteSyncScope, StorageEffects, Ticket,
 };
-use crate::observers::event::{ConnectionEndCause, Event};
+use crate::observers::event::Event;
 use crate::replica::{Buffer, Records};
 use crate::retained::{Retained, RetainedSearch};
 use crate::routing::routes::{Destination, Interest};

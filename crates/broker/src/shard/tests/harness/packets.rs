@@ -12,8 +12,8 @@ use mqtt::packet::{
 use mqtt::{Now, Properties, Property, QoS, Reason, Version};
 
 use super::Harness;
-use crate::clients::client::ConnId;
-use crate::observers::event::ConnectionEndCause;
+use crate::common::ending::ConnectionEndCause;
+use crate::common::info::ConnId;
 use crate::{ConnInfo, Endpoint, Gateway};
 
 /// A connection of a test.

@@ -1,0 +1,8 @@
+//! The types that the shard and the replica both need. This module imports from neither of them.
+
+pub(crate) mod ending;
+pub(crate) mod endpoint;
+pub(crate) mod info;
+pub(crate) mod ownership;
+pub(crate) mod session_group;
+pub(crate) mod will_time;
