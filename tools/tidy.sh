@@ -92,6 +92,12 @@ while IFS= read -r line; do fault "the replica depends on the shard: $line"; don
 while IFS= read -r line; do fault "a file below the replica imports from it: $line"; done < <(
 	grep -E -- '-> replica[/.]' <<<"$imports" | grep -v '^replica[/.]' || true)
 
+# Each machine has its time constants in one file.
+while IFS= read -r line; do fault "this time constant belongs in the module timing of its crate: $line"; done < <(
+	find crates/{broker,consensus}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' ! -path '*/src/timing*' -exec awk '
+		/^mod tests \{/ { nextfile }
+		/(const|static) (([A-Z0-9_]*_)?(US|MS|SECS|SECONDS|TICKS)(_[A-Z_]*)?:|[A-Z0-9_]+: [^=]*Duration)/ { print FILENAME ":" FNR }' {} +)
+
 # Every file of a crate is in its module tree.
 while IFS= read -r f; do
 	name=$(basename "$f" .rs)

@@ -5,12 +5,10 @@ use cluster::Stamp;
 use mqtt::Epoch;
 
 use crate::common::session_group::SessionGroup;
+use crate::timing::shard::DELAY_SECS_MAX;
 
 /// The topic prefix of delayed messages.
 const PREFIX: &str = "$delayed/";
-
-/// The longest delay in seconds. A greater number is a point in time in seconds since 1970, at most that far in the future.
-const SECONDS_MAX: u64 = 4_294_967;
 
 /// Identifies a delayed message on its node: its due time in milliseconds since 1970, followed by its unique timestamp.
 pub type Key = u128;
@@ -62,8 +60,8 @@ pub(crate) fn parse(topic: &str, now: Epoch) -> Option<(&str, Epoch)> {
     if topic.is_empty() || is_delayed(topic) {
         return None;
     }
-    let due = if seconds > SECONDS_MAX { seconds.checked_mul(1000)? } else { now.0 + seconds * 1000 };
-    (due.saturating_sub(now.0) <= SECONDS_MAX * 1000).then_some((topic, Epoch(due)))
+    let due = if seconds > DELAY_SECS_MAX { seconds.checked_mul(1000)? } else { now.0 + seconds * 1000 };
+    (due.saturating_sub(now.0) <= DELAY_SECS_MAX * 1000).then_some((topic, Epoch(due)))
 }
 
 #[cfg(test)]

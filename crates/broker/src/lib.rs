@@ -18,6 +18,7 @@ pub mod sessions;
 pub mod settings;
 mod shard;
 pub mod stats;
+mod timing;
 
 pub use access::mountpoint::fill_mountpoint;
 pub use clients::pending_conn::{ConnInfo, validate_connect};

@@ -71,7 +71,7 @@ pub use buffer_query::{
     BufferAnswer, BufferCursor, BufferOperation, BufferPoll, BufferQuery, BufferReadResult, BufferSelector,
     BufferStatus, DeadLetterQuery,
 };
-pub use copies::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
+pub use copies::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks};
 pub use import::known::{ImportScope, SurvivingQueues};
 pub use import::{DivergedState, Import};
 pub use instance::{Replica, ReplicaMetrics, ReplicaOutput};
@@ -90,3 +90,4 @@ pub use standing::member_states;
 pub use sweep::{QueueMetrics, TopQueues};
 
 pub use crate::common::session_group::{SessionGroup, SessionGroups};
+pub use crate::timing::replica::INHERIT_MS;

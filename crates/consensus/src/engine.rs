@@ -1,7 +1,6 @@
 //! One replica of `raft`: its settings, the times of its elections, and the order of its writes and messages.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
@@ -14,17 +13,9 @@ use crate::journal::{Journal, RaftRecord, SnapshotHead, StoredHardState};
 use crate::ledger::ProposalLedger;
 use crate::log::{Log, Replicas, span_entries_from};
 use crate::plan::Change;
+use crate::timing::{ELECTOR_MS, SILENT_TICKS, SUCCESSOR_MS, TICK_MS};
 use crate::{Effect, NodeKey, codec};
 
-pub(crate) const TICK_MS: u64 = 50;
-/// Number of ticks without a message after which a leader, or its quorum, counts as gone.
-const SILENT_TICKS: u64 = 20;
-/// Ticks between two heartbeats. In a placed group they travel with its statuses, see [`RaftEngine::align_heartbeat`].
-pub(crate) const HEARTBEAT_TICKS: usize = 3;
-pub(crate) const PLACED_HEARTBEAT_TICKS: usize = 4;
-/// The election timeouts of the chosen successor and of the other voters during a hand-over. The new term doubles them.
-const SUCCESSOR_MS: u64 = 1_000;
-const ELECTOR_MS: Range<u64> = 1_200..1_500;
 /// The syncs of one election: the running sync and that of the vote, on the candidate and then on the voters.
 const ELECTION_SYNCS: u64 = 4;
 const COMMITTED_BYTES_MAX: usize = 16 << 20;

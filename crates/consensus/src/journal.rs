@@ -14,6 +14,7 @@ use crate::ledger::ProposalLedger;
 use crate::lineage::{Lineage, LogEnd, UncommittedTail, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::JournalNotes;
+use crate::timing::{STUCK_MS, TIMES_FRESH_MS};
 use crate::{Effect, codec};
 
 /// The first byte of a checkpoint.
@@ -25,10 +26,6 @@ pub const RECORD_HEADER_BYTES: u64 = 20;
 const TURN: u8 = 0;
 const BLOBS: u8 = 1;
 pub(crate) const USED: u8 = 2;
-/// A disk counts as stuck when a sync takes this many milliseconds. A sync may first wait as long for the previous sync.
-pub(crate) const STUCK_MS: u64 = 2_000;
-/// Milliseconds after the last sync for which the measured sync durations stay valid.
-const TIMES_FRESH_MS: u64 = 60_000;
 /// Minimum size of an entry that is written by reference. Smaller entries are faster to copy.
 const SHARED_BYTES_MIN: usize = 512;
 

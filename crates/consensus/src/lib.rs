@@ -37,6 +37,7 @@ mod recovery;
 mod seat;
 #[cfg(test)]
 mod tests;
+mod timing;
 
 pub use blob::{AddressMap, Blob, BlobContents, JournaledBytes, LiveBlobSet, PendingPiece};
 pub use bytes::Bytes;
@@ -56,13 +57,12 @@ pub use peers::MemberState;
 pub use proposals::ProposalTag;
 pub use recovery::Recovery;
 pub use seat::{Continuity, Position, Transfers};
+pub use timing::PACE_MS;
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;
 /// The version of [`Setup::rules`] in release 0.3. The entries of release 0.2, and those before the first rise, have version 0.
 pub const FORMAT_2_RULES: u8 = 2;
-/// The shipped value of [`Setup::pace_ms`].
-pub const PACE_MS: u64 = 2;
 
 /// The current time by both clocks of a node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,11 +5,7 @@ use std::collections::BTreeMap;
 use crate::NodeKey;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
-
-/// Maximum age in milliseconds at which the status of a peer counts as recent.
-const FRESH_MS: u64 = 1_000;
-/// The same for a status between two guests.
-pub(crate) const SPARSE_FRESH_MS: u64 = 2_000;
+use crate::timing::{FRESH_MS, SPARSE_FRESH_MS};
 
 /// The membership state of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

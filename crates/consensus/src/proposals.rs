@@ -5,9 +5,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use crate::timing::RESEND_MS;
+
 /// Maximum number of bytes of proposals in flight to the leader.
 const WINDOW_BYTES: usize = 4 << 20;
-const RESEND_MS: u64 = 500;
 
 /// Implemented by the tag with which the user of a group identifies a proposal.
 pub trait ProposalTag {

@@ -6,12 +6,7 @@ use crate::Now;
 use crate::id::GroupId;
 use crate::log::Replicas;
 use crate::placement::Target;
-
-/// Milliseconds between two status frames while nothing changes.
-pub(crate) const STATUS_MS: u64 = 200;
-/// Milliseconds without a change of the nodes, the leader or the target, after which a leader begins optional moves. All nodes
-/// have computed the same target by then.
-const SETTLE_MS: u64 = 1_000;
+use crate::timing::SETTLE_MS;
 
 #[derive(Default)]
 pub(crate) struct Seat {
@@ -32,7 +27,7 @@ pub(crate) struct Seat {
     pub membership_address: u64,
     /// The snapshots of the other groups of this node.
     pub others: Transfers,
-    /// The interval of [`STATUS_MS`] in which the last heartbeat was due.
+    /// The interval of [`crate::timing::STATUS_MS`] in which the last heartbeat was due.
     pub heartbeat_interval: u64,
 }
 

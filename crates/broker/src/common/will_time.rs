@@ -4,15 +4,12 @@ use cluster::Stamp;
 use consensus::{Blob, NodeKey};
 use mqtt::{Epoch, Message, MessageRef};
 
+use crate::timing::replica::UNHEARD_MS;
+use crate::timing::shard::END_AHEAD_MS;
+
 /// Flags for the kind of [`ConnectionEnd`], in the upper bits of the 48-bit time field of a message.
 const SEEN: u64 = 1 << 47;
 const SILENT: u64 = 1 << 46;
-/// Maximum time by which the end of a connection may be ahead of a clock: one day, in the unit of a [`Stamp`].
-const AHEAD: u64 = 86_400_000 << 16;
-/// Milliseconds that a connection may have outlived the time in [`ConnectionEnd::Silent`], if its node was only cut off.
-const UNHEARD_MS: u64 = 1_000;
-/// Seconds for a client to reconnect after a merge of Raft histories has ended its connection.
-pub(crate) const RETURN_SECS: u32 = 10;
 /// The lowest writer id in the timestamp of a retained will. It is high so that a will wins a tie against a normal message.
 const WRITER_MIN: u64 = !(u32::MAX as u64);
 
@@ -65,7 +62,8 @@ impl ConnectionEnd {
     pub(crate) fn retained_will_stamp(self, will: &MessageRef<'_>, known: Option<Stamp>, is_last: bool) -> Stamp {
         let time = match self {
             ConnectionEnd::Seen(lower) => {
-                let latest = known.map_or(0, |known| known.time).max(will.created.0 << 16).saturating_add(AHEAD);
+                let latest =
+                    known.map_or(0, |known| known.time).max(will.created.0 << 16).saturating_add(END_AHEAD_MS << 16);
                 latest.saturating_sub(latest.wrapping_sub(lower) % SEEN)
             }
             ConnectionEnd::Silent(alive) | ConnectionEnd::Open(alive) => {

@@ -24,10 +24,8 @@ use super::sessions::buffers::Lease;
 use crate::common::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::routing::groups::stable_hash;
+use crate::timing::replica::{NEWS_MS, POLL_MS};
 
-/// Milliseconds after which a poll is answered without records: `NEWS_MS` if the status has changed, otherwise `POLL_MS`.
-const NEWS_MS: u64 = 50;
-const POLL_MS: u64 = 1_000;
 /// Maximum bytes of one read, which its last record may exceed. `RECORD_BYTES` is the consumer's memory overhead per record.
 const READ_BYTES: u64 = 2 << 20;
 const RECORD_BYTES: u64 = 256;

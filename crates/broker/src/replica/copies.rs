@@ -12,16 +12,8 @@ use super::remote::wire::{Call, CopyFlags, CopyLookup, Reply};
 use super::request::{CheckedMessageBytes, DelayedRequest, Extension, WillRequest};
 use crate::delayed::{Key, due_time};
 use crate::replica::instance::{ProposalOrigin, Replica};
+use crate::timing::replica::{CANCEL_MS, GONE_MS, INHERIT_ANYWHERE_MS, INHERIT_MS};
 
-/// Milliseconds between two proposals that cancel wills.
-const CANCEL_MS: u64 = 100;
-/// Milliseconds by which a delayed message of a lost node must be overdue before the Raft leader takes it over. After a
-/// second, longer limit any node takes it over, because the leader may have delayed publishing disabled.
-pub const INHERIT_MS: u64 = 1_000;
-const INHERIT_ANYWHERE_MS: u64 = 3_000;
-/// Milliseconds after which all delayed messages of a former member are taken over by another node. If two clusters are
-/// merging, the other nodes of the former member's cluster have joined by then.
-const GONE_MS: u64 = 30_000;
 /// Maximum number of keys in one answer. `LOAD_BYTES` is the size at which one load of messages stops.
 const KEYS_MAX: usize = 1_024;
 const LOAD_BYTES: u64 = 1 << 20;

@@ -26,17 +26,12 @@ use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
-use super::sweep::{self, QueueMetrics, Sweep, TopQueues};
+use super::sweep::{QueueMetrics, Sweep, TopQueues};
 use crate::collections::shrink::Shrink;
 use crate::common::session_group::SessionGroup;
 use crate::routing::routes::Change;
+use crate::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 
-/// Milliseconds that a starting node waits for a Raft leader before it serves clients from its local state.
-const START_MS: u64 = 3_000;
-/// Milliseconds that a SUBACK waits for a running node that does not confirm the route.
-const ROUTES_MS: u64 = 3_000;
-/// Minimum milliseconds for which shards can still read a message from the journal after it has left its queue.
-const LOAN_MS: u64 = 30_000;
 /// Maximum number of nearly full queues that the metrics name.
 const CROWDED_MAX: usize = 10;
 /// Number of sessions at which a pass through all sessions takes about as long as one time slice of the replica.
@@ -414,7 +409,7 @@ impl Replica {
     }
 
     fn run_background_sweeps(&mut self, now: Now) {
-        if std::mem::replace(&mut self.sweep_at, now.at + sweep::STEP_MS) / LOAN_MS != self.sweep_at / LOAN_MS {
+        if std::mem::replace(&mut self.sweep_at, now.at + SWEEP_STEP_MS) / LOAN_MS != self.sweep_at / LOAN_MS {
             self.group.machine_mut().loans.rotate_interval();
         }
         if self.scrubbing.is_none() {

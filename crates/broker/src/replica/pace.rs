@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-const PERIOD_MS: u64 = 100;
+use crate::timing::replica::RATE_PERIOD_MS;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DeliveryRate {
@@ -26,7 +26,7 @@ impl DeliveryRate {
     }
 
     fn advanced_to(self, time: u64) -> DeliveryRate {
-        let period = (time / PERIOD_MS) as u32;
+        let period = (time / RATE_PERIOD_MS) as u32;
         match period.wrapping_sub(self.period) {
             0 => self,
             1 => DeliveryRate { period, taken: [0, self.taken[0]] },

@@ -5,13 +5,7 @@ use std::time::Duration;
 use consensus::CommitOutlook;
 use mqtt::Now;
 
-/// Default timeout of a request while there is no quorum. It is short, as another node may be able to serve the client.
-const SHORT_MS: u64 = 5_000;
-/// Default timeout of a request during a disk stall, an election or a snapshot. A refusal would not help the client then.
-pub(super) const LONG_MS: u64 = 30_000;
-/// Milliseconds for which a quorum must be unreachable before requests time out early. Another node's status may just be
-/// late.
-const DOUBT_MS: u64 = 3_000;
+use crate::timing::replica::{DOUBT_MS, LONG_WAIT_MS, SHORT_WAIT_MS};
 
 /// A shard's view of whether its replica reaches a quorum. It decides how long requests may wait.
 #[derive(Clone, Default)]
@@ -44,17 +38,17 @@ impl QuorumWaitPolicy {
         match self.outlook {
             CommitOutlook::GoingAlone => true,
             CommitOutlook::NoQuorum if now.since(self.changed_at) >= DOUBT_MS => false,
-            _ => now.since(since.max(self.alone_at)) < LONG_MS,
+            _ => now.since(since.max(self.alone_at)) < LONG_WAIT_MS,
         }
     }
 }
 
 /// The milliseconds that each request may wait with this value of the setting.
 pub fn short_wait_ms(setting: Option<Duration>) -> u64 {
-    setting.map_or(SHORT_MS, |limit| limit.as_millis() as u64)
+    setting.map_or(SHORT_WAIT_MS, |limit| limit.as_millis() as u64)
 }
 
 /// The milliseconds that each request may wait while a disk is slow, but has not failed.
 pub fn long_wait_ms(setting: Option<Duration>) -> u64 {
-    setting.map_or(LONG_MS, |limit| limit.as_millis() as u64)
+    setting.map_or(LONG_WAIT_MS, |limit| limit.as_millis() as u64)
 }

@@ -8,14 +8,12 @@ use super::item::{Delivery, QueueItem};
 use super::notice::Notice;
 use super::relay::{OfferedItems, RelayNotice, RelayOffer, history_of};
 use super::sessions::Sessions;
-use super::trail::LAG_MS;
 use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::timing::replica::{LAG_MS, RELAY_RETRY_MS};
 
 /// Maximum number of items in an offer, and the bytes at which an offer is full.
 const OFFER_ITEMS_MAX: usize = 2_048;
 const OFFER_BYTES: u64 = 512 << 10;
-/// Milliseconds after which items that are still in their queue are offered again.
-const RETRY_MS: u64 = 500;
 
 impl Replica {
     pub(super) fn feed_relays(&mut self, now: Now) {
@@ -55,7 +53,7 @@ fn offer_if_due(sessions: &mut Sessions, target: SessionGroup, first: QueueItem,
     let relays = &sessions.relays;
     let last = relays.offers[target.index()].filter(|last| last.head == first.position);
     let Some((slot, queue)) = sessions.relay_queue(target) else { return };
-    if last.is_some_and(|last| now.at < last.at + RETRY_MS) {
+    if last.is_some_and(|last| now.at < last.at + RELAY_RETRY_MS) {
         return;
     }
     let fences = relays.fences.iter().filter(|fence| fence.target == target);

@@ -16,12 +16,10 @@ use super::request::{BacklogSize, Extension};
 use super::sessions::{ITEM_BYTES, Sessions};
 use super::walk::QueueOwner;
 use crate::routing::routes::split_shared_filter;
+use crate::timing::replica::{EFFECT_MS, QUEUES_PER_MS, RELIEF_PAUSE_MS};
 
 /// Shortening the queues during a shortage frees this fraction (1/N) of all backlogs.
 const FREED_SHARE: u64 = 4;
-/// Milliseconds until shortened queues show in disk and memory use. Within this time the queues are shortened again only if
-/// they have grown back.
-const EFFECT_MS: u64 = 5_000;
 /// A backlog counts as large above this fraction (1/N) of the size to which queues are cut.
 const LARGE_SHARE: u64 = 16;
 /// Maximum number of topic filters that are recorded for large backlogs. If unrecorded backlogs use up the reserve of disk
@@ -29,9 +27,6 @@ const LARGE_SHARE: u64 = 16;
 const FILTERS_MAX: usize = 10_000;
 /// Number of queues that one step visits.
 const STEP_QUEUES: usize = 8_192;
-/// Milliseconds between two rounds through the queues. The pause grows by one millisecond for every `QUEUES_PER_MS` queues.
-const PAUSE_MS: u64 = 50;
-const QUEUES_PER_MS: u64 = 500;
 
 /// The current shortage of disk or memory in the cluster, and whether this node may shorten queues to relieve it.
 #[derive(Clone, Copy)]
@@ -134,7 +129,7 @@ impl ShortageRelief {
             if round.last.is_some() {
                 round.visit_current_queue(sessions, out);
             } else if let Some(SecondPassResults { mut filters, mut buffers, kept, .. }) = round.findings {
-                self.next_at = now.at + PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
+                self.next_at = now.at + RELIEF_PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
                 let is_memory = matches!(round.need.shortage, Shortage::Memory(_));

@@ -15,10 +15,7 @@ use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters
 use super::unreleased::AwaitingRel;
 use crate::common::ending::NEVER;
 use crate::common::will_time::ConnectionEnd;
-
-/// Minimum milliseconds between the loss of a session's node and the publication of its will or its expiry. Subscribers of
-/// the lost node need this time to reconnect.
-const SETTLE_MS: u64 = 2_000;
+use crate::timing::replica::NODE_LOSS_SETTLE_MS;
 
 /// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,7 +74,7 @@ impl SessionPresence {
 
     fn time_after_detach(self, seconds: u32) -> Option<u64> {
         let SessionPresence::Detached { how, time, .. } = self else { return None };
-        let least = if how == DetachReason::Disconnected { 0 } else { SETTLE_MS };
+        let least = if how == DetachReason::Disconnected { 0 } else { NODE_LOSS_SETTLE_MS };
         Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
     }
 }
@@ -219,7 +216,7 @@ impl Session {
     /// True if the session's will is due within `ms` milliseconds after the loss of its node.
     pub fn has_will_due_after_loss(&self, ms: u64) -> bool {
         let delay = self.will.as_ref().map(|will| u64::from(will.delay.min(self.rules.expiry)) * 1_000);
-        delay.is_some_and(|delay| delay.max(SETTLE_MS) <= ms)
+        delay.is_some_and(|delay| delay.max(NODE_LOSS_SETTLE_MS) <= ms)
     }
 
     /// Records in the session's will when its connection was lost.

@@ -10,9 +10,7 @@ use super::relief::{ReliefConditions, ShortageRelief};
 use super::sessions::ITEM_BYTES;
 use crate::common::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
-
-/// Number of filters that add one millisecond to the pause before the shards get the next list of admission weights.
-const WEIGHTS_PER_MS: u64 = 100;
+use crate::timing::replica::WEIGHTS_PER_MS;
 
 /// The state of disk and memory shortages, as it was last sent to the shards.
 #[derive(Default)]

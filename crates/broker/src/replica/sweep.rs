@@ -7,18 +7,13 @@ use super::queue::Queue;
 use super::request::Extension;
 use super::sessions::Sessions;
 use super::walk::QueueOwner;
+use crate::timing::replica::{EXPIRY_MS, SCRUB_FIRST_MS, SCRUB_PAUSE_MS};
 
-/// Milliseconds between two steps of a sweep. `STEP_QUEUES` is the number of queues that one step visits.
-pub(super) const STEP_MS: u64 = 200;
+/// Number of queues that one step of a sweep visits.
 const STEP_QUEUES: usize = 8_192;
-/// Milliseconds between two sweeps that remove expired messages.
-const EXPIRY_MS: u64 = 5_000;
 /// Bytes that one step of the scrub reads. Each message counts as at least one disk page.
 const SCRUB_BYTES: u64 = 512 << 10;
 const PAGE_BYTES: u64 = 4 << 10;
-/// Milliseconds before the first scrub of all stored messages, and between two scrubs.
-const SCRUB_FIRST_MS: u64 = 60_000;
-const SCRUB_PAUSE_MS: u64 = 6 * 3_600_000;
 const LISTED_MAX: usize = 10;
 
 /// The metrics of one queue, for operators.

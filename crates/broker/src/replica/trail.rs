@@ -9,9 +9,7 @@ use mqtt::{Epoch, MessageRef, Now};
 use super::log_position::LogPosition;
 use crate::common::session_group::SessionGroups;
 use crate::common::will_time::client_hash;
-
-/// Milliseconds within which every healthy node has applied a request.
-pub(crate) const LAG_MS: u64 = 3_000;
+use crate::timing::replica::{LAG_MS, TRAIL_MS};
 
 /// The recent messages of one publisher in the Raft log, which its later QoS 0 messages must not overtake.
 #[derive(Debug, Default)]
@@ -50,7 +48,7 @@ impl RecentPublishes {
 
     #[inline]
     pub fn record_message(&mut self, message: &MessageRef<'_>, groups: SessionGroups, batch: u64) {
-        if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= 10 * LAG_MS {
+        if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= TRAIL_MS {
             (self.topics, self.groups, self.relayed) = Default::default();
         }
         self.groups = self.groups.union(groups);

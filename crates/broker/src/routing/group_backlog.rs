@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, VecDeque};
 use mqtt::{Message, Now};
 
 use crate::routing::routes::Destination;
+use crate::timing::shard::MEMBER_SEARCH_MS;
 
 /// Maximum number of bytes of the waiting messages of all groups together.
 pub(crate) const BYTES_MAX: usize = 32 << 20;
 /// Bytes of overhead that are counted for each message in addition to its size.
 const OVERHEAD_BYTES: usize = 48;
-/// Milliseconds between two searches for members.
-const CHECK_MS: u64 = 50;
 /// Number of messages by which a shared group's backlog shrinks in each periodic check that finds a reachable member.
 /// Sending all messages at once would overflow the member's queue.
 const PORTION: usize = 250;
@@ -101,7 +100,7 @@ impl GroupBacklog {
 
     /// Begins a search for members. Returns the keys of all groups.
     pub(crate) fn begin_member_search(&mut self, now: Now) -> Vec<String> {
-        self.check_at = now.plus(CHECK_MS);
+        self.check_at = now.plus(MEMBER_SEARCH_MS);
         for waiting in self.groups.values_mut() {
             waiting.lengths = [waiting.messages.len(), waiting.lengths[0]];
         }

@@ -3,11 +3,10 @@
 //! had.
 
 use crate::routing::frame::PublicationId;
+use crate::timing::shard::SILENT_SECS;
 
 /// Minimum distance between the publication ids of different shards. Each shard counts from a random start.
 const APART: u64 = 1 << 40;
-/// Seconds without a publication from a shard after which none of its messages can still be in flight.
-const SILENT_SECS: u64 = 60;
 
 /// The id of this shard's last publication, and of the last publication received from each other shard.
 pub(crate) struct PublicationMarks {

@@ -8,9 +8,7 @@ use mqtt::Now;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
 use crate::shard::Shard;
-
-/// Milliseconds that a session waits for a handoff request after another node has claimed its client id.
-const SUPERSEDED_MS: u64 = 60_000;
+use crate::timing::shard::SUPERSEDED_MS;
 
 impl Shard {
     /// True if this node or a reachable peer has the client id.

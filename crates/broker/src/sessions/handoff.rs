@@ -51,13 +51,7 @@ use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::shard::Shard;
-
-/// Milliseconds that a connection waits for its session from a peer.
-pub(super) const FETCH_LIMIT_MS: u64 = 15_000;
-/// Maximum time in milliseconds that the old node keeps a session after it has sent it to the new node.
-const LEAVING_LIMIT_MS: u64 = 30_000;
-/// Maximum milliseconds that the new node of a handoff waits for messages that reached the old node late.
-const ARRIVING_LIMIT_MS: u64 = 30_000;
+use crate::timing::shard::{ARRIVING_LIMIT_MS, FETCH_LIMIT_MS, LEAVING_LIMIT_MS};
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {

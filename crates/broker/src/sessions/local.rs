@@ -13,9 +13,7 @@ use crate::common::ending::NEVER;
 use crate::effects::Effects;
 use crate::sessions::local::session_log::{LogEntry, StoredSession};
 use crate::shard::Shard;
-
-/// Minimum time in milliseconds before a restored session expires or its will is published: clients need time to connect.
-const SETTLE_MS: u64 = 2_000;
+use crate::timing::shard::RESTORE_SETTLE_MS;
 
 impl Shard {
     /// Counts the session changes that must be on disk before clients get their answers. The answers wait until the next
@@ -59,7 +57,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let ended = if header.disconnected_at == 0 { fx.epoch().0 } else { header.disconnected_at };
         let gone = fx.epoch().0.saturating_sub(ended);
-        let after = |secs: u32| now.plus((u64::from(secs) * 1_000).saturating_sub(gone).max(SETTLE_MS));
+        let after = |secs: u32| now.plus((u64::from(secs) * 1_000).saturating_sub(gone).max(RESTORE_SETTLE_MS));
         if let State::Disconnected(kept) = &mut client.state {
             kept.inflight = inflight;
             kept.ends_at = (client.expiry != NEVER).then(|| after(client.expiry));

@@ -18,11 +18,11 @@ use crate::effects::Effects;
 use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
 use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
-use crate::sessions::handoff::FETCH_LIMIT_MS;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
 use crate::sessions::transit::SessionRequest;
 use crate::shard::Shard;
+use crate::timing::shard::FETCH_LIMIT_MS;
 
 /// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;

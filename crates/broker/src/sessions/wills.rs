@@ -29,9 +29,7 @@ use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, will_stamp};
-
-/// Milliseconds after its publication from which a will of the Raft log counts as late.
-const LATE_MS: u64 = 1_000;
+use crate::timing::shard::LATE_WILL_MS;
 
 /// Wills of clients that are still connected.
 impl Shard {
@@ -223,7 +221,7 @@ impl Shard {
         // In a two-node cluster, the other node may be back before the Raft histories have merged.
         let awaits_merge = self.sessions.outbox.is_alone && fx.interest().reaches_any_peer();
         // A guest may get the will seconds after the other nodes.
-        let is_late = fx.epoch().0 > will.created.0 + LATE_MS;
+        let is_late = fx.epoch().0 > will.created.0 + LATE_WILL_MS;
         awaits_merge || (is_late && known.is_some_and(|known| known.unix_millis() > will.created.0))
     }
 

@@ -7,13 +7,8 @@ use crate::engine::RaftEngine;
 use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::lineage::Usage;
+use crate::timing::{ADAPTED_MS_MAX, ENDED_MS};
 use crate::{Effect, Event, FORMAT_2_RULES, Machine, MemberState, NodeKey, Now, codec};
-
-/// Milliseconds to wait for the restart of a peer whose process seems to have ended. A firewall that rejects connections
-/// looks the same, so this only shortens the wait: the Raft histories are still merged as after any network split.
-const ENDED_MS: u64 = 1_500;
-/// A [`crate::Setup::alone_after`] above this limit is used as it is, and not adapted to the state of the other node.
-const ADAPTED_MS_MAX: u64 = 10_000;
 
 impl<M: Machine, T> Group<M, T> {
     /// Returns the silent peer of a two-node cluster once this node has waited long enough for it.

@@ -3,19 +3,15 @@
 
 use super::Group;
 use crate::blob::{merge_extents, total_bytes};
-use crate::journal::{CheckpointHeader, STUCK_MS};
+use crate::journal::CheckpointHeader;
+use crate::timing::{CHECKPOINT_IDLE_MS, CHECKPOINT_RETRY_MS, CHECKPOINT_WAIT_MS, STUCK_MS};
 use crate::{CheckpointStep, Effect, Image, LiveBlobSet, Machine, Now, WorkSinceCheckpoint};
 
 /// The Raft log grows to `LOG_PER_IMAGE` times the checkpoint size before the next checkpoint, which is written twice. To
 /// limit the start time, the log never exceeds [`crate::Setup::log_bytes`] times `LOG_FACTOR_MAX`.
 const LOG_PER_IMAGE: u64 = 16;
 const LOG_FACTOR_MAX: u64 = 16;
-/// Milliseconds without a new entry after which a checkpoint is written even if it frees little space.
-const IDLE_MS: u64 = 2_000;
-/// Milliseconds before a failed checkpoint is tried again.
-const RETRY_MS: u64 = 1_000;
-/// Maximum wait in milliseconds for the unapplied entries to fall to `FEW_BYTES`, because a checkpoint has to copy them.
-const WAIT_MS: u64 = 100;
+/// A checkpoint waits up to [`CHECKPOINT_WAIT_MS`] for the unapplied entries to fall to this size.
 const FEW_BYTES: usize = 1 << 20;
 
 pub(super) struct Checkpoints<I> {
@@ -132,7 +128,7 @@ impl<M: Machine, T> Group<M, T> {
                 all.awaited.take_if(|awaited| *awaited <= address);
                 self.tick_at = 0;
             }
-            Some(failed) => (all.retry_at, all.work) = (now.at + RETRY_MS, all.work + failed.work),
+            Some(failed) => (all.retry_at, all.work) = (now.at + CHECKPOINT_RETRY_MS, all.work + failed.work),
             None => {}
         }
     }
@@ -161,7 +157,7 @@ impl<M: Machine, T> Group<M, T> {
 
     fn begin_checkpoint(&mut self, now: Now) -> Option<CheckpointStep> {
         let engine = self.engine.as_ref().filter(|_| now.at >= self.checkpoints.retry_at && self.progress.is_none())?;
-        let until = self.checkpoints.waits_until.take().unwrap_or(now.at + WAIT_MS);
+        let until = self.checkpoints.waits_until.take().unwrap_or(now.at + CHECKPOINT_WAIT_MS);
         if !self.checkpoints.is_required() {
             self.is_checkpoint_due(now).then_some(())?;
             if now.at < until && engine.unapplied_bytes() > FEW_BYTES {
@@ -209,7 +205,7 @@ impl<M: Machine, T> Group<M, T> {
             freed.max(grown) + released > image.max(unit / 32)
         } else if self.may_have_too_many_blobs() {
             all.measured_bytes.is_none() || freed.max(grown) + released > (4 * image).max(unit / 32)
-        } else if now.at >= all.quiet.1 + IDLE_MS {
+        } else if now.at >= all.quiet.1 + CHECKPOINT_IDLE_MS {
             freed + released > image.max(unit / 32)
         } else {
             freed.max(released) > interval.max(all.live_bytes / 4)

@@ -6,10 +6,8 @@ use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
 use crate::ledger::ProposalLedger;
+use crate::timing::CONTRADICTION_MS;
 use crate::{Effect, Event, Fork, Machine, Now};
-
-/// Milliseconds of conflict with a leader's log that prove a divergence. A deposed leader steps down sooner.
-const CONTRADICTION_MS: u64 = 2_000;
 
 impl<M: Machine, T> Group<M, T> {
     /// Gives up the vote if another node has seen this replica apply entries that its log no longer has.

@@ -5,10 +5,8 @@ use super::Group;
 use crate::frame::Frame;
 use crate::lineage::{ANCESTORS_MAX, LogPrefix};
 use crate::notes::JournalNotes;
+use crate::timing::LAST_ENTRY_MS;
 use crate::{Division, Ending, Event, Fork, LogEnd, Machine, NodeKey, Now, codec};
-
-/// Milliseconds for which a replica waits for the last entry, which may be in flight.
-const LAST_ENTRY_MS: u64 = 1_000;
 
 impl<M: Machine, T> Group<M, T> {
     pub fn ending(&self) -> Ending {

@@ -15,17 +15,10 @@ use crate::ledger::EntryHead;
 use crate::lineage::{GenerationStart, LogEnd, LogPrefix, UncommittedTail, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::ClockReadings;
-use crate::peers::SPARSE_FRESH_MS;
 use crate::plan::Change;
 use crate::recovery::RecoveredReplica;
+use crate::timing::{FOUNDER_MS, HEIR_MS, VACANT_MS};
 use crate::{Effect, Event, Fork, Machine, MemberState, NodeKey, Now, codec};
-
-/// Milliseconds for which a surviving node must have the longest log before it restarts the Raft group without a quorum.
-const HEIR_MS: u64 = 1_200;
-/// Milliseconds for which no node must have a replica before a placed group begins anew. All statuses are newer than that.
-const VACANT_MS: u64 = SPARSE_FRESH_MS + 400;
-/// Milliseconds for which the voters of a new part leave the election to its founder, so that the votes do not split.
-const FOUNDER_MS: u64 = 300;
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn resume_from_journal(&mut self, stored: RecoveredReplica, noted: ClockReadings, now: Now) {

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use raft::eraftpb::EntryType;
 
 use super::Group;
-use super::snapshots::PATIENCE_MS;
 use crate::capacity::{EARLY_RESERVES, SMALL_REPLICA_SHARE};
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
@@ -14,11 +13,10 @@ use crate::id::{GroupId, ReplicaId};
 use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
+use crate::timing::{DECLINE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
 use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
-/// Milliseconds for which a node without room for a snapshot leaves its sender to the other receivers.
-const DECLINE_MS: u64 = 5_000;
 
 pub(super) struct IncomingSnapshot<L> {
     from: NodeKey,
@@ -221,13 +219,14 @@ impl<M: Machine, T> Group<M, T> {
         incoming.unconfirmed.retain(|end| !self.journal.is_synced(*end));
         let left = incoming.unconfirmed.len();
         // Also confirm without progress, so that a slow disk does not make the sender restart the snapshot.
-        if left < before || (left > 0 && now.at >= incoming.progress_at + PATIENCE_MS / 3 && self.capacity.is_writable)
+        if left < before
+            || (left > 0 && now.at >= incoming.progress_at + SNAPSHOT_KEEPALIVE_MS && self.capacity.is_writable)
         {
             let frame = Frame::Received { index: incoming.head.index, parts: incoming.parts - left as u64 };
             self.out.push(Effect::Send(incoming.from, codec::encode(&frame)));
             incoming.progress_at = now.at;
         }
-        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + PATIENCE_MS);
+        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + SNAPSHOT_TIMEOUT_MS);
     }
 
     /// True if a later generation has all entries that this replica has applied, so that the node has seen nothing else.

@@ -13,6 +13,7 @@ use crate::engine::RaftEngine;
 use crate::id::ReplicaId;
 use crate::ledger::{EntryHead, LogTime, Proposal, ProposalLedger};
 use crate::plan::{Health, PlanStep, ReplicaSurvey};
+use crate::timing::{DOWN_MS, REPLACE_MS, SILENT_MS, STOPPED_MS, STOPS_MS};
 use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
 /// Maximum number of entries in flight. Proposals queue up meanwhile, so entries grow with the load.
@@ -25,16 +26,6 @@ const ENTRY_BYTES: usize = 256 << 10;
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// Bytes of an encoded proposal without contents, roughly.
 const PROPOSAL_BYTES: usize = 32;
-/// Milliseconds of silence after which a node is lost: `DOWN_MS` if the cluster counts it as down, and otherwise
-/// `SILENT_MS`.
-const DOWN_MS: u64 = 1_000;
-const SILENT_MS: u64 = 5_000;
-/// Milliseconds of silence after which a learner takes the place of a voter.
-const REPLACE_MS: u64 = 10_000;
-/// Milliseconds before a stopping node loses its vote. Nodes that all stop at once stay voters, so any quorum can restart.
-const STOPS_MS: u64 = 500;
-/// Milliseconds of silence after which a stopping node has probably exited.
-pub(super) const STOPPED_MS: u64 = 300;
 /// Maximum number of entries that a replica may lack and still count as caught up.
 const CAUGHT_UP: u64 = 16;
 

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use super::Group;
 use crate::codec::{self, Raw};
 use crate::frame::{BlobRequest, Frame};
+use crate::timing::BLOB_RETRY_MS;
 use crate::{Blob, BlobContents, Effect, Event, FORMAT_2_RULES, JournalRead, Machine, NodeKey, Now};
 
-/// Milliseconds after which a blob request is repeated to the nodes that have not answered.
-const ASK_MS: u64 = 1_000;
 /// Maximum number of concurrent blob loads for other nodes, and maximum bytes of one load. No honest node asks for more.
 const FOR_PEERS_MAX: usize = 64;
 const FOR_PEER_BYTES_MAX: u64 = 64 << 20;
@@ -145,7 +144,7 @@ impl<M: Machine, T> Group<M, T> {
         if others.is_empty() {
             self.out.extend(load.receiver.is_none().then_some(Effect::Event(Event::BlobsLost(damaged.len()))));
         } else if now.at >= *again_at {
-            if std::mem::replace(again_at, now.at + ASK_MS) == 0 {
+            if std::mem::replace(again_at, now.at + BLOB_RETRY_MS) == 0 {
                 self.out.push(Effect::Event(Event::BlobsDamaged(damaged.len())));
             }
             let (applied, sums) = (

@@ -1,17 +1,12 @@
 //! The leader of a placed group moves its replicas to the nodes of the target. `plan/placed.rs` chooses the steps.
 
 use super::Group;
-use super::slow_disk::SLOW_MS;
 use crate::frame::{Dismissal, Frame, Status};
 use crate::lineage::{ANCESTORS_MAX, LogPrefix};
 use crate::plan::{Goal, PlanStep, ReplicaSurvey};
+use crate::timing::{HAND_OVER_MS, SLOW_SYNC_MS, STOP_COPY_MS};
 use crate::{Effect, Event, Machine, Now, Transfers, codec};
 
-/// Milliseconds for which a stop that would cost the quorum waits for a copy, before the voters become fewer. The stop
-/// itself has a time limit.
-const STOP_COPY_MS: u64 = 3_000;
-/// Milliseconds before an optional transfer of the leadership is tried again. A failed one holds up all proposals.
-const HAND_OVER_MS: u64 = 10_000;
 /// Maximum number of entries that the next leader may still have to apply, by its last status. It takes no proposal until it has.
 const SUCCESSOR_LAG: u64 = 256;
 
@@ -60,7 +55,7 @@ impl<M: Machine, T> Group<M, T> {
         let spare = statuses().filter(is_free).min_by_key(|it| (has_running_voter(it), it.replica.0 as u16));
         let may_lead = |status: &&Status| {
             let is_current = !status.seat.is_served && status.applied.1 + SUCCESSOR_LAG >= self.applied_index();
-            is_current && status.sync_ms.is_none_or(|ms| ms < SLOW_MS)
+            is_current && status.sync_ms.is_none_or(|ms| ms < SLOW_SYNC_MS)
         };
         let leader = target.leader.and_then(|node| self.peers.status(node, now.at)).filter(may_lead);
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);

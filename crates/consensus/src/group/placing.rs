@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::placement::{Candidate, GroupView, Layout, NodeState, Target};
-use crate::seat::STATUS_MS;
+use crate::timing::STATUS_MS;
 use crate::{Machine, NodeKey, Now};
 
 /// Decides where the replicas and the leaders of all placed groups belong. Each node has one, and all come to the same result.

@@ -12,16 +12,13 @@ use crate::codec::{self, Raw};
 use crate::frame::{Frame, SnapshotPart};
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
+use crate::timing::{SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_PAUSE_MS, SNAPSHOT_TIMEOUT_MS};
 use crate::{Effect, Image, JournalRead, LiveBlobSet, Machine, NodeKey, Now};
 
 /// Maximum number of snapshot parts in flight. The next constant is the size in bytes at which a part is full.
 const WINDOW: u64 = 8;
 const PART_BYTES: u64 = 512 << 10;
-/// Milliseconds without progress after which a snapshot begins anew.
-pub(super) const PATIENCE_MS: u64 = 3_000;
-/// Milliseconds that a placed group leaves to the other groups of its node after a failed snapshot. Each further failure
-/// doubles the time, up to `DOUBLINGS_MAX` times.
-const PAUSE_MS: u64 = 250;
+/// Maximum number of times that [`SNAPSHOT_PAUSE_MS`] doubles.
 const DOUBLINGS_MAX: u32 = 7;
 
 pub(super) struct OutgoingSnapshot<I> {
@@ -88,7 +85,7 @@ impl<M: Machine, T> Group<M, T> {
         for outgoing in leadership.snapshots.values_mut() {
             while self.advance_snapshot(outgoing, &mut leadership.budget, now) {}
             let is_open = outgoing.sent > 0 && !matches!(outgoing.stage, SendStage::Sent);
-            if is_open && outgoing.received == outgoing.sent && now.at >= outgoing.sent_at + PATIENCE_MS / 3 {
+            if is_open && outgoing.received == outgoing.sent && now.at >= outgoing.sent_at + SNAPSHOT_KEEPALIVE_MS {
                 // Send an empty part as a keep-alive, so that the receiver does not give up while the snapshot waits for the
                 // disk or its budget.
                 outgoing.send(SnapshotPart::Piece(Raw(&[])), now, &mut self.out);
@@ -107,11 +104,12 @@ impl<M: Machine, T> Group<M, T> {
             if matched > outgoing.index || is_writing || outgoing.sent == 0 {
                 (outgoing.index, outgoing.progress_at) = (matched.max(outgoing.index), now.at);
             }
-            let (is_done, has_failed) = (matched >= engine.applied, now.at >= outgoing.progress_at + PATIENCE_MS);
+            let (is_done, has_failed) =
+                (matched >= engine.applied, now.at >= outgoing.progress_at + SNAPSHOT_TIMEOUT_MS);
             if is_done {
                 leadership.snapshot_failures = 0;
             } else if has_failed && self.setup.is_placed {
-                leadership.snapshots_from = now.at + (PAUSE_MS << leadership.snapshot_failures);
+                leadership.snapshots_from = now.at + (SNAPSHOT_PAUSE_MS << leadership.snapshot_failures);
                 leadership.snapshot_failures = DOUBLINGS_MAX.min(leadership.snapshot_failures + 1);
             }
             let is_occupied = || self.peers.status(*node, now.at).is_some_and(|status| status.seat.is_occupied);

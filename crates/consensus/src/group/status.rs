@@ -1,15 +1,14 @@
 //! The statuses that the nodes of a group send each other regularly and after each change.
 
 use super::Group;
-use crate::engine::{RaftEngine, TICK_MS};
+use crate::engine::RaftEngine;
 use crate::frame::{Frame, ReceiverInfo, SeatStatus, Status, StatusTail};
 use crate::id::ReplicaId;
 use crate::log::Replicas;
-use crate::seat::{Roster, STATUS_MS};
+use crate::seat::Roster;
+use crate::timing::{SPARSE_MS, STATUS_MS, TICK_MS};
 use crate::{Effect, Machine, MemberState, NodeKey, Now, codec};
 
-/// Milliseconds between two statuses from a guest to a guest while nothing changes.
-const SPARSE_MS: u64 = 4 * STATUS_MS;
 /// Maximum number of replicas that a status may name.
 const REPLICAS_MAX: usize = 1_024;
 

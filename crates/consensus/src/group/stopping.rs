@@ -3,9 +3,9 @@
 //! Two nodes that stop at once must not count on each other. So each waits until all running voters have heard of its stop.
 
 use super::Group;
-use super::lead::STOPPED_MS;
 use crate::engine::RaftEngine;
 use crate::frame::StopConsent;
+use crate::timing::STOPPED_MS;
 use crate::{Machine, MemberState, NodeKey, Now};
 
 impl<M: Machine, T> Group<M, T> {

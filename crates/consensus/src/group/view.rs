@@ -2,10 +2,10 @@
 
 use super::Group;
 use super::checkpoints::Checkpoints;
-use crate::engine::{HEARTBEAT_TICKS, PLACED_HEARTBEAT_TICKS};
 use crate::id::{GroupId, Rack};
 use crate::log::Replicas;
 use crate::notes::{ClockReadings, JournalNotes};
+use crate::timing::{HEARTBEAT_TICKS, PLACED_HEARTBEAT_TICKS};
 use crate::{Effect, Machine, NodeKey, Now, Position, Uptime};
 
 impl<M: Machine, T> Group<M, T> {

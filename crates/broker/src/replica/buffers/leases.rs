@@ -10,14 +10,8 @@ use crate::replica::notice::ReplicaMode;
 use crate::replica::records::Buffer;
 use crate::replica::request::{BufferRequest, Extension};
 use crate::replica::sessions::buffers::{Inheritance, Lease};
+use crate::timing::replica::{LEASE_MS, LEASE_OF_DOWN_MS, PREFERENCE_MS, RENEW_MS};
 
-/// Milliseconds between two renewals of a lease. An unrenewed lease ends after `LEASE_MS`, or `LEASE_OF_DOWN_MS` if its
-/// owner is down.
-const RENEW_MS: u64 = 500;
-const LEASE_MS: u64 = 3_000;
-const LEASE_OF_DOWN_MS: u64 = 1_500;
-/// Milliseconds for which only the preferred node may acquire a buffer's free lease.
-const PREFERENCE_MS: u64 = 200;
 impl Replica {
     /// Returns the status of a buffer, with the slot and the lease of the session that stores its records.
     pub(super) fn inspect_buffer(&self, buffer: &Buffer) -> (BufferStatus, Option<(u32, Lease)>) {

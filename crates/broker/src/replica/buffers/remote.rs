@@ -11,9 +11,8 @@ use crate::replica::instance::Replica;
 use crate::replica::item::BufferRecordId;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::records::Buffer;
+use crate::timing::replica::QUERY_MS;
 
-/// Milliseconds that a guest waits for the answer of its server.
-const ANSWER_MS: u64 = 2_000;
 /// Maximum number of unanswered queries of a guest, and of the disk reads at which a server ignores further queries.
 const OPEN_MAX: usize = 4_096;
 /// A guest only needs the order key of a dead letter, which is within this many bytes at its start.
@@ -72,7 +71,7 @@ impl Replica {
         let Some(server) = self.server().filter(|_| self.consumers.forwarded.len() < OPEN_MAX) else {
             return self.consumers.answers.push((query, BufferAnswer::Unavailable));
         };
-        let (number, until) = (self.consumers.last_forwarded.wrapping_add(1), now.at + ANSWER_MS);
+        let (number, until) = (self.consumers.last_forwarded.wrapping_add(1), now.at + QUERY_MS);
         self.consumers.last_forwarded = number;
         self.consumers.forwarded.insert(number, ForwardedQuery { query, until, status, is_wanted });
         self.send_numbered_frame(server, number, &frame);

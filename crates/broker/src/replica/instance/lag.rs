@@ -5,9 +5,7 @@ use consensus::Now;
 
 use crate::replica::instance::Replica;
 use crate::replica::notice::Notice;
-
-/// Milliseconds for which a voter still counts as lagging after it has caught up.
-const AFTERMATH_MS: u64 = 5_000;
+use crate::timing::replica::AFTERMATH_MS;
 
 #[derive(Default)]
 pub(super) struct VoterLag {

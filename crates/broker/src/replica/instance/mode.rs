@@ -2,20 +2,10 @@
 
 use consensus::Now;
 
-use crate::replica::instance::{Replica, START_MS};
+use crate::replica::instance::Replica;
 use crate::replica::notice::{Notice, ReplicaMode};
-use crate::replica::patience::LONG_MS;
 use crate::replica::route_feed::RouteSourceState;
-
-/// Milliseconds that this node may lag behind another node's subscriptions before it sends all messages to the Raft log.
-const BEHIND_MS: u64 = 500;
-
-/// Milliseconds after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. Time
-/// spent waiting for its disk or for a snapshot does not count, up to [`LONG_MS`].
-const LEFT_OUT_MS: u64 = 3_000;
-/// Milliseconds without a server after which a guest is no longer ready, and after which it cannot follow the leader.
-const UNSERVED_MS: u64 = 1_500;
-const ABANDONED_MS: u64 = 10_000;
+use crate::timing::replica::{ABANDONED_MS, BEHIND_MS, LEFT_OUT_MS, LONG_WAIT_MS, START_MS, UNSERVED_MS};
 
 impl Replica {
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.
@@ -100,7 +90,7 @@ impl Replica {
         }
         let (since, until) = self.left_out.get_or_insert((now.at, now.at + LEFT_OUT_MS));
         if *until < u64::MAX && self.group.is_catching_up(now) {
-            *until = (now.at + LEFT_OUT_MS).min(*since + LONG_MS);
+            *until = (now.at + LEFT_OUT_MS).min(*since + LONG_WAIT_MS);
         }
         let is_long = now.at >= *until;
         if is_long {

@@ -12,9 +12,9 @@ use crate::replica::buffer_query::BufferSizes;
 use crate::replica::id_filter::portable_hash;
 use crate::replica::item::QueueItem;
 use crate::replica::notice::LoggedWill;
+use crate::timing::replica::RECENT_MS;
 
-/// Milliseconds for which a replica keeps wills and errands, and their maximum size in memory.
-const RECENT_MS: u64 = 10_000;
+/// Maximum memory for the wills and errands of the last [`RECENT_MS`].
 const RECENT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]

@@ -7,19 +7,14 @@ use consensus::{Blob, BlobContents, Bytes, Now};
 use super::audience::{Guest, GuestStage};
 use super::feed::CONFIRM_BYTES;
 use super::state::{Caller, GuestLoad, GuestState, PendingCall};
-use super::wire::{CALL_BLOBS_MAX, CALLS_MAX, Call, FeedItem, Frame, HEARTBEAT_MS, Reply};
+use super::wire::{CALL_BLOBS_MAX, CALLS_MAX, Call, FeedItem, Frame, Reply};
 use crate::replica::instance::Replica;
+use crate::timing::replica::{HEARTBEAT_MS, OWNER_MS, PROBE_MS, QUERY_MS};
 
 /// Bytes of running reads and unsent frames of one guest, above which its next read waits.
 const LOADING_BYTES: u64 = 8 << 20;
 /// Maximum size of one read: what a shard reads ahead, and a message of the largest size.
 const READ_BYTES_MAX: u64 = 320 << 20;
-/// Milliseconds after which a CONNECT asks the Raft log instead of the server. A shard accepts that answer for one second.
-const PROBE_MS: u64 = 600;
-/// Milliseconds after which a query about delayed messages is unavailable.
-const COPIES_MS: u64 = 2_000;
-/// Milliseconds after which a guest forgets a look-up of an owner. The shard has refused its connection by then.
-const OWNER_MS: u64 = 20_000;
 
 /// The side of the guest.
 impl Replica {
@@ -32,7 +27,7 @@ impl Replica {
                 Caller::Fetch(..) => false,
                 Caller::Owner(_) => now.at >= pending.since + OWNER_MS,
                 Caller::Probe(_) => now.at >= pending.since + PROBE_MS,
-                Caller::Copies(_) => now.at >= pending.since + COPIES_MS,
+                Caller::Copies(_) => now.at >= pending.since + QUERY_MS,
             };
             guest.calls.remove_if(is_overdue).into_iter().for_each(|caller| self.give_up_call(caller));
         }

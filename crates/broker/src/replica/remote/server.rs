@@ -5,15 +5,13 @@ use consensus::{Effect, NodeKey, Now, Position};
 
 use super::audience::{Guest, GuestStage};
 use super::feed::Feed;
-use super::wire::{CALLS_MAX, Call, FeedItem, Frame, GuestSettings, HEARTBEAT_MS, Subscribe};
+use super::wire::{CALLS_MAX, Call, FeedItem, Frame, GuestSettings, Subscribe};
 use crate::replica::filters::RouteChange;
 use crate::replica::id_filter::{capacity_for, portable_hash};
 use crate::replica::instance::Replica;
 use crate::replica::notice::Notice;
 use crate::replica::sessions::Sessions;
-
-/// Milliseconds of silence after which a guest loses its subscription.
-const SILENCE_MS: u64 = 5_000;
+use crate::timing::replica::{GUEST_SILENCE_MS, HEARTBEAT_MS};
 
 impl Replica {
     pub(super) fn accept_subscription(&mut self, node: NodeKey, subscription: Subscribe, now: Now) {
@@ -140,7 +138,10 @@ impl Replica {
             self.send_progress(guest, is_step, now);
             guest.feed.end_turn(self.group.partly_applied_index().unwrap_or(self.group.applied_index()));
         }
-        if guest.stage == GuestStage::Closing || guest.feed.has_overflowed() || now.at >= guest.heard_at + SILENCE_MS {
+        if guest.stage == GuestStage::Closing
+            || guest.feed.has_overflowed()
+            || now.at >= guest.heard_at + GUEST_SILENCE_MS
+        {
             self.remote.send(guest.node, &Frame::Closed { id });
             return false;
         }

@@ -10,24 +10,14 @@ use super::state::{GuestState, ServerLink};
 use super::wire::{Frame, GuestSettings, RecentKey, Subscribe};
 use crate::replica::instance::Replica;
 use crate::replica::notice::{LoggedWill, Notice};
-
-/// Milliseconds between two rounds of periodic work.
-const STEP_MS: u64 = 200;
-/// Milliseconds that a guest waits for the first frame. The time doubles with each attempt, up to eight times.
-const ANSWER_MS: u64 = 400;
-/// Minimum milliseconds between two subscriptions.
-const RETRY_MS: u64 = 50;
-/// Milliseconds after which a guest leaves a server that is silent, that is unhealthy, or that lags behind another replica.
-const SILENCE_MS: u64 = 1_500;
-const UNFIT_MS: u64 = 400;
-const LAG_MS: u64 = 2_000;
-/// Milliseconds that a guest waits without a server for its own replica to draw level.
-const SWITCH_MS: u64 = 1_000;
+use crate::timing::replica::{
+    FEED_STEP_MS, FIRST_FRAME_MS, RESUBSCRIBE_MS, SERVER_LAG_MS, SERVER_SILENCE_MS, SERVER_UNFIT_MS, SWITCH_MS,
+};
 
 impl Replica {
     /// Returns true once in each period.
     pub(in crate::replica) fn begin_remote_step(&mut self, now: Now) -> bool {
-        std::mem::replace(&mut self.remote.stepped_at, now.at) / STEP_MS != now.at / STEP_MS
+        std::mem::replace(&mut self.remote.stepped_at, now.at) / FEED_STEP_MS != now.at / FEED_STEP_MS
     }
 
     /// Makes this seat a guest if its replica is gone, or needs a snapshot. The shards keep the last routes. Returns true
@@ -168,11 +158,14 @@ impl Replica {
         let reach = guest.reach.max(self.group.seen_index());
         link.behind = link.behind.filter(|(index, _)| *index > reach).or(Some((best.unwrap_or(0), now.at)));
         link.behind.take_if(|(index, _)| *index <= reach || best.is_none() || !link.is_open);
-        let patience =
-            if link.received == 0 { ANSWER_MS << guest.attempts.clamp(1, 4).saturating_sub(1) } else { SILENCE_MS };
+        let patience = if link.received == 0 {
+            FIRST_FRAME_MS << guest.attempts.clamp(1, 4).saturating_sub(1)
+        } else {
+            SERVER_SILENCE_MS
+        };
         now.at < link.heard_at + patience
-            && link.unfit_since.is_none_or(|since| now.at < since + UNFIT_MS)
-            && link.behind.is_none_or(|(_, since)| now.at < since + LAG_MS)
+            && link.unfit_since.is_none_or(|since| now.at < since + SERVER_UNFIT_MS)
+            && link.behind.is_none_or(|(_, since)| now.at < since + SERVER_LAG_MS)
     }
 
     pub(super) fn unsubscribe(&mut self, guest: &mut GuestState) {
@@ -200,7 +193,7 @@ impl Replica {
             guest.tried.clear();
         }
         guest.tried.push(best.node);
-        (guest.attempts, guest.subscribe_at) = (guest.attempts.saturating_add(1), now.at + RETRY_MS);
+        (guest.attempts, guest.subscribe_at) = (guest.attempts.saturating_add(1), now.at + RESUBSCRIBE_MS);
         self.remote.last_id = self.remote.last_id.wrapping_add(1);
         let (id, settings) = (self.remote.last_id, self.guest_settings());
         let subscription = Subscribe {

@@ -16,8 +16,6 @@ use crate::replica::request::{ConnAddress, QueueRules, SessionProbe};
 
 /// The first byte of these frames. No frame of `consensus` begins with it.
 pub(in crate::replica) const FIRST_BYTE: u8 = 0xfe;
-/// Milliseconds between two frames of each side while nothing happens.
-pub(super) const HEARTBEAT_MS: u64 = 400;
 /// Maximum number of a guest's unanswered calls. It sends no further call while its reads name `CALL_BLOBS_MAX` messages.
 pub(super) const CALLS_MAX: usize = 1_024;
 pub(super) const CALL_BLOBS_MAX: usize = 1 << 18;

@@ -25,21 +25,8 @@ use crate::replica::request::{Extension, Request, RequestBatch};
 use crate::replica::route_feed::catch_all_route;
 use crate::replica::sessions::Sessions;
 use crate::routing::routes::{Change, Destination};
+use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, SECOND_VOTER_MS, TELL_MS};
 
-/// Milliseconds for which the leader waits until a running node has sent `Closed` and has all entries. The clients of that
-/// node have to reconnect afterwards.
-const CLOSE_MS: u64 = 3_000;
-/// A node that misses `End` drops its copy of the messages, which may be the only intact one. So an only voter waits for a second
-/// one: before `Begin` without a limit, and afterwards for so many milliseconds, as clients wait too.
-const SECOND_VOTER_MS: u64 = 30_000;
-/// Milliseconds after which the routes of the whole are removed although a part has not got its own. That part then gets all
-/// QoS 1 and 2 messages.
-const OLD_ROUTES_MS: u64 = 10_000;
-/// Milliseconds by which this node may open the parts later than another node, before it sends them all QoS 1 and 2 messages.
-/// It lacks the subscriptions that are made there, and their SUBACKs wait for it only for some seconds.
-const LATE_MS: u64 = 500;
-/// Minimum milliseconds between two frames that tell an undivided node of the division.
-const TELL_MS: u64 = 100;
 /// Maximum bytes of the envelopes that wait until the parts open. They spare the parts a second election.
 const EARLY_BYTES_MAX: usize = 1 << 20;
 
@@ -60,7 +47,7 @@ pub(super) struct LocalDivision {
     shards: Vec<(DivisionAck, Vec<RequestBatch>)>,
     early_envelopes: VecDeque<(NodeKey, Bytes)>,
     early_bytes: usize,
-    /// The time at which this node counts as late, see [`LATE_MS`]; `u64::MAX` once it has been so.
+    /// The time at which this node counts as late, see [`LATE_OPENING_MS`]; `u64::MAX` once it has been so.
     late_at: Option<u64>,
     /// True if the shards have seen all entries of the whole and have no void requests, so that their connections go on.
     keeps_connections: bool,
@@ -315,7 +302,7 @@ impl Replicas {
     pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes, now: Now) {
         // The member tells of the division in answer to a status, and only an active whole sends those.
         self.seats[0].request_replication();
-        self.division.late_at.get_or_insert(now.at + LATE_MS);
+        self.division.late_at.get_or_insert(now.at + LATE_OPENING_MS);
         let LocalDivision { early_envelopes, early_bytes, .. } = &mut self.division;
         early_envelopes.push_back((from, envelope.clone()));
         *early_bytes += envelope.len() + size_of::<(NodeKey, Bytes)>();

@@ -4,11 +4,7 @@
 use consensus::Now;
 
 use crate::replica::instance::Replica;
-
-/// Milliseconds without any progress after which the node is ready nevertheless.
-const PATIENCE_MS: u64 = 10_000;
-/// Milliseconds within which the placement chooses this node for a missing copy, if it does so at all.
-const CHOICE_MS: u64 = 600;
+use crate::timing::replica::{CHOICE_MS, FIRST_COPIES_MS};
 
 #[derive(Clone, Copy)]
 pub(super) struct FirstCopies {
@@ -21,7 +17,7 @@ impl FirstCopies {
     /// Returns `None` if the node has a replica already.
     pub fn begin(seats: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
         let is_new = seats.iter().all(|seat| !seat.group.has_replica());
-        is_new.then_some(FirstCopies { awaited: 0, until: now.at + PATIENCE_MS })
+        is_new.then_some(FirstCopies { awaited: 0, until: now.at + FIRST_COPIES_MS })
     }
 
     /// Returns `None` when the wait is over.
@@ -33,7 +29,9 @@ impl FirstCopies {
             0 if !knows_all_leaders(seats, now) => self.until,
             0 if lacking().next().is_none() => now.at,
             0 => self.until.min(now.at + CHOICE_MS),
-            _ if awaited != self.awaited || groups().any(|group| group.is_receiving_snapshot()) => now.at + PATIENCE_MS,
+            _ if awaited != self.awaited || groups().any(|group| group.is_receiving_snapshot()) => {
+                now.at + FIRST_COPIES_MS
+            }
             _ => self.until,
         };
         (now.at < until).then_some(FirstCopies { awaited, until })

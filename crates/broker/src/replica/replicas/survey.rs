@@ -11,13 +11,11 @@ use super::envelope::Envelopes;
 use crate::common::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::known::{ImportScope, KnownQueue, QueueName, SurvivingQueues};
 use crate::replica::walk::QueueWalk;
+use crate::timing::replica::{SURVEY_IDLE_MS, SURVEY_RETRY_MS};
 
 /// Maximum number of queues in one request, and of checksums in one answer.
 const NAMES_MAX: usize = 128;
 const SUMS_MAX: usize = 32_768;
-const REPEAT_MS: u64 = 500;
-/// Milliseconds after which a survey ends if the importer does not ask for it.
-const ABANDONED_MS: u64 = 5_000;
 
 #[derive(Serialize, Deserialize)]
 enum SurveyFrame {
@@ -79,7 +77,7 @@ impl Replicas {
         let parts: SessionGroups = guests.map(|(group, _)| group).collect();
         self.survey.take_if(|survey| survey.scope != *scope || survey.parts != parts);
         let survey = self.survey.get_or_insert_with(|| Survey::new(scope.clone(), parts, now));
-        survey.wanted_until = now.at + ABANDONED_MS;
+        survey.wanted_until = now.at + SURVEY_IDLE_MS;
         let remote = self.survey.take_if(|survey| survey.next_part().is_none())?.queues;
         let local = self.seats().filter(|(group, _)| !parts.contains(*group));
         let local = local.map(|(group, seat)| (group, QueueWalk::new(seat.sessions()))).collect();
@@ -92,7 +90,7 @@ impl Replicas {
         let Some(survey) = self.survey.as_mut().filter(|survey| now.at >= survey.repeat_at) else { return };
         let Some(part) = survey.next_part() else { return };
         let Some(server) = self.seats[super::position(part)].server() else { return };
-        survey.repeat_at = now.at + REPEAT_MS;
+        survey.repeat_at = now.at + SURVEY_RETRY_MS;
         let names = survey.scope.0[survey.next..].iter().take(NAMES_MAX).take_while(|(of, _)| *of == part);
         let names = names.map(|(_, name)| name.clone()).collect();
         let request = SurveyFrame::Request { number: survey.number, part, names, skip: survey.skip };

@@ -22,6 +22,7 @@ use crate::replica::session::{Session, connected_at};
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{MemberSelector, PassStep, group_tag};
 use crate::routing::subscription::Target;
+use crate::timing::replica::NEW_MEMBER_MS;
 
 /// Upper bound for the inflight limit from which a shared group member's capacity is computed. A member gets twice its
 /// inflight limit, and more if it acknowledges quickly.
@@ -31,8 +32,6 @@ const SERVED_MAX: usize = 8_192;
 /// Maximum number of messages, and of bytes, that members without replicated sessions get in one step.
 const YIELD_MAX: usize = 1_000;
 const YIELD_BYTES: u64 = 4 << 20;
-/// Milliseconds after its CONNECT for which the shards may still count a member as absent.
-const NEW_MS: u64 = 10_000;
 
 impl Sessions {
     pub(super) fn queue_shared(
@@ -142,7 +141,7 @@ impl Sessions {
     fn newly_connected_member(&self, key: &str, rank: u32) -> Option<Target> {
         let is_new = |member: &Target| {
             connected_at(&self.table[member.session()].facts)
-                .is_some_and(|at| at.0.saturating_add(NEW_MS) > self.at.unix)
+                .is_some_and(|at| at.0.saturating_add(NEW_MEMBER_MS) > self.at.unix)
         };
         let mut members: Vec<Target> = self.filters.groups.get(key)?.connected_from(0).filter(is_new).collect();
         members.sort_by_key(|member| Reverse(self.table[member.session()].attached_in));

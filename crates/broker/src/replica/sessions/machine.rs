@@ -15,11 +15,10 @@ use crate::replica::queue::PACKET_IDS;
 use crate::replica::request::{Extension, Request, SessionUpdate};
 use crate::replica::run::RequestReader;
 use crate::replica::session::DetachReason;
+use crate::timing::replica::SHARD_LAG_MS;
 
 /// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
 const DUE_MAX: usize = 1_000;
-/// Milliseconds that a shard may take to propose the end of a connection.
-const SHARD_LAG_MS: u64 = 50;
 
 impl Sessions {
     /// Applies a request, with the similar requests that follow it in `others`. Returns false if the work budget ran out

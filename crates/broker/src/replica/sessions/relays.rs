@@ -20,6 +20,7 @@ use crate::replica::relay::{
 use crate::replica::request::{AttachmentToken, SessionParameters, SessionRules};
 use crate::replica::session::DetachReason;
 use crate::routing::groups::{MemberSelector, group_tag};
+use crate::timing::replica::POSITIONS_PER_MS;
 
 /// Number of items, and bytes, above which a relay queue drops new wills. Nobody can refuse or slow a will.
 const WILLS_MAX: u64 = 1 << 20;
@@ -28,9 +29,6 @@ const WILL_BYTES_MAX: u64 = 1 << 30;
 const RECENT_BYTES_MAX: usize = 2 << 20;
 /// Maximum number of fences, and of shards' waits. The oldest are dropped, which costs order or a timeout.
 const WAITS_MAX: usize = 16_384;
-/// Positions follow the wall clock at this rate. A source that starts from a volume snapshot keeps its history, and a target
-/// would skip the positions that it uses again. The number is a prime, as positions also choose members of shared groups.
-const POSITIONS_PER_MS: u64 = 1_009;
 
 impl Sessions {
     /// The number of items in all relay queues.

@@ -10,18 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{RULES_3, Sessions};
 use crate::ConnectionEndCause;
-use crate::common::will_time::{ConnectionEnd, RETURN_SECS};
+use crate::common::will_time::ConnectionEnd;
 use crate::replica::id_filter::IdFilterWriter;
 use crate::replica::notice::Notice;
 use crate::replica::paged::{PagedKey, PagedMap};
 use crate::replica::request::{CheckedMessage, CheckedMessageBytes, Extension, Will, WillRequest};
 use crate::replica::session::{DetachReason, Session};
+use crate::timing::replica::{RETURN_SECS, WILL_GRACE_ALONE_MS, WILL_GRACE_MS};
 
-/// Milliseconds before the wills of a lost node are published. In this time its clients can reconnect, or the node can
-/// return.
-const GRACE_MS: u64 = 7_000;
-/// Minimum delay of a lost peer's wills in a two-node cluster. It is short, as the survivor has already waited.
-const GRACE_ALONE_MS: u64 = 2_000;
 /// Approximate bytes of a will copy in a snapshot, without its client id and its message.
 const COPY_BYTES: usize = 24;
 
@@ -249,11 +245,11 @@ impl Sessions {
     /// Starts the timers of the wills of a lost node. If the node is still alive, it stops them by sending the wills again.
     pub(super) fn start_wills_of_lost_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) {
         let grace = match end {
-            _ if self.counters.forked_until != u64::MAX => GRACE_MS,
+            _ if self.counters.forked_until != u64::MAX => WILL_GRACE_MS,
             Some(ConnectionEnd::Silent(heard)) if self.has_rules_3() => {
-                GRACE_MS.saturating_sub(self.at.unix.saturating_sub(heard.0)).max(GRACE_ALONE_MS)
+                WILL_GRACE_MS.saturating_sub(self.at.unix.saturating_sub(heard.0)).max(WILL_GRACE_ALONE_MS)
             }
-            _ => GRACE_ALONE_MS,
+            _ => WILL_GRACE_ALONE_MS,
         };
         for (mut copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
             end.inspect(|end| end.store_in_will(&mut copy.message.0));

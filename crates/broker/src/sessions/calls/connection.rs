@@ -8,13 +8,14 @@ use mqtt::{Now, Reason};
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::common::info::ConnId;
-use crate::common::will_time::{ConnectionEnd, RETURN_SECS};
+use crate::common::will_time::ConnectionEnd;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use crate::timing::replica::RETURN_SECS;
 
 impl Shard {
     /// The CONNACK of a session is in the output of its new connection.

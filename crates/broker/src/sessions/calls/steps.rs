@@ -8,9 +8,7 @@ use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::step::{OpaqueStep, SessionStep};
 use crate::sessions::transit::{ArrivingStep, Transit};
 use crate::shard::Shard;
-
-/// Milliseconds to wait before a session moves into the Raft log, so that the log has all new messages that the mailbox also has.
-const ADOPTION_SETTLE_MS: u64 = 100;
+use crate::timing::shard::SHARD_HOP_MS;
 
 impl Shard {
     /// Takes a step whose wait has ended.
@@ -70,7 +68,7 @@ impl Shard {
             self.clients.get_mut(slot).and_then(|client| client.state.transit_mut())
             && adopting.serial == serial
         {
-            adopting.done_at = Some(now.plus(ADOPTION_SETTLE_MS));
+            adopting.done_at = Some(now.plus(SHARD_HOP_MS));
             self.clients.arm_timer(slot);
         }
     }

@@ -10,11 +10,8 @@ use crate::clients::mailbox::QueuedMessage;
 use crate::collections::shrink::Shrink;
 use crate::routing::frame::PublicationId;
 use crate::routing::publication_marks::is_covered_by_marks;
+use crate::timing::shard::{MERGED_MS, PAST_MS};
 
-/// Milliseconds for which a slower link may still bring a message that a session has received on its old node.
-const PAST_MS: u64 = 10_000;
-/// Milliseconds after the end of a network split within which two sessions of one client are expected to be merged.
-const MERGED_MS: u64 = 60_000;
 /// Maximum number of publication ids that are remembered for one session, and for all sessions of a shard.
 const RECEIPTS_MAX: usize = 10_000;
 const RECEIPTS_OF_ALL_MAX: usize = 1 << 20;

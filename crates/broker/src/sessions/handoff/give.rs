@@ -10,15 +10,12 @@ use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
-use crate::sessions::handoff::LEAVING_LIMIT_MS;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{LeavingSession, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
-
-/// Milliseconds after which a frame that was sent according to the old routes has surely reached the session's shard.
-const LATE_MS: u64 = 100;
+use crate::timing::shard::{LEAVING_LIMIT_MS, SHARD_HOP_MS};
 
 /// Step 3: the old node gives the session.
 impl Shard {
@@ -230,7 +227,7 @@ impl Shard {
         if (leaving.to, leaving.request) != (from, request) {
             return;
         }
-        leaving.step = LeavingStep::Settled { done_at: now.plus(LATE_MS) };
+        leaving.step = LeavingStep::Settled { done_at: now.plus(SHARD_HOP_MS) };
         if client.subscriptions().is_empty() {
             // Without subscriptions, no message can be in flight to the session.
             self.finish_outgoing_handoff(slot, now, fx);

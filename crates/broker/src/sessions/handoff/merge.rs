@@ -20,13 +20,13 @@ use crate::routing::linked;
 use crate::routing::routes::Destination;
 use crate::routing::subscription::Subscription;
 use crate::sessions::calls::changes::Changed;
-use crate::sessions::handoff::ARRIVING_LIMIT_MS;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep};
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
+use crate::timing::shard::ARRIVING_LIMIT_MS;
 
 impl Shard {
     /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its

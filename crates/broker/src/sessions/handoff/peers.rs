@@ -15,10 +15,8 @@ use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
+use crate::timing::shard::RELEASED_MS;
 
-/// Milliseconds that the old node keeps a handed-off session after the new node has released its client id. The message that
-/// the session has ended there may still be in flight.
-const RELEASED_MS: u64 = 1_000;
 impl Shard {
     /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
     pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {

@@ -9,10 +9,10 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::Epoch;
 
+use crate::timing::shard::UNNOTICED_MS;
+
 /// Maximum number of records of each kind.
 const WILLS_MAX: usize = 100_000;
-/// Milliseconds for which a network split or a stalled node may go unnoticed by this node.
-const UNNOTICED_MS: u64 = 5_000;
 
 pub(crate) struct PublishedWills {
     hasher: FixedState,

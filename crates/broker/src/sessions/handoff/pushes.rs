@@ -10,13 +10,12 @@ use crate::clients::client::{Client, State};
 use crate::clients::directory::Directory;
 use crate::routing::routes::Destination;
 use crate::sessions::transit::{LeavingStep, Transit};
+use crate::timing::shard::PUSH_LIMIT_MS;
 
 /// Maximum number of offered sessions, and of their bytes, in unfinished handoffs. More would delay the handoffs of
 /// connecting clients.
 const OPEN_MAX: usize = 512;
 const OPEN_BYTES_MAX: usize = 4 << 20;
-/// Milliseconds after which an attempt counts as failed. The session may still move later.
-const ATTEMPT_LIMIT_MS: u64 = 10_000;
 
 /// The outcomes of attempts to move sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,10 +90,8 @@ impl SessionPush {
         let to = self.recipients[random as usize % self.recipients.len()];
         self.offers_left -= 1;
         self.open_bytes += bytes;
-        self.open.insert(
-            slot,
-            HandoffAttempt { client, to, bytes, give_up_at: now.plus(ATTEMPT_LIMIT_MS), has_failed: false },
-        );
+        self.open
+            .insert(slot, HandoffAttempt { client, to, bytes, give_up_at: now.plus(PUSH_LIMIT_MS), has_failed: false });
         to
     }
 

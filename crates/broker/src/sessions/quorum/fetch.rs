@@ -22,9 +22,8 @@ use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
+use crate::timing::shard::CLOCK_SKEW_MS;
 
-/// Milliseconds by which a message that has waited for a connection may seem younger than it, by the clock of another node.
-const CLOCK_SKEW_MS: u64 = 60_000;
 /// Mailbox size in bytes above which further messages stay on disk.
 const MAILBOX_BYTES: usize = 128 << 10;
 /// Replaces `MAILBOX_BYTES` in zones with `mqueue_priorities`, because priorities reorder only the messages in the mailbox.

@@ -19,6 +19,7 @@ use crate::replica::patience::QuorumWaitPolicy;
 use crate::replica::request::{RequestBatch, withdraw_refused};
 use crate::routing::routes::Table;
 use crate::routing::subscription::Target;
+use crate::timing::shard::LAZY_MS;
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each part has
 /// its own limit, so that a part without a quorum slows down only its own publishers.
@@ -26,8 +27,6 @@ const BYTES_MANY: usize = 8 << 20;
 const PART_BYTES_MANY: usize = 4 << 20;
 /// Approximate memory overhead of a batch or of a waiting answer, in bytes.
 const OVERHEAD_BYTES: usize = 96;
-/// Milliseconds that Raft requests may stay unsent, for batching, if no client waits for them.
-const LAZY_MS: u64 = 20;
 
 /// Size from which a batch is worth a commit round of its own, and is not postponed.
 const POSTPONED_BYTES_MAX: usize = 16 << 10;

@@ -16,10 +16,7 @@ use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
-
-/// Milliseconds for which a CONNECT may retry to take over a session from a competing connection that it did not know of.
-/// After that the competing connection is probably newer, unless only a slow disk has caused the delay.
-const RETRY_MS: u64 = 1_000;
+use crate::timing::shard::ATTACH_RETRY_MS;
 
 impl Shard {
     /// True if connections wait for [`Shard::open_next_session`].
@@ -66,7 +63,7 @@ impl Shard {
     ) {
         if let (&AttachAnswer::AskAgain { rival_at }, Some(&mut AttachingSession { waiting: Some(_), since, .. })) =
             (&answer, self.attaching_state(slot, serial))
-            && (now.since(since) < RETRY_MS || self.is_still_newest(slot, since, rival_at, now))
+            && (now.since(since) < ATTACH_RETRY_MS || self.is_still_newest(slot, since, rival_at, now))
         {
             return self.send_attach_request(slot, now, fx);
         }

@@ -8,11 +8,12 @@ use crate::clients::client::State;
 use crate::effects::Effects;
 use crate::replica::log_position::LogPosition;
 use crate::replica::request::{ConnAddress, Extension};
-use crate::replica::trail::{LAG_MS, RaftLogProgress, RecentPublishes};
+use crate::replica::trail::{RaftLogProgress, RecentPublishes};
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
 use crate::shard::Shard;
+use crate::timing::replica::LAG_MS;
 
 /// The time after which a wait for all nodes ends anyway.
 #[derive(Clone, Copy)]

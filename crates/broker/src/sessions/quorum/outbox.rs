@@ -26,9 +26,7 @@ use crate::replica::log_position::LogPosition;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::trail::PublishedWills;
 use crate::replica::{SessionGroup, SessionGroups};
-
-/// The interval in milliseconds at which deadlines are checked.
-const SWEEP_MS: u64 = 50;
+use crate::timing::shard::SWEEP_MS;
 
 /// Names the copy of a will in the Raft log.
 pub(crate) struct WillCopyKey {

@@ -13,11 +13,12 @@ use crate::replica::log_position::LogPosition;
 use crate::replica::records::Buffer;
 use crate::replica::relay::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
 use crate::replica::request::{Extension, Publisher, Request};
-use crate::replica::trail::{LAG_MS, RecentPublishes};
+use crate::replica::trail::RecentPublishes;
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::frame;
 use crate::routing::groups::shared_key;
 use crate::shard::Shard;
+use crate::timing::replica::LAG_MS;
 
 impl Shard {
     /// Tracks a client's message for the groups of a divided cluster. Returns true if it has QoS 0 and goes through the Raft

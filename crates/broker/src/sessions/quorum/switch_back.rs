@@ -32,16 +32,12 @@ use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::switch_back_state::{SwitchBackStep, SwitchedSession};
 use crate::sessions::step::SessionStep;
 use crate::shard::Shard;
+use crate::timing::shard::{FLUSH_LIMIT_MS, SHARD_HOP_MS, SWITCH_BACK_PAUSE_MS};
 
 /// Maximum number of clients whose sessions move from the Raft log back into memory together, and of slots scanned.
 const CLIENTS_MAX: usize = 1_000;
 const SLOTS_MAX: u32 = 16_384;
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Milliseconds within which a message that has reached this node also reaches this shard.
-const SETTLE_MS: u64 = 100;
-/// Milliseconds between two searches through all slots, and the time limit of a flush.
-const PAUSE_MS: u64 = 250;
-const FLUSH_LIMIT_MS: u64 = 5_000;
 
 impl Shard {
     /// Runs the next step of moving replicated sessions back into memory, if that step is due.
@@ -85,7 +81,7 @@ impl Shard {
             slot += 1;
         }
         let state = &mut self.sessions.outbox.switch_back;
-        (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(PAUSE_MS)) };
+        (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(SWITCH_BACK_PAUSE_MS)) };
         if !slots.is_empty() {
             (state.slots, state.held_bytes) = (slots, 0);
             self.await_direct_messages(SwitchBackStep::Recording, now, fx);
@@ -246,7 +242,7 @@ impl RaftOutbox {
         let state = &mut self.switch_back;
         state.step =
             if state.step == SwitchBackStep::Recording { SwitchBackStep::Recorded } else { SwitchBackStep::Drained };
-        state.due_at = now.plus(SETTLE_MS);
+        state.due_at = now.plus(SHARD_HOP_MS);
     }
 
     pub(crate) fn release_switched_sessions(&mut self, all: Vec<SwitchedSession>) {

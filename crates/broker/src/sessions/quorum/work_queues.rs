@@ -25,11 +25,7 @@ use crate::routing::subscription::Target;
 use crate::sessions::quorum::relay_pump::groups_with_unknown_routes;
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
-
-/// Milliseconds for which a work queue must have had messages before idle members of other session groups take some.
-const WORK_WAIT_MS: u64 = 1_000;
-/// Milliseconds without an offer after which a work queue counts as empty.
-const OFFER_GAP_MS: u64 = 500;
+use crate::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
 
 impl Shard {
     /// Handles the notice that a session group has messages in the work queue of a shared group.

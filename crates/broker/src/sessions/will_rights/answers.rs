@@ -8,11 +8,7 @@ use crate::clients::will::WillPermission;
 use crate::common::info::ConnId;
 use crate::effects::Effects;
 use crate::shard::Shard;
-
-/// Milliseconds for which a due will outlasts the failure of a back end.
-const WAIT_MS: u64 = 60_000;
-/// Shortest and longest pause between two questions about a due will, in milliseconds.
-const PAUSE_MS: (u64, u64) = (250, 2_000);
+use crate::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};
 
 impl Shard {
     /// Takes the answers for [`crate::NodeEffects::ask_about_will`]. Returns a connection for which [`Shard::awaits_will`] may
@@ -48,9 +44,9 @@ impl Shard {
         let passes = all_allow(answers) && due.will.permission != WillPermission::Answered(Verdict::Deny);
         let by_rules = self.permissions.judge_will(&due.will, &mut due.owner.0, &self.settings, now, &mut self.stats);
         let verdict = by_rules.or(lasting_verdict(answers)).or(passes.then_some(Verdict::Allow));
-        let give_up_at = if due.is_in_log { due.due_at } else { due.due_at.plus(WAIT_MS) };
+        let give_up_at = if due.is_in_log { due.due_at } else { due.due_at.plus(DUE_WILL_WAIT_MS) };
         if verdict.is_none() && !due.has_returned && now < give_up_at {
-            let pause = (now.0.saturating_sub(due.due_at.0) / 2).clamp(PAUSE_MS.0, PAUSE_MS.1);
+            let pause = (now.0.saturating_sub(due.due_at.0) / 2).clamp(DUE_WILL_PAUSE_MS.0, DUE_WILL_PAUSE_MS.1);
             return self.sessions.will_checks.insert(key, DueWill { ask_at: Some(now.plus(pause)), ..due });
         }
         let verdict = verdict.or_else(|| {

@@ -10,16 +10,13 @@ use crate::access::{WillQuery, WillQueryKind};
 use crate::clients::will::Will;
 use crate::observers::profile::OwnedProfile;
 use crate::sessions::transit::SessionRequest;
+use crate::timing::shard::{DUE_INTERVAL_MS, WILL_RETRY_MS};
 
 /// Maximum number of wills that wait for their verdict in one shard.
 const DUE_MAX: usize = 1 << 18;
 /// Numbers of questions that are asked together, about due wills and about others. Asking about all at once would delay logins.
 const DUE_AT_A_TIME: usize = 64;
 const STALE_AT_A_TIME: usize = 8;
-/// Milliseconds between further questions about due wills. The hanging questions of one device must not hold up the others.
-const DUE_INTERVAL_MS: u64 = 5;
-/// Milliseconds before a failed question about the will of a connected client is repeated. The pause doubles up to five times.
-const PAUSE_MS: u64 = 1_000;
 const DOUBLINGS_MAX: u32 = 5;
 
 /// The client id of a due will, and the number of its questions.
@@ -104,7 +101,7 @@ impl WillChecks {
 
     pub(super) fn record_failure(&mut self, slot: u32, now: Now) {
         self.failed.insert(slot);
-        self.retry_at.get_or_insert(now.plus(PAUSE_MS << self.doublings));
+        self.retry_at.get_or_insert(now.plus(WILL_RETRY_MS << self.doublings));
     }
 
     pub(super) fn record_answer(&mut self) {

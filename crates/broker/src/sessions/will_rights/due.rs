@@ -15,9 +15,7 @@ use crate::sessions::calls::changes::Changed;
 use crate::sessions::local::session_log::SessionHeader;
 use crate::sessions::transit::SessionRequest;
 use crate::shard::Shard;
-
-/// Maximum milliseconds by which the check of a delayed will in the Raft log precedes its publication.
-const LEAD_MS: u64 = 1_000;
+use crate::timing::shard::WILL_CHECK_LEAD_MS;
 
 impl DueWill {
     fn new(will: Will, client: &Client, due_at: Now) -> DueWill {
@@ -86,7 +84,7 @@ impl Shard {
         will.permission = WillPermission::Granted;
         let client = &self.clients[slot];
         if delay_ms > 0 && self.settings.rechecks_publishers && self.can_wait_for_verdict(client) {
-            let ask_at = Some(now.plus(delay_ms - LEAD_MS.min(delay_ms / 4)));
+            let ask_at = Some(now.plus(delay_ms - WILL_CHECK_LEAD_MS.min(delay_ms / 4)));
             let due = DueWill::new(Will::clone(&will), client, now.plus(delay_ms));
             self.add_due_will(DueWill { ask_at, is_in_log: true, ..due });
         }

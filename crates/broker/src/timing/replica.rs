@@ -1,0 +1,192 @@
+//! All time constants of the replica. The name of each gives its unit.
+
+// Times of the replicated state machine. All replicas must use the same values, so a change needs a new version of it.
+
+/// Minimum time between the loss of a session's node and its will or its expiry. Subscribers of that node need it to reconnect.
+pub(crate) const NODE_LOSS_SETTLE_MS: u64 = 2_000;
+/// Delay of the wills of a lost node's clean sessions. Meanwhile its clients can reconnect, or the node can return.
+pub(crate) const WILL_GRACE_MS: u64 = 7_000;
+/// The minimum of that delay in a two-node cluster. It is short, as the survivor has already waited.
+pub(crate) const WILL_GRACE_ALONE_MS: u64 = NODE_LOSS_SETTLE_MS;
+/// Time for a client to reconnect after a merge of Raft histories has ended its connection.
+pub(crate) const RETURN_SECS: u32 = 10;
+/// Time by which a connection may have outlived the last sign of its node, if that node was only cut off.
+pub(crate) const UNHEARD_MS: u64 = 1_000;
+/// Time that a shard may take to propose the end of a connection.
+pub(crate) const SHARD_LAG_MS: u64 = 50;
+/// Time after its CONNECT for which the shards may still count a member of a shared group as absent.
+pub(crate) const NEW_MEMBER_MS: u64 = 10_000;
+/// Period in which the delivery rate of a connection is counted. A connection prefetches the messages of up to two periods.
+pub(crate) const RATE_PERIOD_MS: u64 = 100;
+/// Positions in relay queues follow the wall clock at this rate. Otherwise a source that starts from a volume snapshot would
+/// use positions again, which its target skips. It is a prime, as positions also choose members of shared groups.
+pub(crate) const POSITIONS_PER_MS: u64 = 1_009;
+
+const _: () = {
+    assert!(WILL_GRACE_ALONE_MS <= WILL_GRACE_MS, "a node that runs alone publishes wills no later");
+};
+
+// Waits for a quorum and for other nodes.
+
+/// Default timeout of a request while there is no quorum. It is short, as another node may be able to serve the client.
+pub(crate) const SHORT_WAIT_MS: u64 = 5_000;
+/// Default timeout of a request during a disk stall, an election or a snapshot. A refusal would not help the client then.
+pub(crate) const LONG_WAIT_MS: u64 = 30_000;
+/// Time for which a quorum must be unreachable before the short timeout applies. The status of a node may just be late.
+pub(crate) const DOUBT_MS: u64 = 3_000;
+/// Time within which every healthy node has applied a request.
+pub(crate) const LAG_MS: u64 = 3_000;
+/// Silence of a publisher after which its recent topics are forgotten. No node lacks those messages by then.
+pub(crate) const TRAIL_MS: u64 = 10 * LAG_MS;
+/// Time that a SUBACK waits for a running node that does not confirm the route.
+pub(crate) const ROUTES_MS: u64 = LAG_MS;
+/// Time that a starting node waits for a Raft leader before it serves clients from its local state.
+pub(crate) const START_MS: u64 = 3_000;
+/// Time that a node may lack another node's subscriptions before it sends all QoS 1 and 2 messages to the Raft log.
+pub(crate) const BEHIND_MS: u64 = 500;
+/// Time after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. A wait for its
+/// disk or for a snapshot does not count, up to [`LONG_WAIT_MS`].
+pub(crate) const LEFT_OUT_MS: u64 = 3_000;
+/// Time for which a voter still counts as lagging after it has caught up, so that back-pressure does not flap.
+pub(crate) const AFTERMATH_MS: u64 = 5_000;
+/// Pause before items that are still in a relay queue are offered again, as an offer may be lost.
+pub(crate) const RELAY_RETRY_MS: u64 = 500;
+
+const _: () = {
+    assert!(
+        DOUBT_MS < SHORT_WAIT_MS && SHORT_WAIT_MS < LONG_WAIT_MS,
+        "a lost quorum is known before the short timeout"
+    );
+    assert!(
+        BEHIND_MS < ROUTES_MS,
+        "a lagging node sends all messages to the Raft log before a SUBACK stops waiting for it"
+    );
+};
+
+// Guests and their servers.
+
+/// Interval of the periodic work of guests and servers. It equals the interval of the statuses in `consensus`.
+pub(crate) const FEED_STEP_MS: u64 = 200;
+/// Interval between two frames of each side while nothing happens.
+pub(crate) const HEARTBEAT_MS: u64 = 2 * FEED_STEP_MS;
+/// Time that a guest waits for the first frame. It doubles with each attempt, up to eight times this value.
+pub(crate) const FIRST_FRAME_MS: u64 = HEARTBEAT_MS;
+/// Minimum pause between two subscriptions, so that refusals cause no busy loop.
+pub(crate) const RESUBSCRIBE_MS: u64 = 50;
+/// Silence after which a guest leaves its server.
+pub(crate) const SERVER_SILENCE_MS: u64 = 1_500;
+/// Time after which a guest leaves an unhealthy server. A single bad status does not suffice.
+pub(crate) const SERVER_UNFIT_MS: u64 = 2 * FEED_STEP_MS;
+/// Time after which a guest leaves a server that lags behind another replica.
+pub(crate) const SERVER_LAG_MS: u64 = 2_000;
+/// Time that a guest waits without a server for its own replica to catch up.
+pub(crate) const SWITCH_MS: u64 = 1_000;
+/// Silence after which a guest loses its subscription, which frees the memory of its feed.
+pub(crate) const GUEST_SILENCE_MS: u64 = 5_000;
+/// Time without a server after which a guest is no longer ready.
+pub(crate) const UNSERVED_MS: u64 = 1_500;
+/// Time without a server after which a guest counts as unable to follow the leader.
+pub(crate) const ABANDONED_MS: u64 = 10_000;
+/// Time for which a replica keeps wills and errands for guests that change their server.
+pub(crate) const RECENT_MS: u64 = ABANDONED_MS;
+/// Minimum time for which shards can still read a message from the journal after it has left its queue.
+pub(crate) const LOAN_MS: u64 = 30_000;
+/// Time after which a CONNECT asks the Raft log instead of the server.
+pub(crate) const PROBE_MS: u64 = 600;
+/// Time that a guest waits for the answer to a query about delayed messages or buffers. Its caller then tries again.
+pub(crate) const QUERY_MS: u64 = 2_000;
+/// Time after which a guest forgets a look-up of a session's owner.
+pub(crate) const OWNER_MS: u64 = 20_000;
+/// Pause before an import asks a server again for the checksums of its queues, as frames may be lost.
+pub(crate) const SURVEY_RETRY_MS: u64 = 500;
+/// Time after which those checksums are dropped if the importer does not ask for them.
+pub(crate) const SURVEY_IDLE_MS: u64 = 5_000;
+
+const _: () = {
+    assert!(
+        2 * HEARTBEAT_MS < SERVER_SILENCE_MS && SERVER_SILENCE_MS < GUEST_SILENCE_MS,
+        "a late heartbeat ends no subscription"
+    );
+    assert!(
+        SWITCH_MS < UNSERVED_MS && UNSERVED_MS < ABANDONED_MS,
+        "a guest stays ready while it changes to its own replica"
+    );
+    assert!(SERVER_LAG_MS < LAG_MS, "a guest leaves a lagging server before the others stop waiting");
+    assert!(RECENT_MS <= LOAN_MS, "the message of a repeated errand is still readable");
+};
+
+// The division, and the first replicas of a new node.
+
+/// Time that the leader waits for a running node to send `Closed` and to get all entries. Otherwise the clients of that node
+/// have to reconnect.
+pub(crate) const CLOSE_MS: u64 = LAG_MS;
+/// Time after `Begin` for which an only voter waits for a second one, while clients wait too. A node that misses `End` drops
+/// its copy of the messages, which may be the only intact one.
+pub(crate) const SECOND_VOTER_MS: u64 = LONG_WAIT_MS;
+/// Time after which the routes of the whole are removed although a part has none yet. That part then gets all QoS 1 and 2
+/// messages.
+pub(crate) const OLD_ROUTES_MS: u64 = 10_000;
+/// Time by which a node may open the parts later than another node. It then sends them all QoS 1 and 2 messages, as it lacks
+/// their new subscriptions.
+pub(crate) const LATE_OPENING_MS: u64 = BEHIND_MS;
+/// Minimum pause between two frames that tell a node of the division, as each of its frames asks for one.
+pub(crate) const TELL_MS: u64 = 100;
+/// Time without progress after which a new node is ready although it lacks its replicas.
+pub(crate) const FIRST_COPIES_MS: u64 = 10_000;
+/// Time within which the placement chooses this node for a missing copy, if it does so at all. That takes a few statuses.
+pub(crate) const CHOICE_MS: u64 = 3 * FEED_STEP_MS;
+
+// The buffers of sinks.
+
+/// Delay of the answer to a poll without records if the status has changed. Changes in this time share one answer.
+pub(crate) const NEWS_MS: u64 = 50;
+/// The same if nothing has changed. The next poll shows that the consumer is alive.
+pub(crate) const POLL_MS: u64 = 1_000;
+/// Interval between two renewals of a lease. Each costs an entry in the Raft log.
+pub(crate) const RENEW_MS: u64 = 500;
+/// Time after which a lease ends without a renewal. It outlasts an election.
+pub(crate) const LEASE_MS: u64 = 6 * RENEW_MS;
+/// The same if its owner is known to be down.
+pub(crate) const LEASE_OF_DOWN_MS: u64 = LEASE_MS / 2;
+/// Time for which only the preferred node may take a free lease. Otherwise the leader would get all leases.
+pub(crate) const PREFERENCE_MS: u64 = 200;
+
+const _: () = {
+    assert!(NEWS_MS < POLL_MS && POLL_MS < LEASE_MS, "a consumer polls again before its lease ends");
+};
+
+// Copies of wills and delayed messages.
+
+/// Interval between two proposals that cancel wills, so that many reconnects share one.
+pub(crate) const CANCEL_MS: u64 = 100;
+/// Milliseconds by which a delayed message of a lost node must be overdue before the Raft leader takes it over.
+pub const INHERIT_MS: u64 = 1_000;
+/// The same for any other node, because the leader may have delayed publishing disabled.
+pub(crate) const INHERIT_ANYWHERE_MS: u64 = 3_000;
+/// Time after which another node takes over all delayed messages of a former member. If two clusters are merging, all their
+/// nodes have joined by then.
+pub(crate) const GONE_MS: u64 = 30_000;
+
+const _: () = {
+    assert!(CANCEL_MS < WILL_GRACE_ALONE_MS, "a reconnect cancels a will before it is due");
+    assert!(INHERIT_MS < INHERIT_ANYWHERE_MS, "the leader takes over first");
+};
+
+// Background work. The pauses limit its share of the CPU and the disk.
+
+/// Pause between two steps of a sweep through all queues.
+pub(crate) const SWEEP_STEP_MS: u64 = 200;
+/// Pause between two sweeps that remove expired messages.
+pub(crate) const EXPIRY_MS: u64 = 5_000;
+/// Time before the first scrub of all stored messages, which must not slow down the start.
+pub(crate) const SCRUB_FIRST_MS: u64 = 60_000;
+/// Time between two scrubs.
+pub(crate) const SCRUB_PAUSE_MS: u64 = 6 * 3_600_000;
+/// Pause between two rounds through the queues during a shortage.
+pub(crate) const RELIEF_PAUSE_MS: u64 = 50;
+/// Number of queues that add one millisecond to that pause.
+pub(crate) const QUEUES_PER_MS: u64 = 500;
+/// Time until shortened queues show in the use of disk and memory. Meanwhile they are cut again only if they have grown back.
+pub(crate) const EFFECT_MS: u64 = 5_000;
+/// Number of filters that add one millisecond to the pause between two lists of admission weights.
+pub(crate) const WEIGHTS_PER_MS: u64 = 100;
