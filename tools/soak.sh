@@ -52,8 +52,8 @@ for what; do
 	loss) run loss "$SECS s each" measured tests/lab/loss.sh ;;
 	twenty) run twenty "once" measured tests/lab/twenty.sh ;;
 	rolling) run rolling "once" pauses tests/lab/rolling.sh ;;
-	seeds) run "cluster machine" "$SEEDS seeds a test" seconds env CLUSTER_SEEDS=$SEEDS cargo test --release --locked -q -p flockmq-cluster node::tests ;;
-	sim) run simulation "$SEEDS seeds" seconds cargo run --release --locked -q -p flockmq-sim --example simulate -- --seeds "$SEEDS" ;;
+	seeds) run "cluster machine" "$SEEDS seeds a test" seconds env CLUSTER_SEEDS=$SEEDS cargo test --profile fuzz --locked -q -p flockmq-cluster node::tests ;;
+	sim) run simulation "$SEEDS seeds" seconds cargo run --profile fuzz --locked -q -p flockmq-sim --example simulate -- --seeds "$SEEDS" ;;
 	*) die "no such run: $what" ;;
 	esac
 done

@@ -36,6 +36,7 @@ impl Archive {
 
     /// Adds the next entry to the index. A new range of entries (span) begins once the last range has `span_bytes`.
     pub fn push(&mut self, entry: &Entry, at: EntryLocation, span_bytes: u64) {
+        debug_assert!(entry.index == self.last + 1, "the archive has no gaps");
         self.last = entry.index;
         if self.term(entry.index) != entry.term {
             self.terms.push_back((entry.index, entry.term));
@@ -70,5 +71,6 @@ impl Archive {
         while self.terms.get(1).is_some_and(|(first, _)| *first <= self.base) {
             self.terms.pop_front();
         }
+        debug_assert!(self.base <= self.last, "only archived entries are dropped");
     }
 }

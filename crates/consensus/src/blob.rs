@@ -43,6 +43,7 @@ pub struct JournaledBytes<'a> {
 impl JournaledBytes<'_> {
     /// The address of a slice of these bytes.
     pub fn address_of(&self, part: &[u8]) -> u64 {
+        debug_assert!(self.bytes.as_ptr_range().end >= part.as_ptr_range().end, "the slice is within these bytes");
         self.address + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64
     }
 }

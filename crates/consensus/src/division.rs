@@ -48,6 +48,7 @@ impl Division {
 
     /// The steps that write the first checkpoint of a part, whose state is `image`.
     pub fn checkpoint<I: Image>(&self, part: usize, image: I) -> impl Iterator<Item = CheckpointStep> + use<I> {
+        debug_assert!(self.kept <= self.address, "a part keeps only records that the journal has");
         let (mut image, mut live, before) = (Some(image), LiveBlobSet::default(), self.kept);
         let rest = std::iter::from_fn(move || {
             let piece = image.as_mut()?.next_piece(&mut live);

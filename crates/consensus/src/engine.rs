@@ -271,6 +271,7 @@ impl RaftEngine {
 
     /// Appends an entry. [`RaftEngine::may_propose`] must be true.
     pub fn propose(&mut self, entry: Vec<u8>) {
+        debug_assert!(self.may_propose(), "a leader appends only after it has applied the entries of earlier terms");
         self.raw.propose(Vec::new(), entry).expect("a leader that is not handing over takes entries");
     }
 
@@ -279,6 +280,7 @@ impl RaftEngine {
     }
 
     pub fn propose_change(&mut self, change: Change) {
+        debug_assert!(!self.has_pending_conf_change(), "the leader makes one membership change at a time");
         // If Raft rejects the membership change, the next planning step proposes it again.
         let _ = self.raw.propose_conf_change(codec::encode(&change), conf_change(change));
     }
@@ -298,6 +300,7 @@ impl RaftEngine {
     /// Hands the leadership to a replica, while syncs take this time. Raft gives up after a second, and appends entries again.
     /// A successor whose request for votes still waits for its disk would then lose the election.
     pub fn transfer_leadership(&mut self, to: ReplicaId, sync_ms: u64) {
+        debug_assert!(self.is_leader() && to != self.id(), "a leader hands over to another replica");
         self.hand_over = Some((to, ELECTION_SYNCS * sync_ms / TICK_MS));
         self.raw.transfer_leader(to.0);
     }
@@ -318,6 +321,10 @@ impl RaftEngine {
     /// Passes a leader's snapshot to Raft. Returns true if it replaces the log: a checkpoint must then be written before the
     /// next round.
     pub fn restore_snapshot(&mut self, head: &SnapshotHead, leader: ReplicaId, term: u64) -> bool {
+        // Raft panics on a snapshot that no leader can have made.
+        if !head.replicas.are_valid() || ![head.index, head.term, term].iter().all(|n| (1..u64::MAX / 2).contains(n)) {
+            return false;
+        }
         let (msg_type, from, to) = (MessageType::MsgSnapshot, leader.0, self.id().0);
         let mut message = Message { msg_type, from, to, term, ..Message::default() };
         let metadata = message.mut_snapshot().mut_metadata();
@@ -343,6 +350,7 @@ impl RaftEngine {
 
     /// Processes one Raft `Ready`: writes its entries and sends its messages. Returns false if there was nothing to do.
     pub fn process_ready(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> bool {
+        debug_assert!(self.vote_sync <= self.last_sync, "the sync of the last write covers the last vote");
         while let Some((_, round, messages)) = self.unsynced.pop_front_if(|(sync, ..)| journal.is_synced(*sync)) {
             self.raw.on_persist_ready(round);
             self.send(messages, out);
@@ -394,6 +402,7 @@ impl RaftEngine {
     /// Raises the commit index to the applied index, and returns the hard state to write. The write needs no sync; it lets a
     /// node that starts without a quorum apply these entries.
     pub fn record_commit_index(&mut self) -> StoredHardState {
+        debug_assert!(self.applied <= self.log().last(), "the journal has each applied entry");
         self.raw.mut_store().state.commit = self.applied.max(self.log().state.commit);
         StoredHardState::new(self.id(), &self.log().state)
     }
@@ -470,4 +479,46 @@ fn conf_change(change: Change) -> ConfChange {
         Change::Remove(replica) => (ConfChangeType::RemoveNode, replica),
     };
     ConfChange { change_type, node_id: replica.0, ..ConfChange::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: ReplicaId = ReplicaId(1);
+    const OWN: ReplicaId = ReplicaId(2);
+
+    fn follower() -> RaftEngine {
+        let group = GroupId { generation: 1, founded_at: Default::default(), founder: NodeKey::NONE };
+        let log = Log::empty_after(1, 1, Replicas { voters: vec![LEADER, OWN], learners: Vec::new() });
+        RaftEngine::new(group, OWN, log, 1, 1)
+    }
+
+    #[test]
+    fn entries_without_a_term_are_not_appended() {
+        for (index, log_term, term, last) in [(1, 1, 1, 2), (9, 0, 1, 1), (1, 1, 0, 1)] {
+            let (msg_type, from, to, mut engine) = (MessageType::MsgAppend, LEADER.0, OWN.0, follower());
+            let entries = vec![Entry { index: index + 1, term, ..Entry::default() }].into();
+            let sent =
+                Message { msg_type, from, to, term: 1, index, log_term, commit: 99, entries, ..Message::default() };
+            if let Some(message) = RaftMessage::new(&sent).unwrap().to_message(&Bytes::new()) {
+                engine.step(message);
+            }
+            assert_eq!(engine.last_entry_id(), (1, last));
+        }
+    }
+
+    #[test]
+    fn a_snapshot_without_a_term_or_with_invalid_replicas_is_refused() {
+        let is_taken = |term, voters: &[ReplicaId]| {
+            let (mut engine, replicas) = (follower(), Replicas { voters: voters.to_vec(), learners: vec![OWN] });
+            let head = SnapshotHead { index: 9, term, replicas, ..engine.snapshot_head(&ProposalLedger::default()) };
+            engine.restore_snapshot(&head, LEADER, 1)
+        };
+        assert!(is_taken(1, &[LEADER]));
+        assert!(!is_taken(0, &[LEADER]));
+        for voters in [&[][..], &[LEADER, OWN], &[LEADER, ReplicaId(0)]] {
+            assert!(!is_taken(1, voters), "{voters:?}");
+        }
+    }
 }

@@ -302,11 +302,15 @@ impl<'a> RaftMessage<'a> {
     pub fn to_message(&self, frame: &Bytes) -> Option<Message> {
         let [from, to, term, log_term, index, commit, commit_term, reject_hint] = self.numbers;
         let is_in_range = term > 0 && self.numbers[2..].iter().all(|number| *number < u64::MAX / 2);
-        if !is_in_range || !self.entries.iter().zip(index + 1..).all(|(entry, index)| entry.index == index) {
+        let msg_type = *KINDS.get(self.kind)?;
+        // Raft gives a missing entry the term 0, so that term would match beyond the end of the log.
+        let lacks_term = msg_type == MessageType::MsgAppend && log_term == 0 && index > 0;
+        let follows = |(entry, index): (&RaftEntry<'_>, u64)| entry.index == index && entry.term > 0;
+        if !is_in_range || lacks_term || !self.entries.iter().zip(index + 1..).all(follows) {
             return None;
         }
         Some(Message {
-            msg_type: *KINDS.get(self.kind)?,
+            msg_type,
             from,
             to,
             term,

@@ -369,6 +369,9 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Does everything that inputs have caused or that is due.
     pub fn turn(&mut self, now: Now) {
+        debug_assert!(self.has_replica() || self.leadership.is_none(), "a leader has a replica");
+        debug_assert!(!self.is_guest() || self.seat.is_served, "a guest follows another replica");
+        debug_assert!(self.setup.is_placed || !self.seat.is_served, "only a placed group feeds other nodes");
         if !self.is_active(now) {
             return;
         }

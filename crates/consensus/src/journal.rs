@@ -148,6 +148,7 @@ impl Journal {
         entries: &[Entry],
         out: &mut Vec<Effect>,
     ) -> Vec<EntryLocation> {
+        debug_assert!(entries.is_sorted_by(|a, b| a.index + 1 == b.index), "the entries of a record have no gaps");
         let (record, mut pieces, mut open) = (self.end, Vec::new(), Vec::with_capacity(128));
         let (mut open_at, mut locations) = (record + RECORD_HEADER_BYTES, Vec::with_capacity(entries.len()));
         codec::put(&mut open, &(TURN, state, entries.len()));
@@ -205,12 +206,14 @@ impl Journal {
 
     /// Asks for a sync, unless an earlier sync already covers `address`.
     pub fn sync_up_to(&mut self, address: u64, now: u64, out: &mut Vec<Effect>) {
+        debug_assert!(address <= self.end, "a sync covers only written records");
         if self.syncs.back().map_or(self.synced, |(last, _)| *last) < address {
             self.sync(now, out);
         }
     }
 
     pub fn mark_synced(&mut self, address: u64) {
+        debug_assert!(address <= self.end, "the driver confirms only syncs of this journal");
         self.synced = self.synced.max(address);
         if let Some((_, since)) = self.syncs.front().filter(|(sync, _)| *sync <= address) {
             self.ended.get_or_insert(self.progress_at.max(*since));

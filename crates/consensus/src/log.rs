@@ -1,6 +1,6 @@
 //! The log as Raft reads it. The latest entries are in memory, and older ones in the [`Archive`].
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -26,6 +26,12 @@ impl Replicas {
 
     pub fn has_node(&self, node: NodeKey) -> bool {
         self.all().any(|id| id.node() == node)
+    }
+
+    /// True if there is a voter, and no id is 0 or occurs twice.
+    pub fn are_valid(&self) -> bool {
+        let mut seen = BTreeSet::from([ReplicaId(0)]);
+        !self.voters.is_empty() && self.all().all(|id| seen.insert(id))
     }
 
     /// Applies a membership change as Raft does: a change that would remove the last voter is ignored.
@@ -137,6 +143,7 @@ impl Log {
     }
 
     pub fn archive_up_to(&mut self, applied: u64, span_bytes: u64) {
+        debug_assert!(self.unloaded <= self.archive.last, "an entry stays in memory until it is archived");
         for index in self.archive.last..applied {
             let (entry, at) = &self.entries[(index - self.unloaded) as usize];
             self.archive.push(entry, *at, span_bytes);
@@ -151,6 +158,7 @@ impl Log {
         {
             (self.bytes, self.unloaded) = (self.bytes - entry_bytes(&first), first.index);
         }
+        debug_assert!(self.entries.is_empty() == (self.bytes == 0), "the size counts the entries in memory");
     }
 
     /// True if the entry with this index is only on disk, and not in memory.

@@ -65,6 +65,7 @@ pub(crate) struct Target {
 impl Layout {
     /// The target of each group.
     pub fn targets(&self) -> Vec<Target> {
+        debug_assert!(self.nodes.is_sorted_by_key(|it| it.node), "all nodes see the candidates in the same order");
         let is_unheard =
             |node: &NodeKey| self.nodes.iter().any(|it| it.node == *node && it.state == NodeState::Unheard);
         let is_provisional = self.groups.iter().any(|it| it.voters.is_empty() || it.voters.iter().any(is_unheard));

@@ -98,6 +98,7 @@ impl WeightLimits {
         let few = slice.div_ceil(replicas);
         let alone = (items >> shift << shift).max(few);
         let together = (alone / shards).clamp(few, SLICES_MAX * slice);
+        debug_assert!(together <= alone, "a message that fits beside others also fits alone");
         WeightLimits { alone, together, many: together.min(SLICES_MANY * slice / replicas) }
     }
 

@@ -142,6 +142,7 @@ impl Backlog {
     pub const EMPTY: Backlog = Backlog { blocks: VecDeque::new(), len: 0, bytes: 0, qos0: 0, grouped: 0 };
 
     pub fn push(&mut self, item: &QueueItem) {
+        debug_assert!(self.blocks.is_empty() == (self.len == 0), "no block is empty");
         self.adjust_totals(item, 1);
         append(&mut self.blocks, item);
     }
@@ -262,6 +263,7 @@ impl Backlog {
         self.bytes = self.bytes.wrapping_add_signed(i64::from(sign) * item.bytes() as i64);
         self.qos0 = self.qos0.wrapping_add_signed(sign * i32::from(item.qos() == 0));
         self.grouped = self.grouped.wrapping_add_signed(sign * i32::from(item.group != 0));
+        debug_assert!(u64::from(self.qos0.max(self.grouped)) <= self.len, "the totals count the same items");
     }
 }
 
@@ -281,6 +283,7 @@ fn append(blocks: &mut VecDeque<Block>, item: &QueueItem) {
         block.last.encode_item(Arc::make_mut(&mut block.bytes), item);
         block.may_have_qos0 |= item.qos() == 0;
         (block.len, block.expires_at) = (block.len + 1, block.expires_at.min(item.expires_at()));
+        debug_assert!(block.bytes.len() <= BLOCK_BYTES, "no encoded item exceeds ITEM_BYTES_MAX");
         block.is_pooled = false;
     }
 }

@@ -404,6 +404,7 @@ impl BufferConsumer {
 /// Compares the sums over the twelve parts with the limits, and tells each part when the first has sent the records from
 /// before the division. A twelfth of the limit for each part would refuse one busy key too early.
 pub(super) fn share_buffer_sizes(seats: &mut [Box<Replica>]) {
+    debug_assert!(seats.len() == SessionGroup::PARTS, "a limit applies to the sum over all parts");
     let news = seats.iter_mut().map(|seat| std::mem::take(&mut seat.consumers.has_news));
     if news.filter(|has_news| *has_news).count() == 0 {
         return;

@@ -42,6 +42,7 @@ pub(super) struct GroupMembers {
 impl GroupMembers {
     /// Returns the member with index `n` modulo the member count. Connected members come first.
     pub fn nth(&self, n: u64) -> Target {
+        debug_assert!(self.count().members > 0, "a shared group without members is not in the index");
         let n = (n % u64::from(self.count().members)) as usize;
         self.attached.get(n).copied().unwrap_or_else(|| self.detached[n - self.attached.len()])
     }
@@ -224,6 +225,7 @@ impl SubscriptionIndex {
         let is = demand.demand();
         let count = self.plain.members(id).len() as u64;
         if count == 0 {
+            debug_assert!(is.is_none() && demand.attached == 0, "a filter without subscriptions has no route");
             self.demands.remove(id.0 as usize);
         }
         let weight = filter_weight(filter, count, group);

@@ -42,6 +42,7 @@ impl IdFilter {
     }
 
     fn position(&self, hash: u32) -> (&AtomicU64, u64) {
+        debug_assert!(self.words.len().is_power_of_two(), "the mask reaches all words");
         (&self.words[(hash as usize / 64) & (self.words.len() - 1)], 1 << (hash % 64))
     }
 }
@@ -76,6 +77,7 @@ impl IdFilterWriter {
 
     /// Adds hashes of four bytes each. Their sender replaces the filter when it is full.
     pub fn add_hashes(&mut self, hashes: &[u8]) {
+        debug_assert!(self.filter.hasher.is_none(), "the hashes of another node fit only a portable filter");
         hashes.as_chunks().0.iter().for_each(|hash| self.set(u32::from_le_bytes(*hash)));
     }
 

@@ -285,6 +285,7 @@ impl Import {
         let QueueToImport { part, client, groups, items } = &mut self.sources[n];
         let item = items.pop()?;
         self.next.extend(items.front().and_then(|next| next.stored).map(|next| Reverse((next.blob.address, n))));
+        debug_assert!(self.done < self.total, "each queued message is imported once");
         self.done += 1;
         let group = groups.get(&item.group);
         Some((

@@ -159,6 +159,7 @@ pub struct Replica {
 impl Replica {
     /// [`Replica::set_nodes`] has to be called before the first turn.
     pub fn new(session_group: SessionGroup, setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
+        debug_assert!(setup.is_placed == session_group.is_part(), "exactly the parts are placed");
         let mode = if setup.is_wanted || session_group.is_part() { ReplicaMode::Waiting } else { ReplicaMode::Off };
         let group = Group::new(setup, recovery, now);
         let mut replica = Replica {
@@ -242,6 +243,8 @@ impl Replica {
 
     /// Takes a batch of requests from a shard of this node.
     pub fn submit(&mut self, batch: RequestBatch, now: Now) {
+        debug_assert!(batch.number > 0 || batch.requests.is_empty(), "a batch with requests has a number");
+        debug_assert!(batch.group == self.session_group, "a batch goes to its own group");
         let RequestBatch { shard, number, requests, has_routes, probes, refused, fetches, .. } = batch;
         for (number, slot, blobs) in fetches {
             self.start_fetch((shard, number), slot, blobs, now);

@@ -39,6 +39,7 @@ impl<P: Ord + Copy, K: PagedKey<Page = P> + Clone, V: Clone> PagedMap<P, K, V> {
     {
         let number = key.page();
         let page = Arc::make_mut(self.0.get_mut(&number)?);
+        debug_assert!(!page.is_empty(), "no page is empty");
         let removed = page.remove_entry(key);
         if page.is_empty() {
             self.0.remove(&number);

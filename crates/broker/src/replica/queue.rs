@@ -159,6 +159,7 @@ impl Queue {
 
     #[inline]
     fn move_to_window(&mut self, item: QueueItem, flow: FlowControl) -> QueueItem {
+        debug_assert!(flow != FlowControl::Stopped, "only a connection gets messages");
         self.handed = item.position + 1;
         if item.qos() > 0 || flow != FlowControl::Unlimited {
             self.window_bytes += item.bytes();
@@ -266,6 +267,7 @@ impl QueueContents {
 
     /// The number of messages from shared groups.
     pub fn shared_group_count(&self) -> u64 {
+        debug_assert!(self.window_grouped as usize <= self.window.len(), "only items of the window are counted");
         u64::from(self.backlog.grouped) + u64::from(self.window_grouped)
     }
 
@@ -282,6 +284,7 @@ impl QueueContents {
 
     #[inline]
     fn window_admits(&self, position: u64, flow: FlowControl) -> bool {
+        debug_assert!(!self.window.is_empty() || self.window_bytes == 0, "the size counts the items of the window");
         let Some(first) = self.window.front() else { return flow != FlowControl::Stopped };
         let in_flight = usize::from(self.limits.in_flight.wrapping_sub(1)) + 1;
         let has_capacity = match flow {
@@ -305,6 +308,7 @@ impl QueueContents {
     /// Removes the window items at these ascending indexes. The longest sequence of remaining items is not moved, because a
     /// slow consumer leaves thousands.
     fn remove_from_window(&mut self, indexes: &[usize]) {
+        debug_assert!(indexes.is_sorted_by(|a, b| a < b), "the indexes are ascending");
         for at in indexes {
             self.window_bytes -= self.window[*at].bytes();
             self.window_grouped -= u32::from(self.window[*at].group != 0);

@@ -119,6 +119,7 @@ impl Records {
         for record in self.list.drain(..) {
             take(&record, rest.split_off(..record.length).filter(|message| !message.is_empty()));
         }
+        debug_assert!(rest.is_empty(), "all bytes belong to a record");
         self.messages.clear();
         self.messages.shrink_to(64 << 10);
         self.list.shrink_to(1 << 10);

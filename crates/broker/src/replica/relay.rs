@@ -270,6 +270,7 @@ impl AppliedMarks {
 
     /// Sets the mark of a history. A new history replaces the one that was used least recently.
     pub fn advance(&mut self, history: u32, end: u64) {
+        debug_assert!(end >= self.end(history), "a mark never goes back, or items would be applied twice");
         let at = self.0.iter().position(|(known, _)| *known == history).unwrap_or(self.0.len() - 1);
         self.0[..=at].rotate_right(1);
         self.0[0] = (history, end);

@@ -321,6 +321,7 @@ impl Replicas {
     }
 
     fn seat_at_mut(&mut self, at: usize) -> &mut Replica {
+        debug_assert!(position(self.seats[at].session_group) == at, "the seats are in the order of their groups");
         self.inputs[at].is_due = true;
         &mut self.seats[at]
     }

@@ -555,6 +555,7 @@ mod text {
 /// refusal. All of a connection's pending requests are removed together: a later message must not get through without an
 /// earlier one.
 pub(crate) fn withdraw_refused(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
+    debug_assert!(refused.is_sorted(), "the serial numbers are ascending");
     let mut kept = Vec::new();
     while let Some(request) = codec::take::<Request<'_>>(&mut rest) {
         let serial = match &request {

@@ -75,6 +75,7 @@ impl RouteFeed {
         subscribed_in: u64,
         source: RouteSourceState,
     ) -> Vec<Change> {
+        debug_assert!(self.is_idle(), "only one list of route changes is in flight");
         let (mut changes, group, is_missing) = (Vec::new(), self.group, routes.is_none());
         if is_anew {
             let old = [Destination::log(group), Destination::log_acknowledged(group)];

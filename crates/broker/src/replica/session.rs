@@ -75,7 +75,7 @@ impl SessionPresence {
     fn time_after_detach(self, seconds: u32) -> Option<u64> {
         let SessionPresence::Detached { how, time, .. } = self else { return None };
         let least = if how == DetachReason::Disconnected { 0 } else { NODE_LOSS_SETTLE_MS };
-        Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
+        time.checked_add((u64::from(seconds) * 1_000).max(least))
     }
 }
 

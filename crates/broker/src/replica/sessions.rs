@@ -413,6 +413,7 @@ impl Sessions {
         let session = &self.table[slot];
         self.session_bytes -= session.snapshot_bytes();
         if session.is_attached() {
+            debug_assert!(self.attached.contains(&(session.node, slot)), "each attached session is in the index");
             self.attached.remove(&(session.node, slot));
             return;
         }
@@ -421,6 +422,7 @@ impl Sessions {
         }
         self.readers.remove(&slot);
         if let Some(at) = session.next_timer_at() {
+            debug_assert!(self.timers.contains(&Timer { at, slot }), "a will or an expiry changes only with its timer");
             self.timers.remove(&Timer { at, slot });
         }
         if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {

@@ -105,10 +105,12 @@ impl SessionTable {
 
     /// The lowest free slot, which is the same on all nodes whatever their history.
     pub fn lowest_free_slot(&self) -> u32 {
+        debug_assert!(self.len() + self.free.len() == self.used as usize, "each slot is either free or has a session");
         self.free.first().copied().unwrap_or(self.used)
     }
 
     pub fn insert(&mut self, slot: u32, session: Session) {
+        debug_assert!(self.pages.get(slot).is_none(), "a new session gets a free slot");
         self.free.remove(&slot);
         self.free.extend(self.used..slot);
         self.used = self.used.max(slot + 1);

@@ -34,6 +34,7 @@ impl Shard {
 
     /// Removes a client and its subscriptions. Other destinations are told only that the subscriptions have ended.
     pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
+        debug_assert!(self.sessions.outbox.attachment_mut(slot).is_none(), "a replicated session is detached first");
         let client = &mut self.clients[slot];
         if let Some(subscriptions) = client.subscriptions.take() {
             for ended in subscriptions.as_slice() {

@@ -64,6 +64,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        debug_assert!(self.clients.find(&pending.info.client_id).is_none(), "a shard has one client for each id");
         let id: Arc<str> = pending.info.client_id.as_str().into();
         let owner = if self.settings.registry { self.sessions.registry.owner(&id) } else { None };
         // The newer connection gets the newer claim, even if the clocks of the two nodes differ.

@@ -52,6 +52,7 @@ impl OwnerChecks {
     pub(crate) fn insert(&mut self, serial: u64, check: OwnerCheck) {
         self.serials.insert(check.waiting.pending.conn, serial);
         self.waiting.insert(serial, check);
+        debug_assert!(self.serials.len() == self.waiting.len(), "a connection has one check at a time");
     }
 
     /// Removes the check of a connection that has ended.

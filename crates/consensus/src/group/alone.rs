@@ -33,6 +33,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn continue_alone(&mut self, without: NodeKey, now: Now) {
+        debug_assert!(!self.setup.is_placed, "placed groups never continue alone");
         let (has_waiting, has_begun) =
             (self.proposals.has_client_proposals(), self.proposals.is_first_proposal_applied());
         self.create_next_generation(Some(without), now);

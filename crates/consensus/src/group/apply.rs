@@ -44,6 +44,7 @@ impl<M: Machine, T> Group<M, T> {
         if self.progress.is_some() {
             self.apply_next(now);
         }
+        debug_assert!(self.progress.is_none(), "a machine without a limit does not pause");
     }
 
     /// Applies all remaining entries of a log that will not be continued. Each of them may have been committed.
@@ -68,6 +69,7 @@ impl<M: Machine, T> Group<M, T> {
         let is_normal = entry.entry_type == EntryType::EntryNormal;
         let is_done = !is_normal || self.apply(&entry, now);
         let Some(engine) = self.engine.as_mut().filter(|_| is_done) else { return false };
+        debug_assert!(entry.index == engine.applied + 1, "entries are applied in order, each once");
         engine.committed.pop_front();
         engine.applied = entry.index;
         engine.log_mut().archive_up_to(entry.index, self.setup.log_bytes / SPANS);

@@ -156,6 +156,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn begin_checkpoint(&mut self, now: Now) -> Option<CheckpointStep> {
+        debug_assert!(self.checkpoints.step.is_none(), "the driver writes one step of a checkpoint at a time");
         let engine = self.engine.as_ref().filter(|_| now.at >= self.checkpoints.retry_at && self.progress.is_none())?;
         let until = self.checkpoints.waits_until.take().unwrap_or(now.at + CHECKPOINT_WAIT_MS);
         if !self.checkpoints.is_required() {
@@ -181,6 +182,7 @@ impl<M: Machine, T> Group<M, T> {
     fn end_checkpoint(&mut self) -> Option<CheckpointStep> {
         self.checkpoints.writing.as_ref().filter(|writing| self.journal.is_synced(writing.address))?;
         let (unsent, writing) = (self.unsent_extents()?, self.checkpoints.writing.as_mut()?);
+        debug_assert!(writing.kept <= writing.address, "the records after a checkpoint stay");
         let live = merge_extents([writing.live.extents(), unsent.clone()].concat());
         writing.live_bytes = Some(total_bytes(&live));
         self.checkpoints.work.freed += total_bytes(&unsent);

@@ -57,6 +57,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Begins anew as a replica without state. In a placed group the node is a guest from here on.
     pub(super) fn discard_state(&mut self, why: Event) {
+        debug_assert!(self.progress.is_none(), "the state is dropped between two entries");
         if self.setup.is_placed {
             if self.seat.is_served && self.followed_history() == self.latest_history() {
                 self.proposals.append_salvaged();

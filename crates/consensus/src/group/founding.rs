@@ -256,6 +256,8 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Begins a Raft history with the current state, after the entry `last`, and with this replica as the only member.
     fn create_history(&mut self, generation: u32, last: u64, now: Now) {
+        debug_assert!(self.id().is_none_or(|old| old.generation < generation), "a new history outranks its parent");
+        debug_assert!(self.progress.is_none(), "a history begins between two entries");
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
         let log = Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
         self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1, self.heartbeat_ticks()));

@@ -237,6 +237,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn install_snapshot(&mut self, incoming: IncomingSnapshot<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
+        debug_assert!(self.progress.is_none(), "the state is replaced between two entries");
         let IncomingSnapshot { head, ancestors, loader, bytes, .. } = incoming;
         if self.conflicts_with_snapshot(&head) {
             return self.recover_from_divergence(now);

@@ -56,6 +56,7 @@ pub(super) struct Leadership<I> {
 
 impl<I> Leadership<I> {
     pub fn queue(&mut self, proposal: Proposal<Bytes>) {
+        debug_assert!(self.queue.is_empty() == (self.queue_bytes == 0), "the size counts the queued proposals");
         if self.queue_bytes < QUEUE_BYTES_MAX {
             self.queue_bytes += PROPOSAL_BYTES + proposal.bytes.len();
             self.queue.push_back(proposal);
@@ -69,6 +70,7 @@ impl<M: Machine, T> Group<M, T> {
             None => self.leadership = None,
             Some(term) if term == self.own_term => {}
             Some(term) => {
+                debug_assert!(term > self.own_term, "the terms of a history only rise");
                 let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans) = Default::default();
                 self.leadership = Some(Leadership {
                     queue,

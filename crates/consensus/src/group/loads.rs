@@ -52,6 +52,7 @@ impl BlobLoads {
 impl BlobLoad {
     /// Fills the missing contents of this load from `found`, which maps checksums to bytes.
     fn fill(&mut self, found: &BTreeMap<u64, Bytes>) {
+        debug_assert!(self.contents.len() == self.blobs.len(), "a load has one result for each blob");
         for (blob, place) in self.blobs.iter().zip(&mut self.contents).filter(|(_, place)| place.is_none()) {
             *place = found.get(&blob.sum).cloned();
         }

@@ -75,6 +75,7 @@ impl<M: Machine, T> Group<M, T> {
 
     fn dismiss_replicas(&mut self, now: Now) {
         let Some(engine) = &self.engine else { return };
+        debug_assert!(!engine.has_pending_conf_change(), "a journal is cleared only after its removal is committed");
         let (replicas, wanted) = (&engine.log().replicas, &self.seat.target.nodes);
         for status in self.peers.recent_statuses(now.at).filter(|status| status.group.is_some()) {
             let node = status.replica.node();

@@ -23,6 +23,7 @@ impl Placement {
         }
         let groups: Vec<&mut Group<M, T>> = groups.collect();
         let Some(first) = groups.first() else { return };
+        debug_assert!(first.setup.is_placed, "every node keeps its replica of a group that is not placed");
         let heard = first.peers.members().filter_map(|node| first.peers.last_status(node));
         let layout = Layout {
             copies: heard.map(|status| status.seat.copies.into()).fold(first.setup.voters, usize::max),

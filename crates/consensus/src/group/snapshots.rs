@@ -70,6 +70,7 @@ impl<I> OutgoingSnapshot<I> {
     }
 
     fn send(&mut self, part: SnapshotPart<'_>, now: Now, out: &mut Vec<Effect>) -> u64 {
+        debug_assert!(self.received <= self.sent, "only sent frames count as confirmed");
         let frame = codec::encode(&Frame::Snapshot { index: self.index, number: self.sent, part });
         let bytes = frame.len() as u64;
         out.push(Effect::Send(self.replica.node(), frame));

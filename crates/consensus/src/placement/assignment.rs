@@ -53,6 +53,7 @@ impl Problem<'_> {
         while augment(&mut edges, first_share + self.groups * nodes) {}
         let mut assigned = vec![Vec::new(); self.groups];
         for (_, group, node) in choices.into_iter().filter(|(edge, _, node)| edges[*edge].from == first_node + node) {
+            debug_assert!(assigned[group].len() < self.copies, "no group gets more replicas than it should have");
             assigned[group].push(node);
         }
         assigned

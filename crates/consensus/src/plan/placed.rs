@@ -39,6 +39,7 @@ fn with_health(list: &[(Health, ReplicaId)], health: Health) -> impl Iterator<It
 impl ReplicaSurvey {
     /// Chooses the next membership change or leadership transfer of a placed group.
     pub fn next_placed_step(&self, goal: &Goal) -> Option<PlanStep> {
+        debug_assert!(self.voters.iter().all(|(_, id)| *id != goal.own), "the survey lists only the other voters");
         let faster = self.faster.filter(|id| self.voters.contains(&(Health::Fit, *id)));
         if let Some(successor) = self.successor(goal).filter(|_| self.leader != Health::Fit).or(faster) {
             return Some(PlanStep::HandOver(successor));

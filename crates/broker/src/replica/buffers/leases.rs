@@ -54,6 +54,7 @@ impl Replica {
         status: BufferStatus,
         now: Now,
     ) {
+        debug_assert!(!self.is_guest(), "only a node with a replica takes a lease");
         let (id, reaches_sink) = (&consumer.buffer.id, consumer.poll.reaches_sink);
         let awaits_first =
             lease.inheritance == Some(Inheritance::AwaitsFirst) && !self.consumers.is_drained_in_first(id);

@@ -54,6 +54,7 @@ impl FinalState {
 
     /// The image of one part. Its sessions keep their order, and get new slots without gaps.
     pub fn image_of(&self, part: SessionGroup) -> SessionsImage {
+        debug_assert!(part.is_part(), "sessions are divided only among the parts");
         let pages = self.pages.iter().filter_map(|(_, session)| session_in_part(session, part)).collect();
         let walk = QueueWalk::over(pages, self.work_queues.get(&part).cloned().unwrap_or_default());
         let copies = self.will_records(part).map(ImageRecord::Will);

@@ -182,6 +182,7 @@ impl Audience {
         {
             self.recent_bytes -= old.bytes();
         }
+        debug_assert!(self.recent.is_empty() == (self.recent_bytes == 0), "the size counts the recent notices");
     }
 
     pub(super) fn recent_after(&self, key: RecentKey) -> impl Iterator<Item = &Recent> {

@@ -84,6 +84,7 @@ impl Feed {
         }
         let mut all = std::mem::take(&mut self.deliveries);
         for notice in all.drain(..) {
+            debug_assert!(matches!(notice, Notice::Deliver(..)), "queues add only deliveries");
             if let Notice::Deliver(to, delivery) = notice {
                 self.encode_delivery(to, delivery);
             }
@@ -146,6 +147,7 @@ impl Feed {
     /// Returns the next frame, if the window has space for it.
     pub(super) fn next_frame(&mut self, id: u32) -> Option<Vec<u8>> {
         let (items, reach) = self.queue.pop_front_if(|_| self.unconfirmed_bytes < WINDOW_BYTES)?;
+        debug_assert!(reach.is_some(), "a frame leaves only after its turn has ended");
         self.queued_bytes -= items.len();
         self.excused_bytes = self.excused_bytes.min(self.queued_bytes);
         Some(self.number_frame(id, reach.unwrap_or_default(), &items))
@@ -167,6 +169,10 @@ impl Feed {
     pub(super) fn confirm(&mut self, received: u64) {
         let count = (self.unconfirmed.len() as u64).saturating_sub(self.sent.saturating_sub(received));
         self.unconfirmed_bytes -= self.unconfirmed.drain(..count as usize).sum::<usize>();
+        debug_assert!(
+            self.unconfirmed.is_empty() == (self.unconfirmed_bytes == 0),
+            "the size counts the frames in flight"
+        );
     }
 }
 

@@ -92,6 +92,7 @@ impl Replica {
 
     /// Sends a new guest the state, and then its sessions, as soon as each is possible.
     fn begin_feed(&mut self, guest: &mut Guest, position: Position, now: Now) {
+        debug_assert!(self.group.partly_applied_index().is_none(), "a feed begins between two entries");
         let &Subscribe { run, is_starting, needed, recent, .. } = &guest.subscription;
         if guest.stage == GuestStage::Waiting && self.group.can_serve(needed, now) {
             guest.stage = GuestStage::HasState;
@@ -172,6 +173,7 @@ impl Replica {
 
     /// Sends the index and the confirmations. Entries that do not concern the guest wait for the next frame.
     fn send_progress(&self, guest: &mut Guest, is_step: bool, now: Now) {
+        debug_assert!(guest.has_state(), "a feed begins with the state");
         let Some(position) = self.group.position_of(guest.node, now) else { return };
         let (sessions, told) = (self.sessions(), guest.told.progress);
         let subscribed_in = sessions.counters.subscribed_in;

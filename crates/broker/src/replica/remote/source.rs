@@ -116,6 +116,8 @@ impl Replica {
 
     /// Replaces the state that the shards have from a server by that of the own replica.
     fn retell_state(&mut self, guest: &GuestState) {
+        debug_assert!(guest.calls.sent.is_empty(), "the unanswered calls go to the next source");
+        debug_assert!(!self.is_guest(), "the shards have one source at a time");
         let sessions = self.group.machine_mut();
         let refusing: Vec<_> = sessions.refusing.keys().cloned().collect();
         guest.refusing.iter().for_each(|filter| sessions.notify_all_shards(|| Notice::Refusing(filter.clone(), false)));
@@ -176,6 +178,7 @@ impl Replica {
 
     /// Subscribes at the best replica that has not been tried yet.
     fn subscribe(&mut self, guest: &mut GuestState, now: Now) {
+        debug_assert!(guest.link.is_none(), "a guest has one server at a time");
         let rank = |view: &ReplicaView| {
             let is_new = !guest.tried.contains(&view.node);
             (

@@ -141,6 +141,7 @@ impl Replicas {
     fn submit_waiting_batches(&mut self, shard: usize, now: Now) {
         if self.is_divided() && self.division.shards[shard].0 == DivisionAck::Divided {
             for batch in std::mem::take(&mut self.division.shards[shard].1) {
+                debug_assert!(batch.group.is_part(), "only the batches for parts wait");
                 self.seat_at_mut(super::position(batch.group)).submit(batch, now);
             }
         }
@@ -148,6 +149,7 @@ impl Replicas {
 
     /// Makes the next step after a turn of the whole.
     pub(super) fn advance_division(&mut self, now: Now) {
+        debug_assert!(!self.is_divided(), "a cluster is divided only once");
         self.division.needs_turn = false;
         let whole = &self.seats[0];
         let (ending, progress) = (whole.group.ending(), &whole.sessions().division.progress);
@@ -220,6 +222,7 @@ impl Replicas {
 
     /// Hands the driver its job, and tells the shards that the whole confirms nothing more.
     fn end_whole(&mut self, now: Now) {
+        debug_assert!(self.out.layout.is_none(), "the driver gets one change of the journals at a time");
         let (whole, division) = (&mut self.seats[0], &mut self.division);
         let job = whole.group.division(now).map(|end| DivisionJob::new(end, whole.sessions()));
         // A shard that has not answered yet may have requests on their way here.
@@ -285,6 +288,10 @@ impl Replicas {
 
     /// Removes the routes of the whole once the parts have their own.
     pub(super) fn finish_division(&mut self, now: Now) {
+        debug_assert!(
+            self.division.stage >= DivisionStage::Opening,
+            "the parts run only after their journals are written"
+        );
         self.division.needs_turn = false;
         self.division.first_copies = self.division.first_copies.and_then(|it| it.update(&self.seats, now));
         self.division.was_ready = self.is_ready(now);

@@ -22,6 +22,7 @@ impl DivisionJob {
     pub(super) const EMPTY: DivisionJob = DivisionJob(None);
 
     pub(super) fn new(division: Division, whole: &Sessions) -> DivisionJob {
+        debug_assert!(whole.division.has_ended(), "the parts begin with the last state of the whole");
         DivisionJob(Some(Arc::new(LastCheckpoint { division, state: FinalState::new(whole) })))
     }
 

@@ -72,6 +72,7 @@ impl DelayedCopies {
     fn remove(&mut self, id: (NodeKey, Key)) -> Option<Blob> {
         let (_, blob) = self.copies.remove(&id)?;
         (self.count, self.bytes) = (self.count - 1, self.bytes - u64::from(blob.len));
+        debug_assert!(self.count > 0 || self.bytes == 0, "the size counts the copies");
         Some(blob)
     }
 

@@ -107,6 +107,8 @@ impl Machine for Sessions {
     type Loader = ImageLoader;
 
     fn begin(&mut self, position: EntryInfo) {
+        debug_assert!(self.due_wills.is_empty(), "a will is delivered within the entry that publishes it");
+        debug_assert!(self.applied_bytes == 0 && self.fan_out.is_none(), "the previous entry is completely applied");
         self.at = position;
         self.audience.forget_old(position.time);
         self.slots_after_gap.take_if(|_| position.own.is_some());

@@ -291,6 +291,7 @@ impl Sessions {
 
     /// Begins or continues the fan-out to non-shared subscriptions. Returns the unfinished part if the work budget ran out.
     fn fan_out_to_subscribers(&mut self, publication: MessageSeries<'_>, earlier: Option<FanOut>) -> Option<FanOut> {
+        debug_assert!(self.targets.is_empty(), "the buffer of targets is empty between requests");
         let mut own = earlier.unwrap_or_else(|| {
             let mut targets = std::mem::take(&mut self.targets);
             let filters = self.filters.matches(publication.view.topic, &mut targets);

@@ -168,6 +168,7 @@ impl Sessions {
             pool: &mut self.pool,
         };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
+        debug_assert!(queue.window.is_empty(), "no connection gets messages directly from a work queue");
         let of_qos0 = if self.has_rules_3() && count > 0 { queue.limit_qos0(earlier_qos0, drop) } else { 0 };
         let (dropped, after) = (of_qos0 + queue.free_capacity(count, bytes, drop), QueueFill::from_queue(&queue));
         if queue.len() > 0 {
@@ -238,6 +239,7 @@ impl Sessions {
             self.update_nearly_full_queues(owner, after);
         }
         self.count_drops(owner, DropReason::QueueFull, dropped);
+        debug_assert!(self.used_queues <= self.queued, "each queue that counts as used has a message");
     }
 
     /// Counts dropped messages. Every node drops them, but only one node reports the drops.

@@ -92,6 +92,7 @@ impl Sessions {
     /// Remembers a subscription that has just ended. Its UNSUBACK waits until all nodes have seen this entry, so that no later
     /// message counts as an earlier one.
     pub(super) fn keep_ended_subscription(&mut self, slot: u32, subscription: Subscription) {
+        debug_assert!(self.group.is_part(), "only the image of a part may have ended subscriptions");
         let (session, ended_in) = (&self.table[slot], self.at.index);
         self.counters.subscribed_in = ended_in;
         if !self.filters.groups.contains_key(&subscription.filter) {

@@ -86,6 +86,7 @@ impl ReplicatedWills {
         self.count += 1;
         let mut all = self.copies.iter().map(|(id, _)| filter.hash(id));
         self.known.insert(hash, (0..self.count).map(|_| all.next().unwrap_or(hash)));
+        debug_assert!(self.timers.len() <= self.count, "a copy has at most one timer");
     }
 
     fn remove(&mut self, id: &str) -> Option<WillCopy> {

@@ -21,6 +21,7 @@ impl Shard {
     /// The CONNACK of a session is in the output of its new connection.
     #[inline]
     pub(crate) fn session_opened(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        debug_assert!(self.clients[slot].is_connected(), "a session is opened for a connection");
         if self.sessions.will_checks.has_due_wills() {
             let (id, stamp) = (Arc::clone(&self.clients[slot].id), self.clients[slot].stamp);
             self.hurry_due_wills(&id, stamp, now, fx);
@@ -68,6 +69,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        debug_assert!(self.clients[slot].is_connected(), "a connection ends once");
         forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
         let (outbox, client) = (&mut self.sessions.outbox, &self.clients[slot]);
         let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping);

@@ -139,6 +139,7 @@ impl MigrationDedup {
 
     /// Records that a handoff is complete. `late` are the last publications that reached the old node, sorted.
     pub(crate) fn finish_handoff(&mut self, slot: u32, late: Vec<PublicationId>, now: Now) {
+        debug_assert!(late.is_sorted(), "the late publications are sorted");
         if let Some(past) = self.sessions.get_mut(&slot) {
             past.late = late;
             if past.receipts.is_none() || !self.is_cut {

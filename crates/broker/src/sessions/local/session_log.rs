@@ -292,6 +292,7 @@ impl SessionLog {
             self.whole.pop_front();
         }
         let first_needed = self.whole.front().map_or(self.next, |(number, _)| *number);
+        debug_assert!(self.next - self.sizes.len() as u64 <= first_needed, "a dropped entry is never needed again");
         while self.next - self.sizes.len() as u64 != first_needed {
             self.bytes -= self.sizes.pop_front().unwrap_or_default();
         }
@@ -306,6 +307,7 @@ impl SessionLog {
         subscriptions: &Subscriptions,
         writer: &mut LogEntryWriter,
     ) {
+        debug_assert!(client.is_here(), "a session is not written during its handoff");
         if self.known.get(&slot).is_some_and(|known| !Arc::ptr_eq(&known.id, &client.id)) {
             self.forget(slot);
         }

@@ -23,6 +23,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
+        debug_assert!(self.sessions.outbox.attachment_mut(slot).is_some(), "a replicated session is attached");
         self.commit_ack_before_reply(slot, ack, now, fx);
         let is_puback = |next: &Ack<'_>| next.kind == AckKind::Puback && ack.kind == AckKind::Puback;
         let mut used = 0;

@@ -73,6 +73,7 @@ impl Shard {
     }
 
     fn prepare_move_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        debug_assert!(self.clients[slot].is_kept_here(), "only a persistent session moves into the Raft log, and once");
         if self.clients[slot].is_connected() {
             self.clients[slot].will = None;
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);

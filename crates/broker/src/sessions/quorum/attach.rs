@@ -115,6 +115,10 @@ impl Shard {
     }
 
     fn new_attach_address(&mut self, slot: u32) -> ConnAddress {
+        debug_assert!(
+            matches!(self.clients[slot].state.transit(), Some(Transit::Attaching(_))),
+            "the client awaits the answer"
+        );
         let serial = self.clients.next_serial();
         if let Some(Transit::Attaching(attaching)) = self.clients[slot].state.transit_mut() {
             attaching.serial = serial;

@@ -149,6 +149,7 @@ impl RaftOutbox {
 
     #[inline]
     pub fn push_wait(&mut self, group: SessionGroup, wait: CommitWait) {
+        debug_assert!(self[group].waits.back().is_none_or(|last| last.batch <= wait.batch), "waits are in batch order");
         if let Some(outbox) = self.open_batch(group) {
             outbox.batch.has_routes |= wait.then.waits_for_all_nodes(group);
             outbox.is_urgent = true;

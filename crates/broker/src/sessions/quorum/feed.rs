@@ -69,6 +69,7 @@ impl GroupReads {
     }
 
     pub fn begin(&mut self, number: u64, reader: FetchRequester, blobs: &[Blob]) {
+        debug_assert!(!self.under_way.contains_key(&number), "each read has its own number");
         self.bytes += total_bytes(blobs);
         self.under_way.insert(number, (reader, blobs.to_vec()));
     }

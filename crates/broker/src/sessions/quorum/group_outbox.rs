@@ -107,6 +107,7 @@ pub(crate) struct GroupOutbox {
 impl GroupOutbox {
     /// The outbox of a part of this whole, which waits for the division. `seed` is for its table of filters.
     pub(super) fn new_part(&self, group: SessionGroup, now: Now, seed: u64) -> GroupOutbox {
+        debug_assert!(!self.group.is_part() && group.is_part(), "only the whole is divided");
         let mut part = GroupOutbox {
             group,
             mode: ReplicaMode::Waiting,
@@ -283,6 +284,7 @@ impl GroupOutbox {
     }
 
     fn seal_batch(&mut self, last: &mut u64) -> RequestBatch {
+        debug_assert!(self.last <= *last, "one counter numbers the batches of all groups");
         *last += 1;
         let (number, bytes) = (*last, self.batch.requests.len());
         (self.is_urgent, self.is_postponed, self.send_at, self.last) = (false, false, None, number);
@@ -308,6 +310,10 @@ impl GroupOutbox {
                 self.unapplied_weight += batch.weight;
             }
         }
+        debug_assert!(
+            !self.uncommitted.is_empty() || self.weight == self.batch_weight,
+            "committed requests have no weight"
+        );
     }
 
     /// Forgets the waits and the state of a Raft log that has ended. Its closed batches still leave, as they may adopt sessions.

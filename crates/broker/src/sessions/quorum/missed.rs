@@ -61,6 +61,7 @@ impl MissedGroups {
 
     /// Keeps a message until [`MissedGroups::end_wait`] has been called for each group in `unknown`.
     pub fn keep(&mut self, message: &MessageRef<'_>, targets: &Targets, unknown: SessionGroups, mark: u64) -> KeptKey {
+        debug_assert!(!unknown.is_empty(), "a kept message has a wait that ends it");
         self.count += 1;
         let (key, served) = ((stream_of(message), self.count), targets.groups.iter().map(|it| it.key).collect());
         let (message, repeated_in) = (message.to_message(), SessionGroups::NONE);

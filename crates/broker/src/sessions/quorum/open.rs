@@ -126,6 +126,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
+        debug_assert!(self.sessions.outbox.attachment_mut(slot).is_none(), "a connection has one replicated session");
         let AttachedSession {
             handle,
             is_present,

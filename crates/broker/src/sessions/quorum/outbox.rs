@@ -158,6 +158,7 @@ impl RaftOutbox {
     /// The group whose journal has the messages of `group` now.
     #[inline]
     pub(super) fn source_of(&self, group: SessionGroup) -> SessionGroup {
+        debug_assert!(!self.has_whole_ended || self.is_divided(), "the parts take requests before the whole ends");
         if self.has_whole_ended { group } else { SessionGroup::WHOLE }
     }
 
