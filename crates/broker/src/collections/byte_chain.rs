@@ -14,6 +14,12 @@ pub struct ByteChain {
     shared_bytes: usize,
 }
 
+impl std::fmt::Debug for ByteChain {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{} bytes", self.size())
+    }
+}
+
 struct SharedSegment {
     /// The number of `own` bytes before this message. `end` is the offset of the message's end in the whole sequence.
     own_before: usize,

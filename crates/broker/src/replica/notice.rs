@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::admission::{FilterSums, ShortageRefusal, WeightLimits};
 use super::id_filter::IdFilter;
 use super::item::{Delivery, QueueItem};
-use super::relay::{RelayEnds, RelayNotice};
+use super::relay::{RelayEnds, RelayLimit, RelayNotice};
 use super::request::{AttachmentToken, ConnAddress, Subscription};
 use crate::common::session_group::SessionGroup;
 use crate::common::will_time::ConnectionEnd;
@@ -35,6 +35,18 @@ impl Notices {
 
     pub fn group(&self) -> SessionGroup {
         self.group
+    }
+
+    /// For tests: the notice that the relay queue of `source` for `target` is full, or no longer so.
+    #[doc(hidden)]
+    pub fn of_full_relay_queue(source: SessionGroup, target: SessionGroup, is_full: bool) -> Notices {
+        Notices::new(source, vec![Notice::Refusing(RelayLimit::Full.filter(target).into(), is_full)])
+    }
+
+    /// For tests: loses the answers `AskAgain`, as a snapshot does that replaces their entries.
+    #[doc(hidden)]
+    pub fn remove_ask_again(&mut self) {
+        self.list.retain(|notice| !matches!(notice, Notice::Answer(_, AttachAnswer::AskAgain { .. })));
     }
 }
 
