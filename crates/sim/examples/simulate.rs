@@ -25,7 +25,7 @@ struct Options {
     failures_max: u64,
     /// Is added to each seed of the shipped mode.
     layout: Option<u64>,
-    denied: Option<String>,
+    denied: Option<Quote>,
 }
 
 fn main() -> ExitCode {
@@ -60,8 +60,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
             "--seed" if value == "routine" => options.seed = Some(sim::QUORUM_ROUTINE),
             "--seed" => options.seed = Some(value.parse().ok()?),
             "--deny" => {
-                options.denied =
-                    Some(excuses::ALL.iter().chain(excuses::defects::ALL).find(|it| it.name == value)?.name.into())
+                options.denied = Some(*excuses::ALL.iter().chain(excuses::defects::ALL).find(|it| it.name == value)?)
             }
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
@@ -170,8 +169,9 @@ fn run(seed: u64, Options { chaos, denied, .. }: &Options, is_single: bool) -> R
             .map(|_| Counts::default())
             .map_err(|_| (Check::Sink, format!("make sim SEED={seed} fails sink")));
     }
-    let report = |it: Box<sim::Failure>| (it.violation.check, if is_single { it.to_string() } else { it.summary() });
-    let counts = sim::run(seed, *chaos, denied.as_deref()).map_err(report)?;
+    let report = |it: Box<sim::Failure>| (it.violation.check, it.to_string());
+    let counts =
+        sim::run(seed, sim::Options { chaos: *chaos, denied: *denied, is_traced: is_single }).map_err(report)?;
     if is_single {
         println!("seed {seed} holds: {counts:?}");
     }

@@ -72,6 +72,7 @@ quotes! {
         SLOW_DIVISION: "A node that lags by over 3 s misses the end of a division, and its clients have to reconnect.",
     }
     "guide/session-recovery.md" {
+        REFUSED_ARRIVES: "A refused message has already reached subscribers whose sessions are not replicated.",
         SHORT_WAIT: "A request that needs a quorum waits, and is then refused. `mqtt.session_quorum_wait` limits the wait.",
     }
     "guide/delivery.md" {
@@ -101,6 +102,7 @@ pub mod defects {
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
             EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
             ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
+            TWICE_AT_QOS_0: "A replicated session that has subscribed with QoS 0 gets a QoS 2 message twice",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }
     }

@@ -32,17 +32,8 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// Plays a run in a new world. A run that fails is played a second time, in a world that keeps a trace.
-pub(crate) fn watch<T>(new_world: impl Fn(bool) -> World, play: impl Fn(&mut World) -> T) -> Result<T, Box<Failure>> {
-    play_once(new_world(false), &play).map_err(|first| match play_once(new_world(true), &play) {
-        Err(failure) => failure,
-        Ok(_) => {
-            panic!("seed {} fails only sometimes: some code reads a clock or an unordered map", first.seed)
-        }
-    })
-}
-
-fn play_once<T>(mut world: World, play: impl Fn(&mut World) -> T) -> Result<T, Box<Failure>> {
+/// Plays a run, and catches its violation or panic.
+pub(crate) fn watch<T>(mut world: World, play: impl Fn(&mut World) -> T) -> Result<T, Box<Failure>> {
     let violation = match catch_unwind(AssertUnwindSafe(|| play(&mut world))) {
         Ok(result) => return Ok(result),
         Err(panic) => panic.downcast::<Violation>().map_or_else(|other| of_panic(&*other), |violation| *violation),

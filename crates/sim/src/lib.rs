@@ -34,9 +34,6 @@ pub mod violation;
 pub mod world;
 
 pub use failure::Failure;
-pub use run::{Counts, run};
+pub use run::{Counts, Options, run};
 pub use seeds::*;
 pub use violation::Check;
-
-/// Default length of the chaos phase, in milliseconds of simulated time.
-pub const CHAOS: u64 = 25_000;

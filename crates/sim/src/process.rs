@@ -74,6 +74,8 @@ pub struct Host {
     pub sync_ms: (u64, u64),
     /// The share of the replica frames to this host that are lost, as in a crowded lane. Checkpoints fail as often.
     pub frame_loss: f64,
+    /// The zones of the sessions that its next process restores, or takes from other nodes.
+    pub zones: config::Zones,
 }
 
 impl Host {
@@ -99,6 +101,7 @@ impl Host {
             replication: None,
             sync_ms: (1, 2),
             frame_loss: 0.0,
+            zones: Default::default(),
         }
     }
 
@@ -163,7 +166,10 @@ impl Process {
                 destination,
                 node_key: node_key(name.as_str()),
                 seed: rng.random(),
-                settings: replication.map_or_else(Settings::default, Replication::of_shard),
+                settings: Settings {
+                    zones: host.zones.clone(),
+                    ..replication.map_or_else(Settings::default, Replication::of_shard)
+                },
                 access: Box::new(AllowAll),
             });
             let mut io = ShardIo::new(destination);

@@ -29,6 +29,7 @@ use ::cluster::CommandId;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::excuses::Quote;
 use crate::failure::{self, Failure};
 use crate::rule::Row;
 use crate::violation::{Check, Verdict, Violation, require};
@@ -80,8 +81,7 @@ enum Phase {
 struct Run<'a> {
     world: &'a mut World,
     plan: Plan,
-    /// The name of an excuse or of a known defect that does not apply in this run.
-    denied: Option<String>,
+    denied: Option<Quote>,
     phase: Phase,
     /// By time, and then in the order in which they were made.
     timers: BTreeMap<(u64, u64), Timer>,
@@ -105,25 +105,38 @@ struct Run<'a> {
     skew_max: u64,
 }
 
-/// Runs one seed with up to so many milliseconds of faults. The excuse or known defect with the name `denied` does not apply.
+#[derive(Clone, Copy)]
+pub struct Options {
+    /// Longest time of the faults, in milliseconds.
+    pub chaos: u64,
+    /// An excuse or a known defect that does not apply.
+    pub denied: Option<Quote>,
+    /// A failure comes with a trace.
+    pub is_traced: bool,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options { chaos: crate::seeds::CHAOS, denied: None, is_traced: false }
+    }
+}
+
+/// Runs one seed.
 ///
 /// # Errors
 /// A property is violated.
-pub fn run(seed: u64, chaos: u64, denied: Option<&str>) -> Result<Counts, Box<Failure>> {
-    let new_world = |is_traced| {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let shards = rng.random_range(1..=2);
-        World::empty(seed, rng, shards, is_traced)
-    };
-    failure::watch(new_world, |world| Run::new(world, denied.map(str::to_owned)).play(chaos))
+pub fn run(seed: u64, Options { chaos, denied, is_traced }: Options) -> Result<Counts, Box<Failure>> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let shards = rng.random_range(1..=2);
+    let world = World::empty(seed, rng, shards, is_traced);
+    failure::watch(world, |world| Run::new(world, denied).play(chaos))
 }
 
 impl Run<'_> {
-    fn new(world: &mut World, denied: Option<String>) -> Run<'_> {
+    fn new(world: &mut World, denied: Option<Quote>) -> Run<'_> {
         let (plan, shards) = (Plan::draw(world.seed, &mut world.rng), world.shards);
         world.log(|| format!("-- {shards} shards, {plan:?}"));
         world.has_bursts = plan.has_bursts;
-        world.zone = plan.zone(plan.replication.durability, None);
         world.hosts = (0..plan.hosts).map(|n| plan.host(n, &mut world.rng)).collect();
         Run {
             denied,
@@ -159,7 +172,7 @@ impl Run<'_> {
     fn judge(&mut self, verdict: Verdict) {
         match verdict {
             Ok(()) => {}
-            Err(Violation { explanation: Some(quote), what, .. }) if self.denied.as_deref() != Some(quote.name) => {
+            Err(Violation { explanation: Some(quote), what, .. }) if self.denied != Some(quote) => {
                 self.world.log(|| format!("-- {quote:?}: {what}"));
                 *self.history.counts.explained.entry(quote).or_default() += 1;
             }

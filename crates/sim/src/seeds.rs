@@ -1,5 +1,8 @@
 //! The ranges of seeds. Each range selects another kind of run. Seeds from 0 on have their sessions in memory.
 
+/// Default length of the chaos phase, in milliseconds of simulated time.
+pub const CHAOS: u64 = 25_000;
+
 /// First seed of the runs in which clients also use exclusive subscriptions.
 pub const EXCLUSIVE: u64 = 1 << 32;
 /// First seed of those runs with exclusive subscriptions that have evacuations.

@@ -4,7 +4,9 @@
 use sim::*;
 
 fn runs(first: u64, count: u64, chaos: u64) -> Vec<Counts> {
-    let run = |seed| run(seed, chaos, None).unwrap_or_else(|failure| panic!("{}", failure.summary()));
+    let run = |seed| {
+        run(seed, Options { chaos, ..Options::default() }).unwrap_or_else(|failure| panic!("{}", failure.summary()))
+    };
     (first..first + count).map(run).collect()
 }
 
@@ -46,7 +48,8 @@ fn the_manual_describes_each_check() {
 #[test]
 fn a_denied_excuse_fails_the_run() {
     let denied = excuses::FULL_QUEUE_DROPS;
-    let failure = (QUORUM..QUORUM + 30).find_map(|seed| run(seed, CHAOS, Some(denied.name)).err());
+    let failure =
+        (QUORUM..QUORUM + 30).find_map(|seed| run(seed, Options { denied: Some(denied), ..Options::default() }).err());
     assert_eq!(failure.and_then(|failure| failure.violation.explanation), Some(denied));
 }
 

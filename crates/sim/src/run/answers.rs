@@ -53,6 +53,9 @@ impl Run<'_> {
     }
 
     fn connected(&mut self, n: usize, attempt: u64, is_present: bool) {
+        if !is_present && self.devices[n].session.alive_at.is_some() {
+            self.troubles.update(self.world);
+        }
         self.locate_session(n);
         self.judge(expiry::has_right_session(self, n, is_present));
         let (device, connection) = (&mut self.devices[n], self.history.connection_mut(attempt));
@@ -145,6 +148,15 @@ impl Run<'_> {
         self.history.note_end(attempt, self.world.now);
         self.history.connection_mut(attempt).cause = Some(cause);
         self.world.log(|| format!("attempt {attempt} is closed: {cause:?}"));
+        let host = self.history.connections[&attempt].host;
+        if cause == ConnectionEndCause::Stopping && self.troubles.removal.since(0) && !self.world.is_departing(host) {
+            // The node has heard of its removal. It gets its new identity only after the wipe.
+            self.troubles.hosts[host].note_wipe(self.world.now);
+        }
+        if matches!(cause, ConnectionEndCause::NoQuorum | ConnectionEndCause::Refused(_)) {
+            let pending = &self.devices[self.history.connections[&attempt].device].client.pending;
+            pending.iter().for_each(|it| self.history.messages[it.message as usize].has_ended_connection = true);
+        }
         self.history.counts.disconnects += u64::from(cause == ConnectionEndCause::Normal);
         self.history.counts.timeouts += u64::from(cause == ConnectionEndCause::KeepAlive);
         if let Some(n) = self.user_of(attempt) {

@@ -65,7 +65,8 @@ impl Run<'_> {
 
     /// True if a node runs in the cluster. The load balancer sends no client to any other.
     pub(super) fn is_member(&self, host: usize) -> bool {
-        !self.is_outside[host] && self.world.hosts[host].process.is_some()
+        let is_wiped = self.troubles.removal.since(0) && self.troubles.hosts[host].wiped.since(self.world.now);
+        !self.is_outside[host] && !is_wiped && self.world.hosts[host].process.is_some()
     }
 
     /// Runs `cluster join` on each node that is outside the cluster, again and again.
@@ -188,8 +189,11 @@ impl Run<'_> {
             let key = self.key_of(host);
             self.world.log(|| format!("n{host}: {key:?}, member {is_member}, open {admits}, {stage:?}"));
             for group in self.world.hosts[host].disk.journals.groups().iter() {
-                let metrics = self.metrics(host, group).map(|it| (it.queued, it.is_waiting, it.server, it.group));
-                self.world.log(|| format!("n{host} g{group}: queued, waiting, server and report {metrics:?}"));
+                let metrics = self
+                    .metrics(host, group)
+                    .map(|it| (it.queued, it.is_waiting, it.server, it.group, it.survey.oldest));
+                self.world
+                    .log(|| format!("n{host} g{group}: queued, waiting, server, report and oldest queue {metrics:?}"));
             }
         }
     }

@@ -141,6 +141,8 @@ pub(super) struct Published {
     pub deliveries: usize,
     /// A node has refused it and kept the connection. A client that misses this answer repeats it behind later messages.
     pub was_refused: bool,
+    /// A node has refused it, or another request of that time, by the end of the connection.
+    pub has_ended_connection: bool,
     /// The sink lacks it, and each node that has got it runs the rule.
     pub awaits_row: bool,
     /// Violations of the order, which count once it is acknowledged.

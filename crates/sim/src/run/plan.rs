@@ -283,6 +283,7 @@ impl Plan {
     }
 
     pub fn host(&self, n: usize, rng: &mut StdRng) -> Host {
+        let zones = [None, Some(Audience::Limited)].map(|audience| self.zone(self.replication.durability, audience));
         let any_rack = [None, Some("a"), Some("a"), Some("b")][rng.random_range(0..4)];
         Host {
             replication: Some(Replication {
@@ -294,6 +295,7 @@ impl Plan {
                 ..self.replication
             }),
             memory: Memory { limit: self.memory_max, ..Memory::default() },
+            zones: zones.into_iter().filter(|_| !self.is_quorum()).map(|zone| (zone.name.clone(), zone)).collect(),
             sync_ms: (1, [2, 2, 10, 40][rng.random_range(0..4)]),
             ..Host::new(&format!("n{n}@h"), SKEW + rng.random_range(0..3))
         }
@@ -314,6 +316,7 @@ impl Plan {
             && !audience.is_some_and(|it| self.drops_in_shortage(it));
         let overflow = if keeps_all { OverflowPolicy::Refuse } else { OverflowPolicy::DropOldest };
         Arc::new(Zone {
+            name: if limit.is_some() { "limited" } else { "external" }.into(),
             session_durability,
             session_quorum_wait: self.quorum_wait,
             max_mqueue_len: limit.map(|limit| limit.len),

@@ -4,9 +4,8 @@
 use std::ops::Range;
 
 use broker::SessionDurability;
-use broker::replica::{SessionGroup, Sessions};
+use broker::replica::SessionGroup;
 use cluster::Command;
-use consensus::FORMAT_2_RULES;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
@@ -34,7 +33,7 @@ impl Run<'_> {
             (2, &[restored, behind, current]) => self.restore_backup(restored, behind, current),
             (3, _) => self.restart_with_wrong_clock(order[0]),
             (4, _) => self.stall(order[0]),
-            (5, [_, _, ..]) if !self.is_divided() => self.downgrade_and_upgrade(&order),
+            (5, [_, _, ..]) if !self.is_divided() => self.restart_in_turn(&order),
             (6, [leaving, staying, ..]) => self.leave_and_join(*leaving, *staying),
             (5 | 8, _) if self.is_divided() => self.lose_rack_in_story(order[0]),
             (9 | 10, _) => self.lose_quorum_of_one_group(),
@@ -72,14 +71,6 @@ impl Run<'_> {
         let left = workers.map(|worker| worker.shard.replicate_all_sessions()).sum();
         self.world.drain(n);
         left
-    }
-
-    /// Two rolling restarts: to the rules of release 0.3, and back.
-    fn downgrade_and_upgrade(&mut self, order: &[usize]) {
-        for rules in [FORMAT_2_RULES, Sessions::RULES] {
-            order.iter().for_each(|n| self.configure(*n, |settings| settings.rules = rules));
-            self.restart_in_turn(order);
-        }
     }
 
     pub(super) fn scale_down(&mut self, order: &[usize]) {

@@ -43,6 +43,11 @@ pub(super) struct HostTroubles {
 }
 
 impl HostTroubles {
+    pub fn note_wipe(&mut self, now: u64) {
+        self.lost.note(now);
+        self.wiped.note(now);
+    }
+
     pub fn is_apart(&self, from: u64, to: u64) -> bool {
         self.apart.iter().any(|periods| periods.affects(from, to))
     }
@@ -112,8 +117,7 @@ impl Troubles {
         if let Some(cluster) = host.process.as_ref().map(|process| process.identity().cluster)
             && known.cluster.replace(cluster).is_some_and(|former| former != cluster)
         {
-            known.lost.note(now);
-            known.wiped.note(now);
+            known.note_wipe(now);
             self.is_impaired = true;
         }
         self.is_impaired |= is_departing || !world.admits_clients(n) || host.frame_loss > 0.0;

@@ -7,7 +7,7 @@ use broker::SessionDurability;
 use mqtt::QoS;
 
 use crate::client::Delivery;
-use crate::excuses::{self, Quote, first_of};
+use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
 use crate::run::history::Published;
 use crate::run::session::matches;
@@ -31,12 +31,12 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
         is_repeated |= message.deliveries > groups.len();
     }
     if is_repeated {
-        let explanation = explain(run, n, run.history.message(number));
+        let explanation = explain(run, n, run.history.message(number), delivery.qos);
         run.judge(violated(Check::Duplicates, explanation, format!("c{n} got m{number} to {} again", delivery.topic)));
     }
 }
 
-fn explain(run: &Run<'_>, n: usize, message: &Published) -> Option<Quote> {
+fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quote> {
     let (troubles, from, now, device) = (&run.troubles, message.sent_at, run.world.now, &run.devices[n]);
     let has_failed = message.hosts.len() > 1
         && message
@@ -44,6 +44,7 @@ fn explain(run: &Run<'_>, n: usize, message: &Published) -> Option<Quote> {
             .iter()
             .map(|host| &troubles.hosts[*host])
             .any(|own| own.no_leader.since(from) || own.is_apart(from, now));
+    let is_refused = message.hosts.len() > 1 && (message.was_refused || message.has_ended_connection);
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let mut members = run.devices.iter().filter(|it| it.audience().is_some() && it.role == device.role);
     // The session that has remained may have further subscriptions.
@@ -54,6 +55,8 @@ fn explain(run: &Run<'_>, n: usize, message: &Published) -> Option<Quote> {
         (run.plan.is_quorum() && !run.is_replicated(n) && has_failed, excuses::CLEAN_TWICE),
         (is_local && message.hosts.len() > 1 && troubles.has_loss(from, now), excuses::LOCAL_TWICE),
         (has_second, excuses::SECOND_SESSION),
+        (!run.is_replicated(n) && is_refused, excuses::REFUSED_ARRIVES),
+        (run.is_replicated(n) && qos == QoS::AtMostOnce && (has_failed || is_refused), defects::TWICE_AT_QOS_0),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
     .or(run.history.forks.explain(0, now, troubles, excuses::MERGED_SESSION).filter(|_| {

@@ -10,6 +10,7 @@ use crate::rule::Rule;
 use crate::run::Run;
 use crate::run::device::{Device, Role};
 use crate::run::history::Audience;
+use crate::run::periods::AGREE_MS;
 use crate::run::session::matches;
 use crate::run::traffic::{PENDING_MAX, PUBLISHERS};
 use crate::run::troubles::SKEW_MS;
@@ -41,7 +42,13 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
         Refusal::Connection(Cause::Refused(_)) => for_quorum(run, n, &[]).or_else(|| for_rival(run, n)),
         Refusal::Connection(Cause::NoQuorum) => for_quorum(run, n, &pending).or_else(|| {
             let has_will = run.devices[n].client.will.is_some();
-            (has_will && own.is_apart(now, now)).then_some(excuses::FALSE_WILL)
+            // The node hears only with its next snapshot that the others have ended its connections.
+            let since = connection.sent_at.max(now.saturating_sub(2 * AGREE_MS));
+            let group = SessionGroup::for_key(run.devices[n].client.id.as_bytes(), run.is_divided());
+            first_of([
+                (has_will && own.is_apart(since, now), excuses::FALSE_WILL),
+                (own.is_apart(since, now) && own.no_quorum[group.index()].since(since), excuses::NO_QUORUM),
+            ])
         }),
         Refusal::Connection(Cause::Stopping) if troubles.removal.since(0) => Some(excuses::NEW_CLUSTER),
         Refusal::Connection(_) => None,
