@@ -103,6 +103,9 @@ pub mod defects {
             EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
             ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
             TWICE_AT_QOS_0: "A replicated session that has subscribed with QoS 0 gets a QoS 2 message twice",
+            SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
+            WAITING_CONNECT: "A CONNECT that has waited for a snapshot is refused with 0x88 if a node was down meanwhile",
+            RACING_CONNECTS: "A client gets an empty `memory` or `local` session if its previous CONNECT still waits on another node",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }
     }

@@ -121,8 +121,8 @@ impl Run<'_> {
         if self.phase != Phase::Traffic {
             return;
         }
-        self.after(1..40, Timer::Evacuate);
-        let (host, clients) = (self.world.rng.random_range(0..self.plan.hosts), self.world.rng.random_ratio(1, 15));
+        self.after(1..100, Timer::Evacuate);
+        let (host, clients) = (self.world.rng.random_range(0..self.plan.hosts), self.world.rng.random_ratio(1, 6));
         self.world.evacuate(host, clients.into(), usize::MAX);
         self.history.counts.pushed = self.world.sessions_pushed;
     }

@@ -38,6 +38,7 @@ pub(super) struct HostTroubles {
     /// The node knows no running leader of some group.
     pub no_leader: Periods,
     pub slow_division: Periods,
+    pub snapshots: Periods,
     dividing_since: Option<u64>,
     cluster: Option<ClusterId>,
 }
@@ -60,6 +61,8 @@ pub(super) struct Troubles {
     pub is_impaired: bool,
     /// Requests may take long: the cluster is impaired, a disk is slow, or the nodes divide their log or apply a broadcast.
     pub slow: Periods,
+    /// The same, but not for a node that is only down.
+    pub slow_commits: Periods,
     /// Messages between nodes may take long: the network is cut, slow or lossy, or a process pauses.
     pub delay: Periods,
     /// Any two hosts are apart.
@@ -126,7 +129,9 @@ impl Troubles {
         known.dividing_since = is_dividing.then(|| known.dividing_since.unwrap_or(now));
         known.slow_division.note_if(known.dividing_since.is_some_and(|since| now >= since + LONG_DIVISION_MS), now);
         let is_slow = host.sync_ms.1 >= SLOW_SYNC_MS || host.disk.journals.busy_until > now + SLOW_SYNC_MS;
-        self.slow.note_if(is_slow || is_dividing || own.is_some_and(|own| own.turn_ends_at > now + 1), now);
+        let is_slow = is_slow || is_dividing || own.is_some_and(|own| own.turn_ends_at > now + 1);
+        self.slow.note_if(is_slow, now);
+        self.slow_commits.note_if(is_slow || host.frame_loss > 0.0 || self.delay.since(now), now);
         self.clocks_differ.note_if(host.skew.abs_diff(world.hosts[0].skew) > SKEW_MS, now);
         let budget = host.process.as_ref().map(|it| it.memory.budget()).unwrap_or_default();
         let disk = host.disk_space.size.map(|_| host.disk.journals.capacity(host.disk_space));

@@ -26,7 +26,12 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     let in_fork = |excuse| run.history.forks.explain(connection.sent_at, now, &run.troubles, excuse);
     let explanation = match device.role {
         _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
-        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at),
+        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at).or_else(|| {
+            let mut unanswered =
+                device.attempts.iter().map(|it| &run.history.connections[it]).filter(|it| it.sent_at > alive_at);
+            let is_race = unanswered.any(|it| it.host != connection.host && it.read_at.is_some());
+            (is_race && run.troubles.delay.is_recent(connection.sent_at)).then_some(defects::RACING_CONNECTS)
+        }),
         Role::Subscriber(_) => None,
         Role::Brief if run.is_divided() => {
             let mut hosts = device.hosts_during(alive_at, alive_at).map(|host| &run.troubles.hosts[host]);

@@ -3,7 +3,7 @@
 use broker::ConnectionEndCause;
 
 use super::{expiry, presence};
-use crate::excuses::{self, Quote, first_of};
+use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::{Audience, Connection};
@@ -11,6 +11,8 @@ use crate::violation::{Check, Verdict, require, violated};
 
 /// The time in [`excuses::UNCOPIED_WILL`].
 const COPY_MS: u64 = 100;
+/// Three syncs of the slowest disk.
+const SLOW_COPY_MS: u64 = 4_500;
 /// Milliseconds after which the other nodes have published the will for a node that is lost or stopped.
 const ORPHAN_MS: u64 = 11_000;
 
@@ -67,7 +69,17 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
         let accepted_at = connection.accepted_at.filter(|_| is_owed && connection.will_packet_id.is_none())?;
         let explanation = match run.plan.is_quorum() {
             true => {
-                (connection.is_clean && is_uncopied(run, connection, accepted_at)).then_some(excuses::UNCOPIED_WILL)
+                let copied_at = run.troubles.slow_commits.over_at(accepted_at + COPY_MS, 2 * COPY_MS);
+                let own = &run.troubles.hosts[connection.host];
+                let is_slow = own.down.during(
+                    accepted_at,
+                    copied_at.min(own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS)),
+                );
+                first_of([
+                    (is_uncopied(run, connection, accepted_at), excuses::UNCOPIED_WILL),
+                    (is_slow, defects::SLOW_WILL_COPY),
+                ])
+                .filter(|_| connection.is_clean)
             }
             false => explain_loss_in_memory(run, connection),
         };
