@@ -43,6 +43,8 @@ quotes! {
         MERGE_REPEATS: "Messages and wills may then arrive twice and out of order, even with QoS 2.",
         SECOND_SESSION: "If a client got a second session during a network split, only the newer session remains afterwards.",
         SESSION_ENDS: "`local` sessions return with the node, all others end.",
+        WILL_AT_END: "All others end, and the node publishes their wills, even those with a delay.",
+        WILL_AT_LEAVE: "The sessions of a node that leaves end, and it publishes their wills.",
         IN_TRANSIT: "Messages in transit to or from the node are lost.",
         NODE_DOWN: "While a node is down, the others keep no messages for its sessions.",
         LOCAL_TWICE: "After a crash, a QoS 2 message may arrive twice.",
@@ -91,7 +93,7 @@ quotes! {
 }
 
 pub mod defects {
-    use super::Quote;
+    use crate::excuses::Quote;
 
     quotes! {
         "dev/defects.md" {
@@ -102,7 +104,11 @@ pub mod defects {
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
             EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
             ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
-            TWICE_AT_QOS_0: "A replicated session that has subscribed with QoS 0 gets a QoS 2 message twice",
+            UNCOMMITTED_TWICE: "A QoS 2 message that its publisher repeats before the commit arrives twice at clean sessions, and at subscriptions with QoS 0.",
+            QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",
+            BEHIND_MOVE: "A `memory` or `local` session that moves while a data lane to its old node is disconnected loses the messages in that lane.",
+            LOCAL_EXPIRY: "A `local` session expires early if the wall clock jumps ahead during its absence, and its node then restarts.",
+            STUCK_JOIN: "A node that joins during a sync of its journal takes its disk for stuck.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
             WAITING_CONNECT: "A CONNECT that has waited for a snapshot is refused with 0x88 if a node was down meanwhile",
             RACING_CONNECTS: "A client gets an empty `memory` or `local` session if its previous CONNECT still waits on another node",

@@ -35,5 +35,8 @@ pub mod world;
 
 pub use failure::Failure;
 pub use run::{Counts, Options, run};
-pub use seeds::*;
+pub use seeds::{
+    CHAOS, DELIVERY, DIVIDED, DIVIDING, EVACUATIONS, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_CROWDS,
+    QUORUM_PAIRS, QUORUM_ROUTINE, QUORUM_SMALL, QUORUM_STORIES, STORED, WITH_RACKS, WITH_SINK,
+};
 pub use violation::Check;

@@ -8,7 +8,7 @@ use consensus::Event;
 use mqtt::QoS;
 
 use super::troubles::Troubles;
-use crate::excuses::{Quote, defects};
+use crate::excuses::{Quote, defects, first_of};
 use crate::violation::Verdict;
 
 /// A client, or the members of a shared group.
@@ -176,6 +176,7 @@ struct Fork {
     to: u64,
     /// Both nodes have served clients.
     is_two_sided: bool,
+    is_merged: bool,
 }
 
 #[derive(Default)]
@@ -200,9 +201,15 @@ impl Forks {
     pub fn note_event(&mut self, host: usize, event: &Event, now: u64) {
         match event {
             Event::Alone { .. } => {
-                self.all.extend(self.alone.is_empty().then_some(Fork { from: now, to: u64::MAX, is_two_sided: false }));
+                self.all.extend(self.alone.is_empty().then_some(Fork {
+                    from: now,
+                    to: u64::MAX,
+                    is_two_sided: false,
+                    is_merged: false,
+                }));
                 self.alone.insert(host);
             }
+            Event::Merged => self.all.last_mut().into_iter().for_each(|fork| fork.is_merged = true),
             Event::Damaged if self.alone.contains(&host) => self.note_service(host),
             _ => {}
         }
@@ -224,11 +231,13 @@ impl Forks {
         self.all.iter().find(|fork| (fork.from..fork.to).contains(&time)).map_or(time, |fork| fork.to)
     }
 
-    /// Returns the excuse if both sides of a split have served clients in that time. The manual has none for a fork without a split.
+    /// Returns the excuse if both sides of a split had a used history in that time. The manual has none for a fork without a split.
     pub fn explain(&self, from: u64, to: u64, troubles: &Troubles, excuse: Quote) -> Option<Quote> {
-        let forks = self.all.iter().filter(|fork| fork.is_two_sided && fork.from <= to && from < fork.to);
-        let is_split = forks.map(|fork| troubles.split.affects(fork.from, fork.to)).max()?;
-        Some(if is_split { excuse } else { defects::ALONE_IN_TURN })
+        let forks = || self.all.iter().filter(|fork| fork.from <= to && from < fork.to);
+        first_of([
+            (forks().any(|it| (it.is_two_sided || it.is_merged) && troubles.split.affects(it.from, it.to)), excuse),
+            (forks().any(|it| it.is_two_sided), defects::ALONE_IN_TURN),
+        ])
     }
 }
 

@@ -56,7 +56,12 @@ impl Run<'_> {
             } else if is_wanted && now >= device.away_until {
                 self.connect(n);
             }
-        } else if !is_wanted {
+        } else if !is_wanted
+            || (self.phase == Phase::Recovery
+                && device.client.is_connected()
+                && device.client.persistent != device.client.keeps_session)
+        {
+            // A merge may have brought back the session that a clean start has ended, and nobody else takes its messages.
             self.end_connection(n, Ending::Close);
         } else if may_leave && self.world.rng.random_ratio(1, patience * self.plan.steadiness) {
             self.leave(n);

@@ -4,7 +4,7 @@ use broker::SessionDurability;
 use config::OverflowPolicy;
 use mqtt::QoS;
 
-use crate::excuses::{self, Quote, first_of};
+use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
 use crate::run::history::{Audience, Published};
 use crate::run::periods::AGREE_MS;
@@ -49,9 +49,9 @@ pub fn explain_loss(run: &Run<'_>, n: usize, number: u64, debt: Debt) -> Option<
     .or(in_fork.filter(|_| run.history.forks.over_at(debt.subscribed_at) >= from))
     .or_else(|| explain_drop(run, device.audience()?, number))
     .or_else(|| match device.audience() {
-        _ if run.is_replicated(n) => None,
+        _ if run.is_replicated(n) && debt.qos > QoS::AtMostOnce => None,
         Some(group) if group.is_shared() => explain_loss_in_group(run, group, message),
-        _ => explain_loss_in_memory(run, n, message),
+        _ => explain_loss_in_memory(run, n, message, debt.qos),
     })
 }
 
@@ -78,7 +78,7 @@ fn explain_drop(run: &Run<'_>, audience: Audience, number: u64) -> Option<Quote>
     first_of([(is_full, excuses::FULL_QUEUE_DROPS), (!is_full && has_grown() && is_oldest(), excuses::SHORTAGE_DROPS)])
 }
 
-fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published) -> Option<Quote> {
+fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quote> {
     let (device, troubles) = (&run.devices[n], &run.troubles);
     let routed_at = message.acknowledged_at.unwrap_or(run.world.now) + message.delay.unwrap_or(0);
     let (from, to) = (message.sent_at, troubles.delay.over_at(routed_at + TRANSIT_MS, AGREE_MS));
@@ -97,7 +97,11 @@ fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published) -> Optio
     first_of([
         (ways.clone().any(|(a, b)| has_ended(a) || has_ended(b)), excuses::IN_TRANSIT),
         (is_local && ways.clone().any(|(a, b)| a != b && troubles.hosts[b].down.during(from, to)), excuses::NODE_DOWN),
-        ((is_silent && !device.client.keeps_session) || is_left_behind, excuses::SILENT_NODE),
+        (
+            (is_silent && (!device.client.keeps_session || qos == QoS::AtMostOnce)) || is_left_behind,
+            excuses::SILENT_NODE,
+        ),
+        (has_moved && troubles.broken_links.affects(from, routed_at + 1_000), defects::BEHIND_MOVE),
     ])
 }
 
@@ -105,6 +109,10 @@ fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published) -> Optio
 fn explain_loss_in_group(run: &Run<'_>, group: Audience, message: &Published) -> Option<Quote> {
     let mut members = (0..run.devices.len()).filter(|n| run.devices[*n].audience() == Some(group));
     members.find_map(|n| {
-        explain_loss_in_memory(run, n, message).or(super::expiry::explain_end_in_memory(run, n, message.sent_at))
+        explain_loss_in_memory(run, n, message, message.qos).or(super::expiry::explain_end_in_memory(
+            run,
+            n,
+            message.sent_at,
+        ))
     })
 }

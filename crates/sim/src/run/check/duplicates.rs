@@ -38,13 +38,15 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
 
 fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quote> {
     let (troubles, from, now, device) = (&run.troubles, message.sent_at, run.world.now, &run.devices[n]);
-    let has_failed = message.hosts.len() > 1
+    let is_repeated = message.hosts.len() > 1;
+    let is_resumed = run.is_replicated(n) && run.connection_of(n).sent_at >= from;
+    let has_failed = is_repeated
         && message
             .hosts
             .iter()
             .map(|host| &troubles.hosts[*host])
             .any(|own| own.no_leader.since(from) || own.is_apart(from, now));
-    let is_refused = message.hosts.len() > 1 && (message.was_refused || message.has_ended_connection);
+    let is_refused = is_repeated && (message.was_refused || message.has_ended_connection);
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let mut members = run.devices.iter().filter(|it| it.audience().is_some() && it.role == device.role);
     // The session that has remained may have further subscriptions.
@@ -53,10 +55,14 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
         || run.devices[message.publisher].second_session.since(from);
     first_of([
         (run.plan.is_quorum() && !run.is_replicated(n) && has_failed, excuses::CLEAN_TWICE),
-        (is_local && message.hosts.len() > 1 && troubles.has_loss(from, now), excuses::LOCAL_TWICE),
+        (is_local && is_repeated && troubles.has_loss(from, now), excuses::LOCAL_TWICE),
         (has_second, excuses::SECOND_SESSION),
         (!run.is_replicated(n) && is_refused, excuses::REFUSED_ARRIVES),
-        (run.is_replicated(n) && qos == QoS::AtMostOnce && (has_failed || is_refused), defects::TWICE_AT_QOS_0),
+        (
+            is_repeated && run.plan.is_quorum() && (!run.is_replicated(n) || qos == QoS::AtMostOnce),
+            defects::UNCOMMITTED_TWICE,
+        ),
+        (qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from), defects::QOS_0_TWICE),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
     .or(run.history.forks.explain(0, now, troubles, excuses::MERGED_SESSION).filter(|_| {

@@ -30,7 +30,15 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
             let mut unanswered =
                 device.attempts.iter().map(|it| &run.history.connections[it]).filter(|it| it.sent_at > alive_at);
             let is_race = unanswered.any(|it| it.host != connection.host && it.read_at.is_some());
-            (is_race && run.troubles.delay.is_recent(connection.sent_at)).then_some(defects::RACING_CONNECTS)
+            let has_restarted =
+                device.hosts_during(alive_at, now).any(|host| run.troubles.hosts[host].down.since(alive_at));
+            first_of([
+                (is_race && run.troubles.delay.is_recent(connection.sent_at), defects::RACING_CONNECTS),
+                (
+                    device.role == Role::Brief && has_restarted && run.troubles.clocks_differ.since(alive_at),
+                    defects::LOCAL_EXPIRY,
+                ),
+            ])
         }),
         Role::Subscriber(_) => None,
         Role::Brief if run.is_divided() => {

@@ -18,7 +18,7 @@ pub fn are_kept(world: &World) -> Verdict {
         for worker in &process.workers {
             for client in worker.shard.clients() {
                 let is_limited = client.mqueue_max > 0;
-                if (is_limited && client.mqueue_len > client.mqueue_max + REPLAY)
+                if (is_limited && client.mqueue_len > client.mqueue_max + if client.connected { REPLAY } else { 0 })
                     || (client.inflight > client.inflight_max && !may_merge)
                 {
                     found = Some(format!("at n{n} {client:?}"));

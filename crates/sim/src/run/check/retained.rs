@@ -19,6 +19,17 @@ pub fn stored<'a>(world: &'a World, host: usize, topic: &str) -> Option<(&'a [u8
 pub fn note(run: &mut Run<'_>, number: u64) {
     let message = run.history.message(number);
     let (true, &[host]) = (message.is_retained, &message.hosts[..]) else { return };
+    let is_outdated = |payload: &[u8]| {
+        let old = run.history.messages.get(number_of(payload) as usize);
+        old.is_some_and(|it| it.hosts == [host] && it.acknowledged_at.is_some_and(|at| at < message.sent_at))
+    };
+    if stored(run.world, host, &message.topic).is_some_and(|(payload, _)| is_outdated(payload)) {
+        return run.judge(violated(
+            Check::Retained,
+            None,
+            format!("m{number} has not replaced an older message on n{host}"),
+        ));
+    }
     let own =
         stored(run.world, host, &message.topic).filter(|(it, _)| will_of(it).is_none() && number_of(it) == number);
     let (topic, write) = (message.topic.clone(), (own.map(|(_, stamp)| stamp).unwrap_or_default(), number));

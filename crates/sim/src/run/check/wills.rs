@@ -7,7 +7,7 @@ use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::{Audience, Connection};
-use crate::violation::{Check, Verdict, require, violated};
+use crate::violation::{Check, Verdict, violated};
 
 /// The time in [`excuses::UNCOPIED_WILL`].
 const COPY_MS: u64 = 100;
@@ -42,8 +42,17 @@ pub fn delivered(run: &mut Run<'_>, n: usize, attempt: u64, packet_id: u16) {
 
 fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     let (connection, now) = (&run.history.connections[&attempt], run.world.now);
-    let is_due = now >= connection.sent_at + connection.will_delay;
-    require(is_due, Check::Wills, || format!("the will of attempt {attempt} has come before its delay"))?;
+    if now < connection.sent_at + connection.will_delay {
+        let hosts = run.troubles.hosts.iter().filter(|_| !run.plan.is_quorum() && !run.plan.is_routine);
+        let explanation = first_of([
+            (
+                hosts.clone().any(|own| own.wiped.since(connection.sent_at) || own.leaving.is_recent(now)),
+                excuses::WILL_AT_LEAVE,
+            ),
+            (hosts.clone().any(|own| own.departing.since(connection.sent_at)), excuses::WILL_AT_END),
+        ]);
+        return violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come before its delay"));
+    }
     let Some(ended_at) = connection.ended_at.filter(|_| connection.cause == Some(ConnectionEndCause::Normal)) else {
         return Ok(());
     };
