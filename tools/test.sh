@@ -94,7 +94,7 @@ groups)
 	enqueue tests/stories/*.sh tests/lab/{chaos,disk-full-start,disk-reserve,stall,static}.sh
 	targets=(--lib --bins --tests) filter=(-- quorum::)
 	;;
-quick) targets=(--lib) ;;
+quick) targets=(--lib --test scenarios) ;;
 sinks) targets=(--lib --bins --tests) filter=(-- --include-ignored sinks::) ;;
 install | stored | clients | lab | stories | upgrade | containers)
 	if (($#)); then pick "${@/#/$what/}"; else pick "$what"; fi
@@ -130,7 +130,7 @@ while rust_runs || scripts_remain; do
 	collect_rust
 	if $repeats_scenarios && ! rust_runs; then
 		repeats_scenarios=false
-		SESSION_GROUPS=12 start_rust "scenarios with SESSION_GROUPS=12" rust-divided.log --lib -- shard::tests::quorum::
+		SESSION_GROUPS=12 start_rust "scenarios with SESSION_GROUPS=12" rust-divided.log --test scenarios -- quorum::
 	fi
 done
 [[ $(untracked) == "$before" ]] || record FAIL "" "untracked files" "$(diff <(echo "$before") <(untracked) || true)"

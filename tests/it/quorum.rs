@@ -1,5 +1,5 @@
 //! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`. They need files, the commands of operators, or
-//! other parts of a real node. The logic of shards and replicas has its stories in `crates/broker/src/shard/tests/quorum/`.
+//! other parts of a real node. The logic of shards and replicas has its stories in `crates/sim/tests/scenarios/quorum/`.
 
 mod absent;
 mod buffers;

@@ -15,6 +15,8 @@ pub struct Journal {
     pub records: BTreeMap<u64, u64>,
     /// Records before this address have been given up.
     pub collected: u64,
+    /// The address behind the last record whose checksum fails.
+    damaged_end: u64,
     checkpoint: Vec<Vec<u8>>,
     unfinished: Vec<Vec<u8>>,
     /// The size of the checkpoint, and of the blobs that it needs of the records that were given up.
@@ -50,7 +52,7 @@ impl Journal {
 
     /// The address behind the last record.
     pub fn end(&self) -> u64 {
-        self.records.last_key_value().map_or(self.collected, |(_, end)| *end)
+        self.records.last_key_value().map_or(self.collected, |(_, end)| *end).max(self.damaged_end)
     }
 
     pub fn append(&mut self, address: u64, record: &[Bytes]) {
@@ -131,6 +133,22 @@ impl Journal {
                     .for_each(|(a, b)| self.erase(a..b));
             }
         }
+    }
+
+    pub fn lose_unsynced(&mut self) {
+        self.records.split_off(&self.synced).into_iter().for_each(|(address, end)| self.erase(address..end));
+    }
+
+    /// The address of the first copy of a text.
+    pub fn find(&self, text: &str) -> Option<u64> {
+        self.bytes.windows(text.len()).position(|window| window == text.as_bytes()).map(|at| at as u64)
+    }
+
+    /// Changes a bit, so that the checksum of its record fails.
+    pub fn damage(&mut self, address: u64) {
+        self.bytes[address as usize] ^= 1;
+        let hit = self.records.extract_if(..=address, |_, end| address < *end);
+        self.damaged_end = hit.map(|(_, end)| end).fold(self.damaged_end, u64::max);
     }
 
     pub fn lose_record(&mut self, address: u64) {

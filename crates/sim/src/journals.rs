@@ -15,6 +15,8 @@ pub struct Journals {
     pub is_divided: bool,
     /// The disk completes no sync before this time.
     pub busy_until: u64,
+    /// The time at which the last batch of syncs begins.
+    batch_at: u64,
     /// Journals that wait for their import, the oldest first.
     pub set_aside: Vec<(Journal, Fork)>,
     /// The journals whose import has ended. They take no space.
@@ -32,6 +34,14 @@ pub struct DiskSpace {
 impl Journals {
     pub fn groups(&self) -> SessionGroups {
         SessionGroups::all(self.is_divided)
+    }
+
+    /// Returns the end of a sync on a disk that takes one batch at a time. A sync joins a batch that has not begun.
+    pub fn sync_in_batch(&mut self, now: u64, ms: u64) -> u64 {
+        if self.batch_at < now {
+            self.batch_at = self.busy_until.max(now);
+        }
+        self.busy_until.max(self.batch_at + ms)
     }
 
     /// The space that all journals take.

@@ -16,6 +16,7 @@ pub mod delivery;
 pub mod excuses;
 pub mod failure;
 pub mod flow;
+pub mod holds;
 pub mod journal;
 pub mod journals;
 pub mod lanes;

@@ -76,6 +76,11 @@ pub struct Host {
     pub frame_loss: f64,
     /// The zones of the sessions that its next process restores, or takes from other nodes.
     pub zones: config::Zones,
+    /// The settings of its shards, if they are not the defaults.
+    pub settings: Option<Settings>,
+    /// `None` allows everything.
+    pub acl: Option<broker::access::rules::Rules>,
+    pub holds: crate::holds::Holds,
 }
 
 impl Host {
@@ -102,6 +107,9 @@ impl Host {
             sync_ms: (1, 2),
             frame_loss: 0.0,
             zones: Default::default(),
+            settings: None,
+            acl: None,
+            holds: Default::default(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Clients that want the session of another protocol or user. `shard/tests/ownership.rs` of `broker` has all places of a session.
+//! Clients that want the session of another protocol or user. `scenarios/ownership.rs` of `sim` has all places of a session.
 
 use std::cell::Cell;
 

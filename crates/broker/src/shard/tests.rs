@@ -2,8 +2,8 @@
 
 mod absent;
 mod bursts;
-mod changed_rights;
 mod delaying;
+mod deleted_rules;
 mod evacuating;
 mod events;
 mod exclusive;
@@ -12,9 +12,7 @@ mod harness;
 mod in_place;
 mod merging;
 mod outboxes;
-mod ownership;
-mod quorum;
-mod read_check;
+mod owner_queries;
 mod sessions;
 mod sharing;
 mod storing;

@@ -26,6 +26,14 @@ impl World {
         self.client_sends(attempt, connect, false, 0);
     }
 
+    /// The same for a client with its own listener or login. Returns the number of the attempt.
+    pub fn open_as(&mut self, host: usize, info: ConnInfo, connect: Vec<u8>) -> u64 {
+        let attempt = self.last_id + 1;
+        self.open(host, info.zone.clone(), |_| connect);
+        self.client_streams.entry(attempt).and_modify(|stream| stream.info = Some(info));
+        attempt
+    }
+
     /// Sends bytes of a client, after a pause.
     pub fn client_sends(&mut self, attempt: u64, bytes: Vec<u8>, end: bool, pause: u64) {
         let delay = self.draw_ms(1..=3) + pause;

@@ -74,6 +74,7 @@ impl World {
             DiskJob::Checkpoint { is_end: false, .. } => busy_until.max(now + self.draw_ms(1..=slowest.clamp(1, 40))),
             DiskJob::WriteParts => busy_until.max(now + slowest) + self.draw_ms(1..=WRITE_PARTS_MS),
             DiskJob::ReadParts => now + self.draw_ms(1..=READ_PARTS_MS),
+            DiskJob::Sync(..) if self.is_instant => self.hosts[host].disk.journals.sync_in_batch(now, slowest),
             _ => busy_until.max(now + self.rng.random_range(fastest..=slowest)),
         };
         if matches!(job, DiskJob::Sync(..)) {

@@ -47,6 +47,8 @@ impl World {
         // The host resets the streams of the former run.
         let old = self.streams_with(|end| end.host == host);
         self.break_streams(&old);
+        self.apply_settings(host);
+        self.apply_acl(host);
         self.begin_life(host);
         self.drain(host);
     }

@@ -14,6 +14,7 @@ mod memory;
 mod node;
 mod replica;
 mod report;
+mod settings;
 mod streams;
 mod tasks;
 mod wipe;
@@ -159,7 +160,7 @@ impl World {
         let Some((host, shard)) = self.receiver_of(event) else { return 0 };
         let host = &self.hosts[host];
         let busy_until = host.process.as_ref().zip(shard).map_or(0, |(process, n)| process.busy_until(n));
-        host.paused_until.max(busy_until)
+        host.paused_until.max(busy_until).max(holds::held_until(&host.holds, event))
     }
 
     /// Returns the host whose process handles an event, and the shard if the event is for one.

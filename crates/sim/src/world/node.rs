@@ -3,7 +3,6 @@
 use broker::StoredSessions;
 use control::ShardInput;
 use control::replica::{REPLICA_ROUTES, ReplicaMessage};
-use rand::RngExt;
 
 use super::{Event, Report, World};
 use crate::process::Host;
@@ -205,8 +204,9 @@ impl World {
             tickets.extend(worker.io.storing.drain(..).map(|ticket| (shard, ticket)));
         }
         if !records.is_empty() || !tickets.is_empty() {
+            let ms = if self.is_instant { self.hosts[host].sync_ms.0 } else { self.draw_ms(1..=7) };
             let last = self.queues.entry((host, self.shards, usize::MAX)).or_default();
-            *last = (self.now + self.rng.random_range(1..8)).max(*last);
+            *last = (self.now + ms).max(*last);
             let at = *last;
             self.push(at, Event::Stored { host, run, records, tickets, is_synced });
         }

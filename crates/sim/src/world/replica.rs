@@ -79,6 +79,7 @@ impl World {
         }
         let any = self.serve_shards(host);
         self.start_importer(host);
+        self.hold_back_frames(host);
         let now = self.log_clock(host);
         let Some((own, gauges)) = self.with_gauges(host).filter(|(own, _)| own.turn.is_none()) else { return any };
         let frames = std::mem::take(&mut own.frames);
@@ -201,7 +202,10 @@ impl World {
                     let at = self.queue_time(host, 0, self.shards);
                     self.push(at, Event::ToControl { host, run, shard: 0, messages });
                 }
-                ReplicaEffect::Notices(shard, notices) => {
+                ReplicaEffect::Notices(shard, mut notices) => {
+                    if self.hosts[host].holds.loses_ask_again {
+                        notices.remove_ask_again();
+                    }
                     let message = ShardMessage::Notices(notices);
                     if shard == 0 {
                         self.shard_message(host, 0, message);

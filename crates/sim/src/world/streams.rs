@@ -1,5 +1,7 @@
 //! Streams between nodes: their segments, and their end.
 
+use std::collections::BTreeSet;
+
 use cluster::LinkId;
 use control::wire_ids::{FRAME_FORWARD, FRAME_REPLICA};
 
@@ -33,11 +35,24 @@ impl World {
     pub fn end_cuts(&mut self) {
         if !self.network.cuts.is_empty() {
             self.disturb("all cuts end".into());
-            self.network.cuts.clear();
-            let sent = self.network.release(self.now, &mut self.rng);
-            for InFlight { at, stream, to, segment } in sent {
-                self.push(at, Event::Arrive { stream, to, segment });
-            }
+            self.set_cuts(BTreeSet::new());
+        }
+    }
+
+    /// Cuts these hosts off from all others, and ends the cuts between them.
+    pub fn isolate(&mut self, side: &[usize]) {
+        self.disturb(format!("{side:?} are cut off"));
+        let mut cuts = self.network.cuts.clone();
+        cuts.extend(side.iter().flat_map(|a| (0..self.hosts.len()).flat_map(|b| [(*a, b), (b, *a)])));
+        cuts.retain(|(a, b)| !(side.contains(a) && side.contains(b)));
+        self.set_cuts(cuts);
+    }
+
+    fn set_cuts(&mut self, cuts: BTreeSet<(usize, usize)>) {
+        self.network.cuts = cuts;
+        let sent = self.network.release(self.now, &mut self.rng);
+        for InFlight { at, stream, to, segment } in sent {
+            self.push(at, Event::Arrive { stream, to, segment });
         }
     }
 

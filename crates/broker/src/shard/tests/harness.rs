@@ -1,19 +1,17 @@
-//! The harness of the scenarios: the shards of several nodes, connected in memory.
+//! The harness of these tests: the shards of several nodes, connected in memory.
 //!
-//! A test of [`Harness`] chooses each step, and may reach into a shard. A story of [`nodes::Cluster`] uses only clients and nodes, which
-//! also have replicas and disks, and which fail and start again.
+//! A test of [`Harness`] chooses each step, and may reach into a shard. Stories of whole nodes are in
+//! `crates/sim/tests/scenarios/`.
 //!
 //! | file | task |
 //! |---|---|
 //! | `driver` | records the effects of a shard |
 //! | `network`, `routes`, `exclusive` | bring frames, claims and routes to the other shards; splits |
 //! | `packets` | the clients of a [`Harness`] |
-//! | `nodes`, `nodes/` | the [`nodes::Cluster`] |
 
 mod driver;
 mod exclusive;
 mod network;
-pub mod nodes;
 mod packets;
 mod routes;
 
@@ -45,8 +43,6 @@ pub struct Machine {
     known: BTreeMap<(Destination, String), GroupCount>,
     /// Filters of persistent sessions, by machine.
     lasting: BTreeMap<usize, Vec<String>>,
-    /// The client ids that it claims.
-    claimed: BTreeMap<String, Stamp>,
     /// The log of stored sessions.
     pub log: Vec<LogEntry>,
     pub up: bool,
@@ -65,8 +61,8 @@ impl Machine {
         for other in (0..nodes).filter(|other| *other != node) {
             interest.apply(&Change::NodeKey { destination: peer(other), key: other as u64 + 1 });
         }
-        let (known, lasting, claimed, log) = Default::default();
-        Machine { node, number, shard, driver: Driver::new(node, interest), known, lasting, claimed, log, up: true }
+        let (known, lasting, log) = Default::default();
+        Machine { node, number, shard, driver: Driver::new(node, interest), known, lasting, log, up: true }
     }
 }
 

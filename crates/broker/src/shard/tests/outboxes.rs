@@ -3,7 +3,6 @@
 use config::SessionDurability;
 use mqtt::{Now, Version};
 
-use super::harness::nodes::id_in;
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::ConnectionEndCause;
 use crate::replica::division::DivisionAck;
@@ -145,7 +144,8 @@ fn postponed_requests_share_one_batch_that_leaves_at_the_first_time_or_with_a_qu
     assert_eq!([harness.got(p), harness.got(q)], [[ACCEPTED]; 2]);
     harness.publish_only(p, "a", "x", 1, false);
     harness.machines[0].shard.postpone_batches(Now(5));
-    harness.connect(0, &id_in(A, "asks"), V5);
+    let id = (0..).map(|n| format!("asks-{n}")).find(|id| SessionGroup::part_for(id.as_bytes()) == A).unwrap();
+    harness.connect(0, &id, V5);
     assert!(matches!(&batches(&mut harness)[..], [batch] if batch.number > number && batch.probes.len() == 1));
 }
 

@@ -1,6 +1,6 @@
 //! The driver of one shard. It records the effects, and the harness carries them out.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use cluster::Stamp;
@@ -18,7 +18,7 @@ use crate::effects::{
     RouteSyncScope, StorageEffects, Ticket,
 };
 use crate::observers::event::Event;
-use crate::replica::{Buffer, Records};
+use crate::replica::Records;
 use crate::retained::{Retained, RetainedSearch};
 use crate::routing::routes::{Destination, Interest};
 use crate::sessions::handoff::holders::HolderChange;
@@ -27,14 +27,10 @@ use crate::{ByteChain, ClientNames, PostponedMessage, Profile, Rewritable, Rewri
 pub struct Driver {
     pub interest: Interest,
     pub outs: BTreeMap<ConnId, OutputBuffer>,
-    /// Connections whose output may have grown.
-    pub(super) written: BTreeSet<ConnId>,
-    /// Connections whose output waits for the session log.
-    pub(super) unstored: BTreeSet<ConnId>,
     pub closed: Vec<(ConnId, ConnectionEndCause)>,
     pub paused: Vec<ConnId>,
     /// Connections from which only one kind of packets is read.
-    pub(super) held_back: BTreeMap<ConnId, AllowedPackets>,
+    held_back: BTreeMap<ConnId, AllowedPackets>,
     /// Connections from which the driver does not read.
     pub unread: Vec<ConnId>,
     pub forwards: VecDeque<(Destination, Vec<u8>)>,
@@ -45,8 +41,6 @@ pub struct Driver {
     pub tickets: VecDeque<(RouteSyncScope, Ticket)>,
     pub stored: VecDeque<Ticket>,
     pub retained: Retained,
-    /// Writes of retained messages that other shards have not got.
-    pub(super) retained_writes: Vec<(Message, Stamp)>,
     pub disk: Completion,
     /// While this is set, nothing reaches the disk, and the tickets that wait for the session log collect here.
     pub unsynced: Option<Vec<Ticket>>,
@@ -65,12 +59,6 @@ pub struct Driver {
     /// The events that `selection` wants: kind or drop reason, client, payload.
     pub selected: Vec<String>,
     pub selection: crate::Selection,
-    /// If set, each selected event makes a record with this order key.
-    pub order_key: Option<u64>,
-    records: Records,
-    /// If set, each selected message is published again to this topic.
-    pub follow_up_topic: Option<&'static str>,
-    follow_ups: VecDeque<Message>,
     pub epoch: u64,
     pub stamps: u64,
     pub node: u64,
@@ -81,10 +69,7 @@ impl Driver {
         Driver {
             interest,
             outs: BTreeMap::new(),
-            written: BTreeSet::new(),
-            unstored: BTreeSet::new(),
             held_back: BTreeMap::new(),
-            retained_writes: Vec::new(),
             closed: Vec::new(),
             paused: Vec::new(),
             unread: Vec::new(),
@@ -109,10 +94,6 @@ impl Driver {
             events: Vec::new(),
             selected: Vec::new(),
             selection: Default::default(),
-            order_key: None,
-            follow_up_topic: None,
-            follow_ups: VecDeque::new(),
-            records: Records::default(),
             epoch: 1_000_000,
             stamps: 0,
             node: (node as u64 + 1) << 32,
@@ -149,7 +130,6 @@ impl NodeEffects for Driver {
 
 impl ConnectionEffects for Driver {
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
-        self.written.insert(conn);
         self.outs.entry(conn).or_default()
     }
 
@@ -176,9 +156,7 @@ impl ConnectionEffects for Driver {
     /// Clients get their output only when all machines have the routes.
     fn hold_until_routed(&mut self, _: ConnId) {}
 
-    fn hold_until_stored(&mut self, conn: ConnId) {
-        self.unstored.insert(conn);
-    }
+    fn hold_until_stored(&mut self, _: ConnId) {}
 
     fn resume(&mut self, conn: ConnId) {
         self.held_back.remove(&conn);
@@ -257,7 +235,6 @@ impl StorageEffects for Driver {
             None => self.retained.write(message, now).ok(),
         };
         let Some(stamp) = written else { return (Completion::Over, None) };
-        self.retained_writes.push((message.clone(), stamp));
         if self.disk == Completion::Later {
             self.stored.push_back(ticket);
         }
@@ -298,13 +275,6 @@ impl ObserverEffects for Driver {
         self.events.push(format!("{event:?}"));
         let (client, message) = event.client_and_message();
         for _ in self.selection.matching_observers(event.kind(), client, message) {
-            if let Some((topic, message)) = self.follow_up_topic.zip(message) {
-                self.follow_ups.push_back(MessageRef { topic, ..*message }.to_message());
-            }
-            if let Some(key) = self.order_key {
-                self.records.trigger = (&event).into();
-                self.records.push(&Buffer::new("sink"), key, mqtt::Epoch(self.epoch), &[b"record"]);
-            }
             let what = match event {
                 Event::Dropped { reason, .. } => format!("{reason:?}"),
                 Event::Session { change, .. } => format!("{change:?}"),
@@ -333,14 +303,10 @@ impl ObserverEffects for Driver {
     fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
 
     fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
-        self.follow_ups.pop_front()
+        None
     }
 
-    fn drain_records(&mut self, mut take: impl FnMut(&mut Records)) {
-        if !self.records.is_empty() {
-            take(&mut self.records);
-        }
-    }
+    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}
 

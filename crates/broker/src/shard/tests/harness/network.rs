@@ -42,19 +42,19 @@ impl Harness {
     }
 
     /// Each node with each other one.
-    pub(super) fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
+    fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
         let nodes = self.sides.len();
         (0..nodes).flat_map(move |a| (0..nodes).map(move |b| (a, b))).filter(|(a, b)| a != b)
     }
 
     /// The positions of a node's machines.
-    pub(super) fn machines_of(&self, node: usize) -> std::ops::Range<usize> {
+    fn machines_of(&self, node: usize) -> std::ops::Range<usize> {
         let shards = self.machines.len() / self.sides.len();
         node * shards..(node + 1) * shards
     }
 
     /// Tells a node that another one is down.
-    pub(super) fn mask(&mut self, node: usize, other: usize, absence: AbsenceReason) {
+    fn mask(&mut self, node: usize, other: usize, absence: AbsenceReason) {
         let (destination, now) = (peer(other), Now(self.now));
         let (own, others) = (self.machines_of(node), self.machines_of(other));
         let was_up = self.masked.insert((node, other), absence).is_none();
@@ -80,7 +80,7 @@ impl Harness {
     }
 
     /// Tells a node that another one is up, if it counts that as down.
-    pub(super) fn unmask(&mut self, node: usize, other: usize) {
+    fn unmask(&mut self, node: usize, other: usize) {
         if self.masked.remove(&(node, other)).is_none() {
             return;
         }
@@ -98,7 +98,7 @@ impl Harness {
     }
 
     /// Delivers everything that has waited for a split which is over.
-    pub(super) fn deliver_late(&mut self) {
+    fn deliver_late(&mut self) {
         for (from, to, client, stamp) in std::mem::take(&mut self.late_claims) {
             self.send_claim(from, to, &client, stamp);
         }
@@ -114,7 +114,7 @@ impl Harness {
         }
     }
 
-    pub(super) fn send_claim(&mut self, from: usize, to: usize, client: &str, stamp: Option<Stamp>) {
+    fn send_claim(&mut self, from: usize, to: usize, client: &str, stamp: Option<Stamp>) {
         if self.are_separated(from, to) {
             return self.late_claims.push((from, to, client.to_owned(), stamp));
         }
@@ -158,7 +158,7 @@ impl Harness {
     }
 
     /// The home of a client id on a node. Its last byte decides.
-    pub(super) fn home(&self, node: usize, client: &str) -> usize {
+    fn home(&self, node: usize, client: &str) -> usize {
         let machines = self.machines_of(node);
         machines.start + client.bytes().last().map_or(0, usize::from) % machines.len()
     }
@@ -190,10 +190,6 @@ impl Harness {
             for other in (0..self.sides.len()).filter(|other| *other != node) {
                 self.send_claim(from, self.home(other, &client), &client, stamp);
             }
-            match stamp {
-                Some(stamp) => self.machines[from].claimed.insert(client, stamp),
-                None => self.machines[from].claimed.remove(&client),
-            };
         }
         while let Some((destination, bytes)) = self.machines[from].driver.handoffs.pop_front() {
             moved = true;

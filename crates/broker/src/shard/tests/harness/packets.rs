@@ -236,7 +236,7 @@ impl Harness {
 }
 
 /// The facts about an admitted connection.
-pub(super) fn conn_info(id: &str, zone: Zone, gateway: Option<Gateway>) -> ConnInfo {
+fn conn_info(id: &str, zone: Zone, gateway: Option<Gateway>) -> ConnInfo {
     let id_of_listener = format!("{}:tcp:external", gateway.map_or("mqtt", |gateway| gateway.kind.listener_prefix()));
     ConnInfo {
         client_id: id.to_owned(),

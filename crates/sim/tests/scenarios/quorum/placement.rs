@@ -82,14 +82,13 @@ fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_
 
 #[test]
 fn all_groups_survive_the_loss_of_a_rack_and_get_their_third_replica_back() {
-    let nodes = cluster_of(6, 6, |_| {});
+    let nodes = cluster_of(6, 6, Config::cleaning);
     absent_in_all_parts(&nodes[0]);
     publish(&nodes[0], 1..=2);
     let lost = [&nodes[0], &nodes[3]];
     lost.iter().for_each(|node| node.cut_power());
     publish(&nodes[1], 3..=4);
-    nodes.wait(3_000);
-    lost.iter().for_each(|node| node.clean_away());
+    lost.iter().for_each(|node| node.is_cleaned_away());
     nodes.is_healthy();
     nodes[1].cut_power();
     publish(&nodes[2], 5..=6);
@@ -170,7 +169,10 @@ fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
 
 #[test]
 fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_messages() {
-    let nodes = Cluster::with(4, |config| config.divided());
+    let nodes = Cluster::with(4, |config| {
+        config.divided();
+        config.cleaning();
+    });
     nodes.is_at_rest();
     nodes.iter().for_each(|node| node.limit_disk(22_000_000));
     let ids: Vec<String> = SessionGroups::PARTS.iter().map(|part| id_in(part, "device")).collect();
@@ -180,7 +182,7 @@ fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_message
         (1..=7).for_each(|number| publisher.publish(id, &large(number), 1));
     }
     nodes[3].kill();
-    nodes[3].clean_away();
+    nodes[3].is_cleaned_away();
     let lacks_room =
         |node: &Node| SessionGroups::PARTS.iter().any(|part| node.seat(part).group.unfit_snapshot.is_some());
     nodes.wait(15_000);

@@ -1,10 +1,10 @@
 //! Messages pass from one session group to another exactly once: QoS 2, wills, and the work of shared groups.
 
+use broker::DropReason;
 use config::SharedStrategy;
 use consensus::Role;
 
 use super::*;
-use crate::DropReason;
 
 const GROUP: &str = "$share/g/t";
 

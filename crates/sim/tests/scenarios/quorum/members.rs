@@ -94,13 +94,12 @@ fn the_survivor_of_two_nodes_goes_on_at_once_when_the_dead_one_is_forced_out() {
 
 #[test]
 fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away() {
-    let nodes = quorum(4);
+    let nodes = quorum_with(4, Config::cleaning);
     assert_eq!(nodes[3].role(), if nodes[3].is_divided() { Role::Guest } else { Role::Learner });
     absent(&nodes[3], "device", "t", 1);
     publish(&nodes[3], 1..=5);
     nodes[0].kill();
-    nodes.wait(3_000);
-    nodes[0].clean_away();
+    nodes[0].is_cleaned_away();
     nodes.is_healthy();
     nodes[1].kill();
     publish(&nodes[3], 6..=8);
@@ -110,12 +109,11 @@ fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away()
 
 #[test]
 fn two_damaged_journals_go_on_beside_an_intact_one_although_a_node_was_cleaned_away() {
-    let nodes = quorum(4);
+    let nodes = quorum_with(4, Config::cleaning);
     absent(&nodes[0], "device", "t", 1);
     absent(&nodes[0], &id_in(main_group(), "other"), "last", 1);
     nodes[3].kill();
-    nodes.wait(3_000);
-    nodes[3].clean_away();
+    nodes[3].is_cleaned_away();
     nodes.until("the learner is removed", || nodes[..3].iter().all(|node| node.replica().group.unheard.is_empty()));
     nodes.is_healthy();
     nodes[2].kill();
@@ -130,11 +128,10 @@ fn two_damaged_journals_go_on_beside_an_intact_one_although_a_node_was_cleaned_a
 
 #[test]
 fn a_group_whose_journals_are_all_damaged_names_the_forgotten_node_that_it_waits_for() {
-    let nodes = quorum(4);
+    let nodes = quorum_with(4, Config::cleaning);
     absent(&nodes[0], &id_in(main_group(), "other"), "last", 1);
     nodes[3].kill();
-    nodes.wait(3_000);
-    nodes[3].clean_away();
+    nodes[3].is_cleaned_away();
     // The removal of its replica causes a checkpoint, which must precede the damaged record.
     nodes.wait(5_000);
     nodes.is_healthy();

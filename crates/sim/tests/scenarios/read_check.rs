@@ -1,14 +1,14 @@
 //! Stories about the ACL at delivery: `acl_read_check`.
 
+use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use broker::access::{Grant, TokenAcl, Verdict};
 use config::OverflowPolicy::{DropOldest, Refuse};
 use config::SessionDurability::{self, Local, Memory, Quorum};
 use config::{ReadCheck, SharedStrategy};
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason};
 
-use super::harness::nodes::{Client, Cluster, Config, Node, Packet};
-use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use crate::access::{Grant, TokenAcl, Verdict};
+use crate::harness::{Client, Cluster, Config, Node, Packet};
 
 /// Each way to keep a session, with its number of session groups. Four nodes are guests of some of twelve groups.
 const MODES: [(SessionDurability, usize); 4] = [(Memory, 1), (Local, 1), (Quorum, 1), (Quorum, 12)];

@@ -1,10 +1,10 @@
 //! The limits of one queue, and those of a node's disk and memory.
 
+use broker::DropReason;
 use config::{OverflowPolicy, QueueLimit};
 use consensus::Shortage;
 
 use super::*;
-use crate::DropReason;
 
 /// Ten of them fit into the limit.
 fn payload(number: u32) -> String {

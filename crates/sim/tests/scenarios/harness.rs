@@ -1,42 +1,24 @@
-//! Whole nodes for stories: shards, the real replica, a disk in memory and simulated time. A story reads like a test of `tests/it`.
-//! Each call that waits lets simulated time pass, and fails after [`LIMIT_MS`] of it. With `SESSION_GROUPS=12` in the environment, all clusters are divided.
-//!
-//! | file | task |
-//! |---|---|
-//! | `node`, `client`, `config` | the handles that a story uses, and its settings |
-//! | `world` | time, and the order of all steps |
-//! | `host`, `life` | one node and its replica; its start, stop, join and crash |
-//! | `links` | the members, and the moment at which a node counts another one as down |
-//! | `sockets` | the bytes between clients and shards |
-//! | `disk`, `journal` | the time that writes take; their contents |
-//! | `delayed` | publishes and inherits delayed messages |
+//! The handles by which a story uses the simulated world. A story reads like a test of `tests/it`. Each call that waits lets
+//! simulated time pass, and fails after 30 s of it. With `SESSION_GROUPS=12` in the environment, all clusters are divided.
 
 mod client;
 mod config;
-mod delayed;
-mod disk;
-mod host;
-mod journal;
-mod life;
-mod links;
 mod node;
-mod sockets;
-mod world;
+mod stage;
 
 use std::ops::Deref;
 
+use broker::replica::{DivisionStage, ReplicaMetrics, SessionGroup};
 use consensus::{GroupReport, Role};
-
-use crate::replica::{DivisionStage, ReplicaMetrics, SessionGroup};
+use sim::world::AfterStop;
 
 pub use self::config::Config;
 pub use client::{Client, Connect, Packet};
-pub use links::SILENT_MS;
 pub use node::Node;
-use world::{SharedWorld, World};
+use stage::SharedStage;
 
-/// The longest wait of a story, in simulated milliseconds.
-const LIMIT_MS: u64 = 30_000;
+/// Milliseconds within which a silent node counts as down.
+pub const SILENT_MS: u64 = 2_000;
 /// Milliseconds without a change after which the groups count as placed.
 const REST_MS: u64 = 1_500;
 
@@ -54,7 +36,7 @@ pub fn id_in(part: SessionGroup, name: &str) -> String {
 
 /// The nodes of a story, by index.
 pub struct Cluster {
-    world: SharedWorld,
+    stage: SharedStage,
     nodes: Vec<Node>,
 }
 
@@ -80,7 +62,19 @@ impl Cluster {
     fn form(racks: &[Option<&'static str>], set: impl FnOnce(&mut Config)) -> Cluster {
         let mut config = Config::shipped();
         set(&mut config);
-        let cluster = Cluster::start(&vec![0; racks.len()], &config, racks);
+        // The members meet without a Raft log, so that no join leaves an import or a move behind.
+        let mut meeting = config.clone();
+        meeting.in_memory();
+        let mut cluster = Cluster::start(racks.len(), &meeting);
+        cluster[1..].iter().for_each(|node| node.join(&cluster[0]));
+        cluster.until("all nodes know each other", || cluster.iter().all(|node| node.running_members() == racks.len()));
+        // The first node founds the Raft log, as it has the lowest key.
+        cluster.nodes.sort_by_key(Node::key);
+        for (node, rack) in cluster.iter().zip(racks) {
+            node.kill();
+            node.configure(|next| *next = Config { rack: rack.or(config.rack), ..config.clone() });
+        }
+        cluster.start_all();
         if config.is_quorum() {
             cluster.is_healthy();
             if config.is_divided() {
@@ -98,33 +92,37 @@ impl Cluster {
     pub fn apart_with(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
         let mut config = Config::shipped();
         set(&mut config);
-        Cluster::start(&Vec::from_iter(0..count), &config, &[])
+        Cluster::start(count, &config)
     }
 
-    fn start(clusters: &[usize], config: &Config, racks: &[Option<&'static str>]) -> Cluster {
-        let mut world = World::new(clusters, config);
-        world.hosts.iter_mut().zip(racks).for_each(|(host, rack)| host.next_config.rack = rack.or(config.rack));
-        let world = SharedWorld::new(world);
-        let nodes: Vec<Node> = (0..clusters.len()).map(|number| Node::new(world.clone(), number)).collect();
-        world.change(|world| (0..clusters.len()).for_each(|node| world.start(node)));
-        nodes.iter().for_each(Node::is_ready);
-        Cluster { world, nodes }
+    fn start(count: usize, config: &Config) -> Cluster {
+        let stage = SharedStage::new(count, config);
+        let cluster = Cluster { nodes: (0..count).map(|number| Node::new(stage.clone(), number)).collect(), stage };
+        cluster.start_all();
+        cluster
+    }
+
+    /// Starts all nodes at once, and waits until they admit clients.
+    #[track_caller]
+    pub fn start_all(&self) {
+        self.start_together(&Vec::from_iter(0..self.len()));
+        self.iter().for_each(Node::is_ready);
     }
 
     /// The simulated time in milliseconds.
     pub fn now(&self) -> u64 {
-        self.world.borrow().now()
+        self.stage.now()
     }
 
     /// Lets so many milliseconds pass.
     pub fn wait(&self, ms: u64) {
-        self.world.within(ms, || false);
+        self.stage.within(ms, || false);
     }
 
     /// Lets time pass until a condition holds.
     #[track_caller]
     pub fn until(&self, what: &str, holds: impl FnMut() -> bool) {
-        self.world.until(what, holds);
+        self.stage.until(what, holds);
     }
 
     /// Waits until exactly one node leads, and returns its index.
@@ -202,48 +200,46 @@ impl Cluster {
         self.until("all nodes are divided", || self.iter().all(|node| !node.runs() || is_done(node)));
     }
 
-    /// Cuts these nodes off from the others. Both sides notice that after [`SILENT_MS`].
+    /// Cuts these nodes off from the others. Both sides notice that within [`SILENT_MS`].
     pub fn cut(&self, indexes: &[usize]) {
-        self.world.change(|world| {
-            let side = 1 + world.hosts.iter().map(|host| host.side).max().unwrap_or(0);
-            indexes.iter().for_each(|n| world.hosts[self[*n].number].side = side);
-        });
+        let side = Vec::from_iter(indexes.iter().map(|n| self[*n].number));
+        self.stage.act(|world| world.isolate(&side));
     }
 
     /// Holds back the frames of the replicas of one node to another. Both nodes still count each other as running.
     pub fn delay_frames(&self, from: usize, to: usize) {
-        self.world.change(|world| world.delayed_links.push((self[from].number, self[to].number)));
+        self.stage.act(|world| world.hold_frames(self[from].number, self[to].number));
     }
 
     pub fn release_frames(&self) {
-        self.world.change(|world| world.delayed_links.clear());
+        self.stage.act(|world| self.iter().for_each(|node| world.release_frames(node.number)));
     }
 
     pub fn release_frames_from(&self, index: usize) {
-        self.world.change(|world| world.delayed_links.retain(|(from, _)| *from != self[index].number));
+        self.stage.act(|world| world.release_frames(self[index].number));
     }
 
     /// Ends all cuts.
     pub fn heal(&self) {
-        self.world.change(|world| world.hosts.iter_mut().for_each(|host| host.side = 0));
+        self.stage.act(|world| world.end_cuts());
     }
 
     /// Starts these nodes at once, and does not wait until they admit clients.
     pub fn start_together(&self, indexes: &[usize]) {
-        self.world.change(|world| indexes.iter().for_each(|n| world.start(self[*n].number)));
+        self.stage.change(|stage| indexes.iter().for_each(|n| stage.start(self[*n].number)));
     }
 
     /// Gives the shards of a starting node no further routes for this time, and waits until it admits clients.
     #[track_caller]
     pub fn finish_start_without_routes(&self, index: usize, ms: u64) {
-        self.world.change(|world| world.hosts[self[index].number].routes_at = world.now() + ms);
+        self[index].delay_routes(ms);
         self[index].is_ready();
     }
 
     /// Stops these nodes at once, in good order.
     #[track_caller]
     pub fn stop_together(&self, indexes: &[usize]) {
-        self.world.change(|world| indexes.iter().for_each(|n| world.begin_stop(self[*n].number)));
+        self.stage.act(|world| indexes.iter().for_each(|n| world.stop_in_steps(self[*n].number, AfterStop::Exit)));
         self.until("the nodes have stopped", || indexes.iter().all(|n| !self[*n].runs()));
     }
 }

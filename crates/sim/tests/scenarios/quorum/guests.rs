@@ -113,7 +113,7 @@ fn a_read_goes_on_at_another_server_whose_addresses_differ() {
     gets_large(&mut client, 1..=2);
     nodes[server(&nodes)].kill();
     gets_large(&mut client, 3..=40);
-    assert_eq!(nodes[3].dropped(crate::DropReason::Damaged) + nodes[other].replica().dropped, 0);
+    assert_eq!(nodes[3].dropped(broker::DropReason::Damaged) + nodes[other].replica().dropped, 0);
 }
 
 #[test]

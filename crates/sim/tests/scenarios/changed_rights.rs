@@ -1,14 +1,10 @@
-//! Sessions and packets whose rights change: by another login, or by other rules.
+//! Sessions whose rights change: by another login, or by other rules.
 
-use std::cell::Cell;
-
+use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use broker::access::{Grant, Verdict};
 use config::SessionDurability::{self, Local, Memory, Quorum};
-use mqtt::{Now, Packet, Version};
 
-use super::harness::nodes::{Cluster, Connect, Node, SILENT_MS};
-use super::harness::{Harness, V5};
-use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use crate::access::{Access, AclSubject, Grant, Operation, Verdict};
+use crate::harness::{Cluster, Connect, Node, SILENT_MS};
 
 /// All may use these topics, and the user `boss` any.
 fn allowing(topic: &str) -> Rules {
@@ -93,49 +89,4 @@ fn the_raft_log_does_not_publish_a_will_that_new_rules_deny() {
     nodes[0].kill();
     nodes.wait(2 * SILENT_MS);
     assert_eq!((&*boss.message().text, boss.message_within(10_000)), ("kept", None));
-}
-
-/// A rule that denies, in front of a back end. Another thread deletes it after so many reads.
-struct Vanishing(Cell<u32>);
-
-impl Vanishing {
-    fn has_rule(&self) -> bool {
-        self.0.replace(self.0.get().saturating_sub(1)) > 0
-    }
-}
-
-impl Access for Vanishing {
-    fn check_permission(&self, _: &AclSubject<'_>, _: Operation, _: &str) -> Verdict {
-        if self.has_rule() { Verdict::Deny } else { Verdict::Allow }
-    }
-
-    fn verdict_for_all_topics(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
-        None
-    }
-
-    fn version(&self) -> u32 {
-        1
-    }
-
-    fn needs_back_end(&self, _: &AclSubject<'_>, _: Operation, _: &str) -> bool {
-        !self.has_rule()
-    }
-}
-
-#[test]
-fn a_packet_whose_rule_is_deleted_gets_the_verdict_of_that_rule_or_of_the_back_end() {
-    const PUBLISH: &[u8] = b"\x30\x04\0\x01t\0";
-    let frame = mqtt::frame_for_version(Version::V5, PUBLISH, 100).unwrap().unwrap();
-    let packet = Packet::decode_from_client(Version::V5, &frame).unwrap();
-    for reads in 0..6 {
-        let mut harness = Harness::new(1, 1);
-        harness.zone.enable_acl = true;
-        let client = harness.connect(0, "c", V5);
-        let shard = &mut harness.machines[0].shard;
-        shard.set_access(Box::new(Vanishing(reads.into())));
-        if shard.missing_verdicts(client.conn, &packet, Now(0)).is_empty() {
-            harness.send(client, PUBLISH);
-            assert_eq!(harness.machines[0].shard.stats().client_acl_deny, 1, "{reads}");
-        }
-    }
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use broker::replica::Buffer;
 use consensus::Machine;
 
 use super::relays::{apart, apart_with, drain};
 use super::*;
-use crate::replica::Buffer;
 
 #[test]
 fn an_acknowledged_message_reaches_a_subscription_that_ends_before_the_relay() {
@@ -48,9 +48,9 @@ fn an_ended_subscription_is_in_the_image_and_serves_no_later_session() {
         nodes[far].inspect(|all| {
             let sessions = all.seat(target).unwrap().sessions();
             let (pieces, mut loader) = (sessions.image().into_comparable_pieces(), sessions.loader());
-            let mut copy = crate::replica::Sessions::new(1, 0);
+            let mut copy = broker::replica::Sessions::new(1, 0);
             let moves = consensus::AddressMap::default();
-            assert!(pieces.iter().all(|piece| crate::replica::Sessions::load_image_piece(&mut loader, piece, &moves)));
+            assert!(pieces.iter().all(|piece| broker::replica::Sessions::load_image_piece(&mut loader, piece, &moves)));
             copy.install(loader);
             assert_eq!((copy.size().image, sessions.queued()), (sessions.size().image, 0));
         });

@@ -34,11 +34,11 @@ mod wills;
 
 use std::ops::RangeInclusive;
 
+use broker::replica::{SessionGroup, SessionGroups};
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason, Version};
 
-use super::harness::nodes::{Client, Cluster, Config, Node, Packet, SILENT_MS, id_in, main_group};
-use crate::replica::{SessionGroup, SessionGroups};
+use crate::harness::{Client, Cluster, Config, Node, Packet, SILENT_MS, id_in, main_group};
 
 /// Starts a cluster in which no node goes on alone. Its first node is the leader.
 fn quorum(count: usize) -> Cluster {

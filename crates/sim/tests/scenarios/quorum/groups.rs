@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use broker::DropReason;
 use config::{SessionDurability, SharedStrategy};
 
 use super::*;
-use crate::DropReason;
 
 const GROUP: &str = "$share/g/t";
 

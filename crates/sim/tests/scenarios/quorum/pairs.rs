@@ -3,8 +3,8 @@
 
 use consensus::{Event, Role};
 
-use super::super::harness::nodes::Connect;
 use super::*;
+use crate::harness::Connect;
 
 /// `mqtt.session_alone_after` of release 0.3.
 const OLD_ALONE_MS: u64 = 10_000;

@@ -1,9 +1,9 @@
 //! A shortage of memory or disk falls on the largest queues.
 
+use broker::DropReason;
 use config::OverflowPolicy;
 
 use super::*;
-use crate::DropReason;
 
 /// A cluster with a connected consumer of `live`, and an absent one of `t` with three messages.
 fn with_good_neighbours(overflow: OverflowPolicy) -> (Cluster, Client) {

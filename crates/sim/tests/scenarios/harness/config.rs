@@ -1,12 +1,14 @@
 //! The settings of a node in a story.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::config::{SessionDurability, Zone};
-
-use crate::access::rules::Rules;
-use crate::replica::SessionGroup;
-use crate::settings::Settings;
+use broker::access::rules::Rules;
+use broker::replica::SessionGroup;
+use broker::settings::Settings;
+use sim::process::Host;
+use sim::replicated::Replication;
 
 #[derive(Clone)]
 pub struct Config {
@@ -16,7 +18,7 @@ pub struct Config {
     /// The ACL; `None` allows everything.
     pub rules: Option<Rules>,
     /// `node.shards`. It is the same for all nodes, and does not change.
-    pub shards: u16,
+    pub shards: usize,
     /// `mqtt.session_replicas`.
     pub voters: usize,
     /// `mqtt.session_groups`. The variable `SESSION_GROUPS` sets it.
@@ -25,10 +27,12 @@ pub struct Config {
     pub rack: Option<&'static str>,
     /// `mqtt.session_alone_after`.
     pub alone_after_ms: Option<u64>,
+    /// `cluster.autoclean`.
+    pub autoclean_ms: Option<u64>,
     /// `mqtt.session_move_rate`.
     pub move_rate: Option<u64>,
     /// `node.stop_will_delay`.
-    pub stop_will_delay_secs: u32,
+    pub stop_will_delay_secs: u64,
     /// See [`consensus::Setup::log_bytes`]. A small value brings checkpoints and snapshots after few messages.
     pub log_bytes: u64,
     /// See [`consensus::Setup::slice`]. A slice takes a millisecond here.
@@ -51,19 +55,21 @@ impl Config {
             max_mqueue_bytes: Some(1 << 30),
             ..Zone::default()
         };
+        let Replication { voters, alone_after, move_rate, log_bytes, slice, .. } = Replication::shipped();
         Config {
             zone,
             settings: Settings { delayed: true, ..Settings::default() },
             rules: None,
             shards: 2,
-            voters: 3,
+            voters,
             session_groups: std::env::var("SESSION_GROUPS").map_or(1, |count| count.parse().expect("1 or 12")),
             rack: None,
-            alone_after_ms: Some(3_000),
-            move_rate: Some(100 << 20),
+            alone_after_ms: alone_after,
+            autoclean_ms: None,
+            move_rate,
             stop_will_delay_secs: 10,
-            log_bytes: 32 << 20,
-            slice: crate::replica::Sessions::SLICE,
+            log_bytes,
+            slice,
             seed: std::env::var("SEED").map_or(0, |seed| seed.parse::<u64>().expect("a number") << 20),
         }
     }
@@ -84,6 +90,11 @@ impl Config {
         self.session_groups = SessionGroup::PARTS;
     }
 
+    /// Removes a member that has been absent for 3 s.
+    pub fn cleaning(&mut self) {
+        self.autoclean_ms = Some(3_000);
+    }
+
     pub fn is_divided(&self) -> bool {
         self.session_groups > 1
     }
@@ -92,8 +103,26 @@ impl Config {
         self.zone.session_durability == SessionDurability::Quorum
     }
 
-    pub(super) fn of_shards(&self) -> Settings {
-        let zones = [(String::new(), Arc::new(self.zone.clone()))].into();
-        Settings { replicates: self.is_quorum(), zones, ..self.settings.clone() }
+    /// Makes these the settings of a host.
+    pub(super) fn install(&self, host: &mut Host, number: usize) {
+        let Config { voters, log_bytes, move_rate, slice, rack, .. } = *self;
+        host.replication = Some(Replication {
+            durability: self.zone.session_durability,
+            alone_after: self.alone_after_ms,
+            autoclean: self.autoclean_ms.map(Duration::from_millis),
+            lends_always: number % 2 == 1,
+            wants_division: self.is_divided(),
+            voters,
+            log_bytes,
+            move_rate,
+            slice,
+            rack,
+            ..Replication::shipped()
+        });
+        host.zones = [String::new(), self.zone.name.clone()].map(|name| (name, Arc::new(self.zone.clone()))).into();
+        host.settings =
+            Some(Settings { replicates: self.is_quorum(), zones: host.zones.clone(), ..self.settings.clone() });
+        host.acl.clone_from(&self.rules);
+        host.stop.will_delay = Duration::from_secs(self.stop_will_delay_secs);
     }
 }

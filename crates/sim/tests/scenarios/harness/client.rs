@@ -3,14 +3,13 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
+use broker::access::Grant;
+use broker::{ConnInfo, Endpoint, Gateway};
 use config::Zone;
 use mqtt::packet::{self, Ack, AckKind, Disconnect, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe};
-use mqtt::{Properties, Property, Reason, Version};
+use mqtt::{Properties, Property, QoS, Reason, Version};
 
-use super::super::packets::{conn_info, q};
-use super::LIMIT_MS;
-use super::world::SharedWorld;
-use crate::{ConnId, Gateway};
+use super::stage::{LIMIT_MS, SharedStage};
 
 /// A packet that a client has got.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,8 +67,8 @@ impl From<packet::Packet<'_>> for Packet {
 }
 
 pub struct Client {
-    world: SharedWorld,
-    conn: ConnId,
+    stage: SharedStage,
+    conn: u64,
     id: String,
     version: Version,
     /// The flag "session present" of the CONNACK.
@@ -171,8 +170,8 @@ impl Client {
     }
 
     fn read(&mut self, ms: u64) -> Option<Packet> {
-        self.world.within(ms, || self.world.borrow().sockets.has_packet(self.conn)).then_some(())?;
-        let packet = self.world.change(|world| world.sockets.receive(self.conn));
+        self.stage.within(ms, || self.stage.borrow().is_readable(self.conn)).then_some(())?;
+        let packet = self.stage.change(|stage| stage.receive(self.conn, self.version)).unwrap_or(Packet::Closed);
         match packet {
             _ if self.is_by_hand => {}
             Packet::Publish(Received { qos: 1, id, .. }) => self.ack(AckKind::Puback, id),
@@ -184,7 +183,7 @@ impl Client {
     }
 
     fn now(&self) -> u64 {
-        self.world.borrow().now()
+        self.stage.now()
     }
 }
 
@@ -340,21 +339,21 @@ impl Client {
     fn send(&self, encode: impl FnOnce(Version, &mut Vec<u8>)) {
         let mut bytes = Vec::new();
         encode(self.version, &mut bytes);
-        self.world.change(|world| world.sockets.send(self.conn, &bytes));
+        self.stage.act(|world| world.client_sends(self.conn, bytes, false, 0));
     }
 }
 
 impl Drop for Client {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            self.world.change(|world| world.sockets.drop_connection(self.conn));
+            self.stage.change(|stage| stage.close(self.conn));
         }
     }
 }
 
 /// A CONNECT that is not sent yet. It has no keep-alive, so its client may be silent for any time.
 pub struct Connect {
-    world: SharedWorld,
+    stage: SharedStage,
     node: usize,
     id: String,
     zone: Zone,
@@ -362,7 +361,7 @@ pub struct Connect {
     clean_start: bool,
     username: Option<&'static str>,
     gateway: Option<Gateway>,
-    grant: Option<std::sync::Arc<crate::access::Grant>>,
+    grant: Option<Grant>,
     keep_alive: u16,
     properties: Vec<u8>,
     /// Topic and payload.
@@ -373,11 +372,11 @@ pub struct Connect {
 }
 
 impl Connect {
-    pub(super) fn new(world: SharedWorld, node: usize, id: &str, zone: Zone) -> Connect {
+    pub(super) fn new(stage: SharedStage, node: usize, id: &str, zone: Zone) -> Connect {
         let (keep_alive, properties, will, will_retain, will_properties) = Default::default();
         let (id, version, clean_start) = (id.to_owned(), Version::V5, true);
         Connect {
-            world,
+            stage,
             node,
             id,
             zone,
@@ -417,8 +416,8 @@ impl Connect {
         Connect { gateway: Some(Gateway::new(kind, 2)), ..self }
     }
 
-    pub fn grant(self, grant: crate::access::Grant) -> Connect {
-        Connect { grant: Some(grant.into()), ..self }
+    pub fn grant(self, grant: Grant) -> Connect {
+        Connect { grant: Some(grant), ..self }
     }
 
     pub fn keep_alive(self, secs: u16) -> Connect {
@@ -476,7 +475,7 @@ impl Connect {
 
     /// Connects without waiting for the CONNACK.
     pub fn send(self) -> Client {
-        let Connect { world, node, id, zone, version, .. } = self;
+        let Connect { stage, node, id, zone, version, .. } = self;
         let will = self.will.as_ref().map(|(topic, payload)| packet::Will {
             topic,
             payload: payload.as_bytes(),
@@ -497,12 +496,23 @@ impl Connect {
         };
         let mut bytes = Vec::new();
         packet::Packet::Connect(connect).encode(version, &mut bytes);
-        let conn = world.change(|world| {
-            let info = crate::ConnInfo { grant: self.grant.clone(), ..conn_info(&id, zone, self.gateway) };
-            let conn = world.sockets.open(world.harness.home(node, &id), version, info);
-            world.sockets.send(conn, &bytes);
-            conn
-        });
-        Client { world, conn, id, version, is_present: false, waiting: VecDeque::new(), last_id: 0, is_by_hand: false }
+        let prefix = self.gateway.map_or("mqtt", |gateway| gateway.kind.listener_prefix());
+        let listener =
+            Endpoint { id: format!("{prefix}:tcp:external"), address: ([0; 4], 0).into(), gateway: self.gateway };
+        let info = ConnInfo {
+            client_id: id.clone(),
+            assigned: false,
+            peer: ([127, 0, 0, 1], 5000).into(),
+            listener: listener.into(),
+            zone: zone.into(),
+            grant: self.grant.map(Into::into),
+            proof: None,
+        };
+        let conn = stage.change(|stage| stage.open(node, info, bytes));
+        Client { stage, conn, id, version, is_present: false, waiting: VecDeque::new(), last_id: 0, is_by_hand: false }
     }
+}
+
+fn q(qos: u8) -> QoS {
+    QoS::from_bits(qos).unwrap()
 }

@@ -1,11 +1,11 @@
 //! A cluster with one session group is divided into twelve, and nodes join clusters of the other kind.
 
+use broker::replica::{DivisionRefusal, DivisionStage};
 use config::SessionDurability;
 use consensus::{Event, Machine, Role};
 
 use super::merging::are_merged;
 use super::*;
-use crate::replica::{DivisionRefusal, DivisionStage};
 
 const STAGES: [DivisionStage; 4] =
     [DivisionStage::Requested, DivisionStage::Closing, DivisionStage::Writing, DivisionStage::Opening];

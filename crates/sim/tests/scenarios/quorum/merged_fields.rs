@@ -1,9 +1,10 @@
 //! The rule of each field of a session for a merge, in the order of `replica/sessions/merge.rs`. `packet_ids.rs` has the identifiers
 //! of publishers. Each story is played on both sides, as either may win.
 
+use broker::ClientInfo;
+
 use super::merging::{are_merged, goes_on_alone};
 use super::*;
-use crate::ClientInfo;
 
 /// Plays a story with its own side and the other one.
 fn on_both_sides(story: impl Fn(&Cluster, &Node, &Node)) {

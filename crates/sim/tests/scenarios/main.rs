@@ -1,0 +1,10 @@
+//! Scenarios: stories of whole nodes in the simulated world. `tests/README.md` tells how to write one.
+
+#![allow(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+mod changed_rights;
+mod defects;
+mod harness;
+mod ownership;
+mod quorum;
+mod read_check;
