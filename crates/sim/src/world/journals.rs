@@ -87,6 +87,9 @@ impl World {
     /// Returns the answer for the replica.
     pub(super) fn finish_disk_job(&mut self, host: usize, job: DiskJob, wipes: u64) -> Option<ReplicaMessage> {
         self.hosts[host].replicated().filter(|own| own.wipes == wipes)?;
+        if matches!(job, DiskJob::Sync(group, _) if self.is_instant && self.has_due_sync(host, group)) {
+            return None;
+        }
         let journals = &mut self.hosts[host].disk.journals;
         Some(match job {
             DiskJob::Sync(group, address) => {
@@ -106,6 +109,16 @@ impl World {
                 _ = reply.send(());
                 return None;
             }
+        })
+    }
+
+    /// True if a later sync of a journal ends now too. The disk answers only the last sync of a batch.
+    fn has_due_sync(&self, host: usize, group: SessionGroup) -> bool {
+        self.events.iter().take_while(|(key, _)| key.0 <= self.now).any(|(_, event)| {
+            let Event::ToReplica { host: to, run, input: ReplicaInput::Disk(DiskJob::Sync(of, _), _) } = **event else {
+                return false;
+            };
+            (to, of) == (host, group) && self.runs(host, run)
         })
     }
 

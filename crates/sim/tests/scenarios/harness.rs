@@ -19,6 +19,8 @@ use stage::SharedStage;
 
 /// Milliseconds within which a silent node counts as down.
 pub const SILENT_MS: u64 = 2_000;
+/// The shortest such time. The last heartbeat may precede the silence by 400 ms.
+pub const SILENT_MIN_MS: u64 = 1_250;
 /// Milliseconds without a change after which the groups count as placed.
 const REST_MS: u64 = 1_500;
 
@@ -148,7 +150,7 @@ impl Cluster {
         (0..self.len()).filter(|n| voters.contains(&self[*n].key())).collect()
     }
 
-    /// Waits until all running nodes follow all groups, and the voters are as many of them as the settings ask for.
+    /// Waits until all running nodes serve and follow all groups, and the voters are as many of them as the settings ask for.
     #[track_caller]
     pub fn is_healthy(&self) {
         let running: Vec<&Node> = self.iter().filter(|node| node.runs()).collect();
@@ -164,7 +166,8 @@ impl Cluster {
             };
             self.until("all replicas are healthy", || {
                 let is_settled = matches!(node.division_stage(), DivisionStage::Undivided | DivisionStage::Divided);
-                is_settled && node.groups().iter().all(is_healthy)
+                let serves = self.stage.world().admits_clients(node.number) && node.running_members() == running.len();
+                serves && is_settled && node.groups().iter().all(is_healthy)
             });
         }
     }
@@ -219,7 +222,16 @@ impl Cluster {
         self.stage.act(|world| world.release_frames(self[index].number));
     }
 
-    /// Ends all cuts.
+    /// Ends all cuts so that the replicas hear each other again at one moment, and get no frame from before it.
+    pub fn heal_at_once(&self) {
+        let cuts = self.stage.world().network.cuts.clone();
+        self.stage.act(|world| cuts.iter().for_each(|(from, to)| world.hold_frames(*from, *to)));
+        self.heal();
+        self.until("all nodes reach each other", || self.iter().all(|node| node.running_members() == self.len()));
+        self.stage.act(|world| world.hosts.iter_mut().for_each(|host| host.holds.frames.clear()));
+    }
+
+    /// Ends all cuts. Each link returns with its next dial, and may bring old frames.
     pub fn heal(&self) {
         self.stage.act(|world| world.end_cuts());
     }

@@ -17,9 +17,9 @@ mod merged_fields;
 mod merging;
 mod order;
 mod packet_ids;
-mod pairs;
-mod placement;
-mod presence;
+pub mod pairs;
+pub mod placement;
+pub mod presence;
 mod relay_order;
 mod relays;
 mod rezoning;
@@ -38,7 +38,7 @@ use broker::replica::{SessionGroup, SessionGroups};
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason, Version};
 
-use crate::harness::{Client, Cluster, Config, Node, Packet, SILENT_MS, id_in, main_group};
+use crate::harness::{Client, Cluster, Config, Node, Packet, SILENT_MIN_MS, SILENT_MS, id_in, main_group};
 
 /// Starts a cluster in which no node goes on alone. Its first node is the leader.
 fn quorum(count: usize) -> Cluster {

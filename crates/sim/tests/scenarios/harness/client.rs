@@ -449,6 +449,7 @@ impl Connect {
 
     /// Connects by a listener whose zone differs from that of the node.
     pub fn zone(mut self, set: impl FnOnce(&mut Zone)) -> Connect {
+        self.zone.name = "other".into();
         set(&mut self.zone);
         self
     }

@@ -85,9 +85,13 @@ impl Node {
         self.until("the node has stopped", || !self.runs());
     }
 
-    /// Ends it as `kill -9` does.
+    /// Ends it as `kill -9` does. Its delayed frames are lost.
     pub fn kill(&self) {
-        self.stage.act(|world| world.crash(self.number, false));
+        self.stage.act(|world| {
+            world.crash(self.number, false);
+            let held = world.hosts.iter_mut().filter_map(|host| host.holds.frames.get_mut(&self.number));
+            held.for_each(|held| held.frames.clear());
+        });
     }
 
     /// Ends it, and loses the records that are not synced. Its host is back at once, and resets its connections.
@@ -98,6 +102,7 @@ impl Node {
             world.hosts[self.number].has_no_power = false;
             world.break_streams_between(|a, b| [a, b].contains(&self.number));
         });
+        self.kill();
     }
 
     /// Cuts its power in the middle of a write.

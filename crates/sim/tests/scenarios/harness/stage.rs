@@ -55,6 +55,7 @@ impl Stage {
         let record = &mut self.records[host];
         record.config = record.next_config.clone();
         record.config.install(&mut self.world.hosts[host], host);
+        self.world.zone = record.config.zone.clone().into();
         self.world.start(host);
     }
 

@@ -91,7 +91,8 @@ fn a_publisher_of_many_broadcasts_is_slowed_and_others_wait_for_few_of_them() {
 
 #[test]
 fn broadcasts_wait_for_a_node_that_applies_them_more_slowly_than_the_quorum() {
-    let nodes = quorum_with(3, |config| (config.session_groups, config.slice) = (SessionGroup::PARTS, 8));
+    // The broadcasts have to outlast the 400 ms in which a lag is noticed.
+    let nodes = quorum_with(3, |config| (config.session_groups, config.slice) = (SessionGroup::PARTS, 3));
     nodes[2].configure(|config| config.slice = 1);
     nodes[2].stop();
     nodes[2].start();

@@ -12,7 +12,9 @@ const GROUP: &str = "$share/g/t";
 /// A member that takes one message at a time, and acknowledges none.
 fn busy(node: &Node, expiry: u32, qos: u8) -> Client {
     let mut client = node.connect("busy").expiry(expiry).property(Property::ReceiveMax(1)).open();
-    client.subscribe(GROUP, qos).acknowledge_by_hand();
+    // Waiting work may arrive before the SUBACK.
+    client.acknowledge_by_hand();
+    client.subscribe(GROUP, qos);
     client
 }
 

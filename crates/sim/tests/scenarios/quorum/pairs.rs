@@ -169,8 +169,12 @@ fn a_setting_above_ten_seconds_holds_for_a_dead_node_too_and_clients_wait_for_it
 
 #[test]
 fn a_split_and_its_end_disconnect_nobody_on_the_only_side_with_traffic() {
+    split_with_one_busy_side(0, Cluster::heal_at_once);
+}
+
+pub fn split_with_one_busy_side(round: u64, heal: fn(&Cluster)) {
     for (busy, has_quiet_client) in [(0, false), (1, false), (0, true), (1, true)] {
-        let nodes = pair_with(|_| {});
+        let nodes = pair_with(|config| config.seed += round);
         // A client whose will the other side has published would have to reconnect.
         let mut fleet = Fleet::with(&nodes, busy, |id| nodes[busy].connect(id));
         let quiet = has_quiet_client.then(|| device(&nodes[1 - busy], "quiet"));
@@ -179,7 +183,7 @@ fn a_split_and_its_end_disconnect_nobody_on_the_only_side_with_traffic() {
         nodes.cut(&[0]);
         assert!(fleet.pause_within(15_000) < 6_000);
         assert!(nodes.iter().all(has_gone_alone));
-        nodes.heal();
+        heal(&nodes);
         assert!(fleet.pause_within(10_000) < 1_000);
         nodes.is_healthy();
         assert_eq!(nodes[1 - busy].events().contains(&Event::Merged), has_quiet_client);

@@ -269,13 +269,17 @@ fn the_return_of_a_small_node_costs_no_queue_its_oldest_messages() {
 
 #[test]
 fn a_node_takes_no_snapshot_that_exceeds_its_memory_and_keeps_its_other_replicas() {
+    return_to_a_large_snapshot(Cluster::heal_at_once);
+}
+
+pub fn return_to_a_large_snapshot(heal: fn(&Cluster)) {
     let nodes = with_small_node(100);
     absent(&nodes[0], "device", "own", 1);
     nodes.cut(&[2]);
     nodes.wait(2 * SILENT_MS);
     let mut publisher = nodes[0].client("publisher");
     (1..=600).for_each(|number| publisher.publish("own", &number.to_string(), 1));
-    nodes.heal();
+    heal(&nodes);
     nodes.until("the node declines a copy", || nodes[2].replica().group.unfit_snapshot.is_some());
     assert_eq!((nodes[2].inspect(|replicas| replicas.size().backlog), replica_count(&nodes[2])), (0, 11));
     let stages = |node: &Node| Vec::from_iter(node.replica().group.moves.iter().map(|it| (it.to, it.stage)));

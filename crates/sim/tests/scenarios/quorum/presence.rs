@@ -274,6 +274,10 @@ fn a_device_that_has_reconnected_during_a_split_stays_online() {
 
 #[test]
 fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
+    death_behind_a_split(Cluster::heal_at_once);
+}
+
+pub fn death_behind_a_split(heal: fn(&Cluster)) {
     for (expiry, delay, is_noticed) in (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0)) {
         let nodes = Cluster::new(3);
         let connect = nodes[2].connect("device").expiry(expiry).will_delay(delay);
@@ -284,19 +288,27 @@ fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
         device.retain("state", "online");
         let _silent = (!is_noticed).then_some(device);
         nodes.wait(1_000);
-        nodes.heal();
+        heal(&nodes);
         all_show(&nodes, "offline", &format!("expiry {expiry}, delay {delay}, noticed: {is_noticed}"));
     }
 }
 
 #[test]
 fn a_device_that_changes_sides_in_a_split_is_online_afterwards() {
+    // The split begins before the Raft log has the will. `defects.rs` has the other case.
+    change_of_sides(|nodes| (1..nodes.len()).for_each(|to| nodes.delay_frames(0, to)), 0);
+}
+
+pub fn change_of_sides(prepare: fn(&Cluster), connected_ms: u64) {
     for (count, is_noticed) in [(2, false), (2, true), (3, false), (3, true)] {
         let (nodes, story) = (surviving(count), format!("{count} nodes, noticed: {is_noticed}"));
+        prepare(&nodes);
         let (old, mut dashboard) = (online(&nodes[0], "device", 0), watcher(&nodes[0], "state"));
         assert_eq!(dashboard.message().text, "online");
+        nodes.wait(connected_ms);
         nodes.cut(&[0]);
         nodes.wait(SETTLE_MS);
+        nodes.release_frames();
         let mut new = online(&nodes[1], "device", 0);
         nodes.wait(1_000);
         let _old = (!is_noticed).then_some(old);

@@ -57,7 +57,7 @@ fn a_leader_that_was_cut_off_and_leads_again_ends_no_connection_on_other_nodes()
         nodes.wait(delay);
         // The leader has lost its quorum, but may still lead, when it counts the client's node as down.
         nodes.cut(&[1]);
-        nodes.wait(SILENT_MS - 1_100);
+        nodes.wait(SILENT_MIN_MS - 1_100);
         nodes.cut(&[0]);
         nodes.wait(2 * SILENT_MS);
         nodes.cut(&[0, 1]);

@@ -138,11 +138,11 @@ fn the_wills_of_a_dead_node_come_at_their_times() {
             nodes[dead].kill()
         }
         // The Raft group loses a dead node after a second.
-        let lost_after = if is_silent { SILENT_MS } else { 1_000 };
+        let (earliest, latest) = if is_silent { (SILENT_MIN_MS, SILENT_MS) } else { (1_000, 1_000) };
         for (topic, wait) in [("persistent", 2_000), ("clean", 7_000), ("delayed", 20_000)] {
             assert_eq!(wills.message().topic, topic);
-            let (took, due) = (nodes.now() - began, lost_after + wait);
-            assert!((due - 250..due + 1_000).contains(&took), "{topic} after {took} ms");
+            let took = nodes.now() - began;
+            assert!((earliest + wait - 250..latest + wait + 1_000).contains(&took), "{topic} after {took} ms");
         }
         assert!(topics(&mut wills, 0).is_empty());
     }
