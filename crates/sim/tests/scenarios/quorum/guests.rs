@@ -53,7 +53,11 @@ fn a_guest_prefers_the_replica_in_its_rack() {
     let racks = ["a", "b", "c", "a", "b", "c"];
     let nodes = Cluster::in_racks(&racks, Config::divided);
     nodes[4].stop();
-    nodes[4].start();
+    // A guest chooses among the replicas that it has heard, so all their statuses arrive together.
+    (0..racks.len()).for_each(|from| nodes.delay_frames(from, 4));
+    nodes.start_together(&[4]);
+    nodes.wait(500);
+    nodes.release_frames();
     nodes.is_healthy();
     let servers: Vec<_> = SessionGroups::PARTS.iter().filter_map(|part| nodes[4].seat(part).server).collect();
     assert!(!servers.is_empty() && servers.iter().all(|key| *key == nodes[1].key()));
