@@ -171,7 +171,7 @@ fn run(seed: u64, Options { chaos, denied, .. }: &Options, is_single: bool) -> R
     }
     let report = |it: Box<sim::Failure>| (it.violation.check, it.to_string());
     let counts =
-        sim::run(seed, sim::Options { chaos: *chaos, denied: *denied, is_traced: is_single }).map_err(report)?;
+        sim::run_seed(seed, sim::Options { chaos: *chaos, denied: *denied, is_traced: is_single }).map_err(report)?;
     if is_single {
         println!("seed {seed} holds: {counts:?}");
     }

@@ -23,8 +23,9 @@ pub(crate) fn first_of<const N: usize>(cases: [(bool, Quote); N]) -> Option<Quot
 
 macro_rules! quotes {
     ($($page:literal { $($name:ident: $sentence:literal,)+ })+) => {
-        $($(pub const $name: Quote = Quote { name: stringify!($name), page: $page, sentence: $sentence };)+)+
-        pub const ALL: &[Quote] = &[$($($name,)+)+];
+        $($(pub const $name: $crate::excuses::Quote =
+            $crate::excuses::Quote { name: stringify!($name), page: $page, sentence: $sentence };)+)+
+        pub const ALL: &[$crate::excuses::Quote] = &[$($($name,)+)+];
     };
 }
 
@@ -93,14 +94,11 @@ quotes! {
 }
 
 pub mod defects {
-    use crate::excuses::Quote;
-
     quotes! {
         "dev/defects.md" {
             EARLY_EXPIRY: "With twelve groups, a session can expire up to 6 s early.",
             LATE_WILL: "After a stall of seconds, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
-            QOS_0_AT_RESUME: "With `quorum`, a QoS 0 message may miss the queue just as its subscriber disconnects or resumes.",
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
             EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
             ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
@@ -111,7 +109,8 @@ pub mod defects {
             STUCK_JOIN: "A node that joins during a sync of its journal takes its disk for stuck.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
             WAITING_CONNECT: "A CONNECT that has waited for a snapshot is refused with 0x88 if a node was down meanwhile",
-            RACING_CONNECTS: "A client gets an empty `memory` or `local` session if its previous CONNECT still waits on another node",
+            MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",
+            VOID_DELAYED: "A delayed message that becomes due on a node that lags during a division waits until that node restarts.",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }
     }

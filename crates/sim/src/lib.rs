@@ -6,7 +6,7 @@
 //!
 //! The threads of a node (shards and control) are simulated too, with queues between them as in `node`.
 //!
-//! The [`world`] has the nodes, and knows no clients. [`run()`] plays a seed in it, and the scenarios in `tests/` play their stories.
+//! The [`world`] has the nodes, and knows no clients. [`run_seed`] plays a seed in it, and the scenarios in `tests/` play their stories.
 
 pub mod actions;
 pub mod client;
@@ -35,9 +35,9 @@ pub mod violation;
 pub mod world;
 
 pub use failure::Failure;
-pub use run::{Counts, Options, run};
+pub use run::{Counts, Options, run_seed};
 pub use seeds::{
     CHAOS, DELIVERY, DIVIDED, DIVIDING, EVACUATIONS, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_CROWDS,
-    QUORUM_PAIRS, QUORUM_ROUTINE, QUORUM_SMALL, QUORUM_STORIES, STORED, WITH_RACKS, WITH_SINK,
+    QUORUM_DAMAGE, QUORUM_PAIRS, QUORUM_ROUTINE, QUORUM_SMALL, QUORUM_STORIES, STORED, WITH_RACKS, WITH_SINK,
 };
 pub use violation::Check;

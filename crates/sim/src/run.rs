@@ -125,7 +125,7 @@ impl Default for Options {
 ///
 /// # Errors
 /// A property is violated.
-pub fn run(seed: u64, Options { chaos, denied, is_traced }: Options) -> Result<Counts, Box<Failure>> {
+pub fn run_seed(seed: u64, Options { chaos, denied, is_traced }: Options) -> Result<Counts, Box<Failure>> {
     let mut rng = StdRng::seed_from_u64(seed);
     let shards = rng.random_range(1..=2);
     let world = World::empty(seed, rng, shards, is_traced);

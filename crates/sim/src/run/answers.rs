@@ -13,7 +13,6 @@ use super::periods::AGREE_MS;
 use super::session::Subscription;
 use super::{Phase, Run};
 use crate::client::{ClientEvent, Delivery};
-use crate::excuses::defects;
 
 impl Run<'_> {
     /// The device that still uses this connection.
@@ -58,10 +57,7 @@ impl Run<'_> {
             self.troubles.update(self.world);
         }
         self.locate_session(n);
-        let verdict = expiry::has_right_session(self, n, is_present);
-        let is_race = verdict.as_ref().is_err_and(|it| it.explanation == Some(defects::RACING_CONNECTS));
-        self.devices[n].second_session.note_if(is_race, self.world.now);
-        self.judge(verdict);
+        self.judge(expiry::has_right_session(self, n, is_present));
         let (device, connection) = (&mut self.devices[n], self.history.connection_mut(attempt));
         connection.accepted_at = Some(self.world.now);
         let (host, sent_at) = (connection.host, connection.sent_at);

@@ -1,7 +1,7 @@
 //! The passing of time in a run: its timers, the reports of the world, and the checks that run all the time.
 
 use super::{PATIENCE_MS, Run, Timer, WATCH_MS, check};
-use crate::violation::{Check, Verdict, require, unexplained};
+use crate::violation::{Check, Verdict, require};
 use crate::world::Report;
 
 /// Events in one interval of [`Timer::Watch`] above which a node is taken to spin.
@@ -109,12 +109,12 @@ impl Run<'_> {
         self.locate_sessions();
         self.judge(check::memory::is_within_limit(self.world));
         self.judge(check::limits::are_kept(self.world));
-        self.judge(unexplained([check::exclusive::has_one_client(self)]));
+        self.judge(check::exclusive::has_one_client(self));
         check::presence::watch(self);
         if now.is_multiple_of(10 * WATCH_MS) {
             self.restart_stuck_nodes();
             self.judge(check::homes::are_right(self.world));
-            self.judge(check::live::nothing_is_overdue(self));
+            check::live::watch(self);
         }
     }
 }

@@ -224,6 +224,7 @@ impl Plan {
         let any = all[rng.random_range(0..all.len())];
         let (faults, is_focused) = match rng.random_range(0..12) {
             _ if is_routine => (Vec::new(), true),
+            _ if (QUORUM_DAMAGE..QUORUM_BURSTS).contains(&seed) => (vec![Fault::DamageRecord, Fault::Kill], false),
             0 => (vec![Fault::Kill, Fault::PowerCut], true),
             1 => (vec![Fault::SlowDisk, Fault::SlowDisksEverywhere], true),
             2 => (vec![Fault::Isolate], true),

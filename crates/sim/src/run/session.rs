@@ -36,8 +36,8 @@ pub(super) struct Session {
     pub subscriptions: BTreeMap<&'static str, Subscription>,
     /// By the numbers of the messages.
     pub debts: BTreeMap<u64, Debt>,
-    /// The messages that have come, each with the number of its deliveries that must not be repeated.
-    pub deliveries: BTreeMap<u64, usize>,
+    /// The messages that have come, each with the number of its deliveries by their QoS.
+    pub deliveries: BTreeMap<u64, [usize; 3]>,
     /// The latest message by publisher, topic and QoS of the delivery.
     pub latest: BTreeMap<(usize, String, QoS), u64>,
 }

@@ -16,8 +16,8 @@ pub(super) const PUBLISHERS: usize = 3;
 /// Messages that a publisher has in flight, and those of one broadcast.
 pub(super) const PENDING_MAX: usize = 6;
 const BROADCAST_MAX: usize = 80;
-/// The payload of a meter. The lane to a dead host is full within seconds.
-const READING_BYTES: usize = 32 << 10;
+/// The payload of a meter. The lane to a dead host is full after about ten seconds.
+const READING_BYTES: usize = 256 << 10;
 /// The topics of the roamers without their last level, which is the QoS. Messages below `k/` are retained.
 const TOPICS: [&str; 6] = ["u/a", "u/a", "u/b", "k/a", "k/b", "s/a"];
 const FILTERS: [&str; 10] =
@@ -282,7 +282,7 @@ impl Run<'_> {
         let delay_secs = (role == Role::Delayer).then(|| rng.random_range(1..6u64));
         let mut payload = number.to_be_bytes().to_vec();
         match role {
-            Role::Meter => payload.resize(READING_BYTES, 0),
+            Role::Meter if topic.starts_with('b') => payload.resize(READING_BYTES, 0),
             Role::Roamer if self.plan.crowd == 0 && rng.random_ratio(1, 20) => payload.resize(3_000, 0),
             _ => {}
         }

@@ -17,11 +17,11 @@ impl World {
     }
 
     /// Returns the streams with such an end.
-    pub(super) fn streams_with(&self, hit: impl Fn(&End) -> bool) -> Vec<u64> {
+    pub fn streams_with(&self, hit: impl Fn(&End) -> bool) -> Vec<u64> {
         self.network.streams.iter().filter(|(_, s)| s.ends.iter().any(&hit)).map(|(id, _)| *id).collect()
     }
 
-    pub(super) fn break_streams(&mut self, streams: &[u64]) {
+    pub fn break_streams(&mut self, streams: &[u64]) {
         for id in streams {
             let Some(stream) = self.network.streams.remove(id) else { continue };
             for end in stream.ends {

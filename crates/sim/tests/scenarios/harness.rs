@@ -231,6 +231,20 @@ impl Cluster {
         self.stage.act(|world| world.hosts.iter_mut().for_each(|host| host.holds.frames.clear()));
     }
 
+    /// Drops the frames of all replicas to a node, or ends that.
+    pub fn lose_frames_to(&self, index: usize, is_lost: bool) {
+        self.stage.act(|world| world.hosts[self[index].number].frame_loss = is_lost.into());
+    }
+
+    /// Breaks the connections of all data lanes, and returns their number.
+    pub fn break_lanes(&self) -> usize {
+        self.stage.act(|world| {
+            let lanes = world.streams_with(|end| end.role != sim::network::Role::Control);
+            world.break_streams(&lanes);
+            lanes.len()
+        })
+    }
+
     /// Ends all cuts. Each link returns with its next dial, and may bring old frames.
     pub fn heal(&self) {
         self.stage.act(|world| world.end_cuts());

@@ -59,12 +59,12 @@ fn undivided_pair() -> Cluster {
 
 /// Connects with a persistent session.
 #[track_caller]
-fn device(node: &Node, id: &str) -> Client {
+pub fn device(node: &Node, id: &str) -> Client {
     node.connect(id).expiry(600).open()
 }
 
 #[track_caller]
-fn resumed(node: &Node, id: &str) -> Client {
+pub fn resumed(node: &Node, id: &str) -> Client {
     let client = device(node, id);
     assert!(client.is_present, "the node has the session of {id}");
     client
@@ -72,7 +72,7 @@ fn resumed(node: &Node, id: &str) -> Client {
 
 /// Leaves a session with one subscription behind.
 #[track_caller]
-fn absent(node: &Node, id: &str, filter: &str, qos: u8) {
+pub fn absent(node: &Node, id: &str, filter: &str, qos: u8) {
     let mut client = device(node, id);
     client.subscribe(filter, qos);
     client.close();
@@ -81,7 +81,7 @@ fn absent(node: &Node, id: &str, filter: &str, qos: u8) {
 
 /// Subscribes with a clean session.
 #[track_caller]
-fn watcher(node: &Node, filter: &str) -> Client {
+pub fn watcher(node: &Node, filter: &str) -> Client {
     let mut client = node.client("watcher");
     client.subscribe(filter, 1);
     client
@@ -89,7 +89,7 @@ fn watcher(node: &Node, filter: &str) -> Client {
 
 /// Publishes numbers to `t`.
 #[track_caller]
-fn publish(node: &Node, numbers: RangeInclusive<u32>) {
+pub fn publish(node: &Node, numbers: RangeInclusive<u32>) {
     let mut publisher = node.client("publisher");
     for number in numbers {
         publisher.publish("t", &number.to_string(), 1);

@@ -21,10 +21,13 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
     if [message.qos, delivery.qos].contains(&QoS::AtLeastOnce) || delivery.is_retained {
         return;
     }
+    let count = &mut count[delivery.qos as usize];
     *count += 1;
     message.deliveries += 1;
     let is_match = |filter: &&&str| matches(filter, &delivery.topic);
-    let mut is_repeated = *count > device.session.subscriptions.keys().filter(is_match).count().max(1)
+    let filters = device.session.subscriptions.keys().filter(is_match);
+    let mut is_repeated = *count
+        > filters.filter(|it| device.filters[*it].min(message.qos) == delivery.qos).count().max(1)
         || audience.is_some_and(|it| it.is_shared() && message.receivers.contains(&it));
     if message.topic.starts_with("s/") && message.qos == QoS::AtMostOnce {
         let groups: BTreeSet<_> = run.devices.iter().flat_map(|it| it.filters.keys()).filter(is_match).collect();
@@ -49,8 +52,7 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
     let is_refused = is_repeated && (message.was_refused || message.has_ended_connection);
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let mut members = run.devices.iter().filter(|it| it.audience().is_some() && it.role == device.role);
-    // The session that has remained may have further subscriptions.
-    let has_second = (device.audience().is_none() && device.second_session.since(0))
+    let has_second = device.second_session.since(from)
         || members.any(|it| it.second_session.since(from))
         || run.devices[message.publisher].second_session.since(from);
     first_of([
@@ -65,7 +67,7 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
         (qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from), defects::QOS_0_TWICE),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
-    .or(run.history.forks.explain(0, now, troubles, excuses::MERGED_SESSION).filter(|_| {
+    .or(super::matching::explain_old_filters(run, n).filter(|_| {
         let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
         filters.into_iter().any(|filter| !device.session.subscriptions.contains_key(filter))
     }))

@@ -27,18 +27,10 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     let explanation = match device.role {
         _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
         _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at).or_else(|| {
-            let mut unanswered =
-                device.attempts.iter().map(|it| &run.history.connections[it]).filter(|it| it.sent_at > alive_at);
-            let is_race = unanswered.any(|it| it.host != connection.host && it.read_at.is_some());
             let has_restarted =
                 device.hosts_during(alive_at, now).any(|host| run.troubles.hosts[host].down.since(alive_at));
-            first_of([
-                (is_race && run.troubles.delay.is_recent(connection.sent_at), defects::RACING_CONNECTS),
-                (
-                    device.role == Role::Brief && has_restarted && run.troubles.clocks_differ.since(alive_at),
-                    defects::LOCAL_EXPIRY,
-                ),
-            ])
+            let has_jumped = run.troubles.clocks_differ.since(alive_at);
+            (device.role == Role::Brief && has_restarted && has_jumped).then_some(defects::LOCAL_EXPIRY)
         }),
         Role::Subscriber(_) => None,
         Role::Brief if run.is_divided() => {

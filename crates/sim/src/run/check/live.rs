@@ -3,30 +3,24 @@
 use mqtt::QoS;
 
 use super::acked;
-use crate::excuses::defects;
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::Audience;
 use crate::run::session::Debt;
-use crate::violation::{Check, Verdict, require, unexplained, violated};
+use crate::violation::{Check, Verdict, require, violated};
 
 /// Milliseconds without trouble in which a message has to arrive.
 pub const WAIT_MS: u64 = 5_000;
 /// Milliseconds around the death of a host in which a job may reach its node and not its worker.
 const DYING_MS: u64 = 100;
 
-pub fn nothing_is_overdue(run: &Run<'_>) -> Verdict {
-    unexplained(acked::debts(run).filter(|(n, number, debt)| is_overdue(run, *n, *number, *debt)).map(
-        |(n, number, debt)| {
-            let message = run.history.message(number);
-            let is_resuming = debt.qos == QoS::AtMostOnce
-                && run.is_replicated(n)
-                && run.connection_of(n).accepted_at > Some(message.sent_at - 100);
-            let explanation =
-                acked::explain_loss(run, n, number, debt).or(is_resuming.then_some(defects::QOS_0_AT_RESUME));
-            violated(Check::Live, explanation, format!("the connected c{n} still lacks m{number} to {}", message.topic))
-        },
-    ))
+pub fn watch(run: &mut Run<'_>) {
+    let overdue: Vec<_> = acked::debts(run).filter(|(n, number, debt)| is_overdue(run, *n, *number, *debt)).collect();
+    for (n, number, debt) in overdue {
+        let what = format!("the connected c{n} still lacks m{number} to {}", run.history.message(number).topic);
+        run.judge(violated(Check::Live, acked::explain_loss(run, n, number, debt), what));
+        run.devices[n].session.debts.remove(&number);
+    }
 }
 
 fn is_overdue(run: &Run<'_>, n: usize, number: u64, debt: Debt) -> bool {

@@ -2,7 +2,7 @@
 //! published, and the QoS is at most that of the message and of the subscription.
 
 use crate::client::Delivery;
-use crate::excuses;
+use crate::excuses::{self, Quote, defects};
 use crate::run::Run;
 use crate::run::session::{Subscription, matches};
 use crate::violation::{Check, Verdict, require, violated};
@@ -23,7 +23,21 @@ pub fn is_wanted(run: &Run<'_>, n: usize, number: u64, Delivery { topic, qos, ..
     if subscriptions.any(|it| !matches!(it, Subscription::Until(end) if *end < message.sent_at)) {
         return Ok(());
     }
+    violated(
+        Check::Matching,
+        explain_old_filters(run, n),
+        format!("c{n} got m{number} on {topic} after its subscription"),
+    )
+}
+
+/// The reason why a session may have subscriptions that its client has ended.
+pub fn explain_old_filters(run: &Run<'_>, n: usize) -> Option<Quote> {
+    let device = &run.devices[n];
+    let mut clean = device.attempts.iter().map(|it| &run.history.connections[it]).filter(|it| it.is_clean);
+    let is_missed =
+        clean.any(|it| it.accepted_at.is_some_and(|at| run.troubles.hosts[it.host].no_leader.during(it.sent_at, at)));
     let merged = run.history.forks.explain(0, run.world.now, &run.troubles, excuses::MERGED_SESSION);
-    let explanation = merged.or(device.second_session.since(0).then_some(excuses::SECOND_SESSION));
-    violated(Check::Matching, explanation, format!("c{n} got m{number} on {topic} after its subscription"))
+    merged
+        .or(device.second_session.since(0).then_some(excuses::SECOND_SESSION))
+        .or((is_missed && run.is_replicated(n)).then_some(defects::MISSED_CLEAN_START))
 }

@@ -291,8 +291,13 @@ impl Node {
     /// Joins the cluster of another node, and brings its replicated sessions.
     #[track_caller]
     pub fn join(&self, other: &Node) {
-        self.command(Command::Join(other.host(|host| host.name.clone())));
+        self.begin_join(other);
         self.is_ready();
+    }
+
+    /// Does not wait until the node is ready.
+    pub fn begin_join(&self, other: &Node) {
+        self.command(Command::Join(other.host(|host| host.name.clone())));
     }
 
     /// Leaves its cluster, and goes on as an empty single node.
