@@ -68,8 +68,8 @@ pub struct Host {
     pub skew: u64,
     /// The host itself is down, so dials time out. Otherwise dials to a stopped node are refused at once.
     pub has_no_power: bool,
-    /// The settings of its next process, if its nodes have a replica.
-    pub replication: Option<Replication>,
+    /// The settings of its next process.
+    pub replication: Replication,
     /// Shortest and longest time of a sync of the journal, in milliseconds.
     pub sync_ms: (u64, u64),
     /// The share of the replica frames to this host that are lost, as in a crowded lane. Checkpoints fail as often.
@@ -103,7 +103,7 @@ impl Host {
             paused_until: 0,
             skew,
             has_no_power: false,
-            replication: None,
+            replication: Replication::shipped(),
             sync_ms: (1, 2),
             frame_loss: 0.0,
             zones: Default::default(),
@@ -114,11 +114,11 @@ impl Host {
     }
 
     pub fn replicated(&self) -> Option<&Replicated> {
-        self.process.as_ref()?.replicated.as_deref()
+        Some(&self.process.as_ref()?.replicated)
     }
 
     pub fn replicated_mut(&mut self) -> Option<&mut Replicated> {
-        self.process.as_mut()?.replicated.as_deref_mut()
+        Some(&mut self.process.as_mut()?.replicated)
     }
 
     pub fn replicas(&self) -> Option<&Replicas> {
@@ -139,7 +139,7 @@ pub struct Process {
     /// The time of the next turn of the control thread.
     pub control_turn_at: u64,
     pub workers: Vec<Worker>,
-    pub replicated: Option<Box<Replicated>>,
+    pub replicated: Box<Replicated>,
     pub memory: Rc<MemoryGauge>,
     pub tasks: crate::world::Tasks,
     /// Time of the next scheduled wake-up.
@@ -156,7 +156,7 @@ impl Process {
             seed: rng.random(),
             tables: TABLES.to_vec(),
             maps: vec![RETAINED, ACCESS],
-            autoclean: replication.and_then(|replication| replication.autoclean),
+            autoclean: replication.autoclean,
             autoheal: true,
             discovers: false,
         };
@@ -174,10 +174,7 @@ impl Process {
                 destination,
                 node_key: node_key(name.as_str()),
                 seed: rng.random(),
-                settings: Settings {
-                    zones: host.zones.clone(),
-                    ..replication.map_or_else(Settings::default, Replication::of_shard)
-                },
+                settings: Settings { zones: host.zones.clone(), ..replication.of_shard() },
                 access: Box::new(AllowAll),
             });
             let mut io = ShardIo::new(destination);
@@ -185,19 +182,16 @@ impl Process {
             Worker { shard, io }
         });
         let mut workers: Vec<_> = workers.collect();
-        let replicated = replication.map(|settings| {
-            let replicated = Replicated::new(settings, &mut disk.journals, shards, rng);
-            for worker in workers.iter_mut().filter(|_| settings.buffer_bytes_max.is_some()) {
-                let buffer = replicated.sink_task.as_ref().map(|task| task.buffer.clone());
-                worker.io.rule = Some(Rule::new(buffer, rng.random()));
-                worker.shard.select_events(Rule::selection());
-            }
-            Box::new(replicated)
-        });
+        let replicated = Box::new(Replicated::new(*replication, &mut disk.journals, shards, rng));
+        for worker in workers.iter_mut().filter(|_| replication.buffer_bytes_max.is_some()) {
+            let buffer = replicated.sink_task.as_ref().map(|task| task.buffer.clone());
+            worker.io.rule = Some(Rule::new(buffer, rng.random()));
+            worker.shard.select_events(Rule::selection());
+        }
+
         let memory = Rc::new(MemoryGauge { started_at: now.at, ..MemoryGauge::default() });
         workers.iter_mut().for_each(|worker| worker.io.memory = memory.clone());
-        let life =
-            Rc::new(Life { shards, replicates: replication.is_some_and(Replication::is_quorum), ..Life::default() });
+        let life = Rc::new(Life { shards, replicates: replication.is_quorum(), ..Life::default() });
         (control.driver_mut().life, control.driver_mut().memory) = (life.clone(), memory.clone());
         Self {
             run: *run,
@@ -245,14 +239,14 @@ impl Process {
             let at = if worker.shard.has_unopened_sessions() { 0 } else { worker.shard.wake_at()?.0 };
             Some(at.max(self.busy_until(n)))
         });
-        let shards = shards.chain(self.replicated.as_ref().and_then(|replicated| replicated.wake_at()));
+        let shards = shards.chain(self.replicated.wake_at());
         let lanes = self.workers.iter().filter_map(|worker| worker.io.lanes.wake_at());
         shards.chain(lanes).chain(self.memory.wake_at()).chain([self.control_turn_at]).min()
     }
 
     /// Returns the time until which a shard takes no input. Shard 0 waits for the turns of the replica that it runs itself.
     pub fn busy_until(&self, shard: usize) -> u64 {
-        self.replicated.as_ref().filter(|_| shard == 0).map_or(0, |replicated| replicated.busy_until)
+        if shard == 0 { self.replicated.busy_until } else { 0 }
     }
 
     pub fn identity(&self) -> Identity {

@@ -27,7 +27,7 @@ impl Node {
         let mut world = World::empty(0, StdRng::seed_from_u64(0), 1, false);
         world.zone = Arc::new(Zone { session_durability: durability, ..Zone::default() });
         let mut host = Host::new("n@h", 0);
-        host.replication = Some(Replication { durability, ..Replication::shipped() });
+        host.replication = Replication { durability, ..Replication::shipped() };
         host.memory.limit = Some(100 * PERCENT);
         change(&mut host);
         world.hosts.push(host);

@@ -211,8 +211,8 @@ impl Run<'_> {
         for n in 0..self.plan.hosts {
             // The crowd takes all its messages now, within the time limit of a run. So applying is quick from now on.
             let Host { replication, process, .. } = &mut self.world.hosts[n];
-            let running = process.iter_mut().flat_map(|process| &mut process.replicated).map(|own| &mut own.settings);
-            running.chain(replication).for_each(|settings| settings.item_micros = 1);
+            let running = process.iter_mut().map(|process| &mut process.replicated.settings);
+            running.chain([replication]).for_each(|settings| settings.item_micros = 1);
             self.start(n);
         }
         let until = self.world.hosts.iter().map(|host| host.paused_until.max(host.disk.journals.busy_until)).max();

@@ -287,14 +287,14 @@ impl Plan {
         let zones = [None, Some(Audience::Limited)].map(|audience| self.zone(self.replication.durability, audience));
         let any_rack = [None, Some("a"), Some("a"), Some("b")][rng.random_range(0..4)];
         Host {
-            replication: Some(Replication {
+            replication: Replication {
                 rack: n.checked_rem(self.racks).map(|rack| RACKS[rack]).or(any_rack),
                 // Short logs make many checkpoints and snapshots.
                 log_bytes: [2_000, 20_000, 1 << 20][rng.random_range(0..3)],
                 move_rate: rng.random_ratio(1, 3).then_some(50_000),
                 lends_always: rng.random_ratio(1, 4),
                 ..self.replication
-            }),
+            },
             memory: Memory { limit: self.memory_max, ..Memory::default() },
             zones: zones.into_iter().filter(|_| !self.is_quorum()).map(|zone| (zone.name.clone(), zone)).collect(),
             sync_ms: (1, [2, 2, 10, 40][rng.random_range(0..4)]),

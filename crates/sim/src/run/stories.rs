@@ -10,7 +10,6 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::{Phase, Run, Timer};
-use crate::replicated::Replication;
 use crate::violation::{Check, require};
 use crate::world::AfterStop;
 
@@ -44,7 +43,7 @@ impl Run<'_> {
 
     /// Begins a run with one node that has its sessions in memory. They move into the log, and then the other nodes come.
     pub(super) fn switch_to_quorum(&mut self) {
-        self.configure(0, |settings| settings.durability = SessionDurability::Memory);
+        self.world.hosts[0].replication.durability = SessionDurability::Memory;
         self.start(0);
         self.add_devices();
         self.phase = Phase::Switching;
@@ -55,7 +54,7 @@ impl Run<'_> {
             self.expect(self.world.now < deadline, Check::Progress, "all sessions move into the log");
             self.run_for(20);
         }
-        self.configure(0, |settings| settings.durability = SessionDurability::Quorum);
+        self.world.hosts[0].replication.durability = SessionDurability::Quorum;
         self.kill(0);
         (0..self.plan.hosts).for_each(|n| self.start(n));
     }
@@ -196,11 +195,6 @@ impl Run<'_> {
         for host in &mut self.world.hosts[hosts] {
             (host.backlog_limit, host.disk_space.size) = (backlog_limit, disk_size);
         }
-    }
-
-    /// Changes the settings of the next process of a host.
-    fn configure(&mut self, n: usize, change: impl FnMut(&mut Replication)) {
-        self.world.hosts[n].replication.iter_mut().for_each(change);
     }
 
     /// Stops a node in order, and keeps it down.

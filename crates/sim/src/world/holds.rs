@@ -70,8 +70,7 @@ impl World {
             return;
         }
         let ids = Vec::from_iter(self.hosts.iter().map(|other| Some(other.process.as_ref()?.identity().id)));
-        let Host { process: Some(Process { replicated: Some(own), control, .. }), holds, .. } = &mut self.hosts[host]
-        else {
+        let Host { process: Some(Process { replicated: own, control, .. }), holds, .. } = &mut self.hosts[host] else {
             return;
         };
         holds.frames.retain(|from, held| {

@@ -131,7 +131,7 @@ impl World {
 
     /// Starts the import of the journals that were set aside, unless it runs.
     pub(super) fn start_importer(&mut self, host: usize) {
-        if let Host { process: Some(Process { replicated: Some(own), tasks, .. }), disk, .. } = &mut self.hosts[host]
+        if let Host { process: Some(Process { replicated: own, tasks, .. }), disk, .. } = &mut self.hosts[host]
             && !disk.journals.set_aside.is_empty()
             && !std::mem::replace(&mut own.is_importing, true)
         {

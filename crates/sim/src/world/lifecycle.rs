@@ -20,7 +20,6 @@ use rand::RngExt;
 
 use super::{Event, Handle, Report, World};
 use crate::process::Process;
-use crate::replicated::Replication;
 use crate::shard_io::ShardEffects;
 use crate::sink_task::SinkInput;
 
@@ -80,15 +79,12 @@ impl World {
         }
         self.disturb(format!("n{host} begins to leave"));
         node.life().is_leaving.set(true);
-        let has_replica = self.hosts[host].replicated().is_some();
         node.clone().spawn(async move {
             let command = async {
                 let id = node.call(|world, host| world.command(host, Command::Leave)).await;
                 node.wait_until(move |world, _| world.outcomes.contains_key(&id)).await;
             };
-            if !has_replica {
-                command.await;
-            } else if lifecycle::leave(&node, command).await.is_none() {
+            if lifecycle::leave(&node, command).await.is_none() {
                 node.log("the leave is refused");
             }
             node.life().is_leaving.set(false);
@@ -241,7 +237,7 @@ impl LifecycleDriver for Handle {
     }
 
     async fn will_replicate(&self) -> bool {
-        self.call(|world, host| world.hosts[host].replication.is_some_and(Replication::is_quorum)).await
+        self.call(|world, host| world.hosts[host].replication.is_quorum()).await
     }
 
     async fn catch_up_progress(&self) -> CatchUpProgress {

@@ -120,7 +120,7 @@ impl World {
 
     fn with_gauges(&mut self, host: usize) -> Option<(&mut Replicated, Gauges<'_>)> {
         let Host { process, disk, disk_space, backlog_limit, boot, .. } = &mut self.hosts[host];
-        let Process { replicated: Some(own), memory, .. } = process.as_mut()? else { return None };
+        let Process { replicated: own, memory, .. } = process.as_mut()?;
         let gauges = Gauges {
             journals: &disk.journals,
             space: *disk_space,

@@ -14,7 +14,7 @@ impl World {
         let Some((settings, (process, now))) = self.hosts[host].settings.clone().zip(self.process(host)) else {
             return;
         };
-        process.replicated.iter_mut().for_each(|own| own.driver.set_zones(&settings.zones));
+        process.replicated.driver.set_zones(&settings.zones);
         for shard in 0..process.workers.len() {
             process.shard_input(shard, now, |shard, now, fx| {
                 shard.set_settings(settings.clone());
@@ -34,8 +34,7 @@ impl World {
                 while shard.recheck_subscriptions(now, fx) {}
             });
         }
-        if let Some(own) = &mut process.replicated {
-            own.driver.set_read_rule_source(Arc::new(move |who| Access::read_rules(&rules, who)));
-        }
+        let own = &mut process.replicated;
+        own.driver.set_read_rule_source(Arc::new(move |who| Access::read_rules(&rules, who)));
     }
 }

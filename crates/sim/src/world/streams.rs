@@ -94,10 +94,8 @@ impl World {
         for (kind, frame) in frames.0 {
             if kind == FRAME_FORWARD {
                 process.shard_input(shard, now, |shard, _, fx| shard.receive_forwarded(lane.peer, &frame, fx));
-            } else if let (FRAME_REPLICA, Some((peer, _)), Some(replicated)) =
-                (kind, lane.from, &mut process.replicated)
-            {
-                replicated.frames.push((peer, frame.into()));
+            } else if let (FRAME_REPLICA, Some((peer, _))) = (kind, lane.from) {
+                process.replicated.frames.push((peer, frame.into()));
             }
         }
     }

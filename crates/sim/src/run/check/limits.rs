@@ -14,7 +14,7 @@ pub fn are_kept(world: &World) -> Verdict {
     for (n, host) in world.hosts.iter().enumerate() {
         let Some(process) = &host.process else { continue };
         // A merge adds the packet identifiers that the client has to release to its window.
-        let may_merge = host.replication.is_some_and(|settings| settings.alone_after.is_some());
+        let may_merge = host.replication.alone_after.is_some();
         for worker in &process.workers {
             for client in worker.shard.clients() {
                 let is_limited = client.mqueue_max > 0;

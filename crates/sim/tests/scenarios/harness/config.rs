@@ -106,7 +106,7 @@ impl Config {
     /// Makes these the settings of a host.
     pub(super) fn install(&self, host: &mut Host, number: usize) {
         let Config { voters, log_bytes, move_rate, slice, rack, .. } = *self;
-        host.replication = Some(Replication {
+        host.replication = Replication {
             durability: self.zone.session_durability,
             alone_after: self.alone_after_ms,
             autoclean: self.autoclean_ms.map(Duration::from_millis),
@@ -118,7 +118,7 @@ impl Config {
             slice,
             rack,
             ..Replication::shipped()
-        });
+        };
         host.zones = [String::new(), self.zone.name.clone()].map(|name| (name, Arc::new(self.zone.clone()))).into();
         host.settings =
             Some(Settings { replicates: self.is_quorum(), zones: host.zones.clone(), ..self.settings.clone() });
