@@ -111,6 +111,7 @@ pub mod defects {
             WAITING_CONNECT: "A CONNECT that has waited for a snapshot is refused with 0x88 if a node was down meanwhile",
             MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",
             VOID_DELAYED: "A delayed message that becomes due on a node that lags during a division waits until that node restarts.",
+            MERGED_WILL: "The will of a clean session can be lost if its node crashes while it runs alone, and merges right after its start.",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }
     }

@@ -1,7 +1,7 @@
 //! The troubles of a run and their times. They decide whether an excuse applies.
 
 use broker::Pressure;
-use broker::replica::{DivisionStage, SessionGroup};
+use broker::replica::{DivisionStage, SessionGroup, SessionGroups};
 use cluster::ClusterId;
 use consensus::{NodeKey, Role};
 
@@ -39,6 +39,8 @@ pub(super) struct HostTroubles {
     pub no_leader: Periods,
     pub slow_division: Periods,
     pub snapshots: Periods,
+    /// The history of the other node has replaced its own.
+    pub merges: Periods,
     dividing_since: Option<u64>,
     cluster: Option<ClusterId>,
 }
@@ -98,7 +100,9 @@ impl Troubles {
         (0..world.hosts.len()).for_each(|n| self.update_host(world, n));
         self.slow.note_if(self.is_impaired, now);
         if self.is_impaired {
-            (0..world.hosts.len()).for_each(|n| self.update_quorums(world, n));
+            let groups: SessionGroups =
+                world.hosts.iter().flat_map(|host| host.disk.journals.groups().iter()).collect();
+            groups.iter().for_each(|group| self.update_quorums(world, group));
         }
     }
 
@@ -144,35 +148,34 @@ impl Troubles {
         self.no_room.note_if(is_full, now);
     }
 
-    /// The faults decide whom a node reaches. Only the list of the voters is the node's own.
-    fn update_quorums(&mut self, world: &World, n: usize) {
-        let (host, now) = (&world.hosts[n], world.now);
+    /// The faults decide whom a node reaches. The nodes only tell which of them vote and lead.
+    fn update_quorums(&mut self, world: &World, group: SessionGroup) {
+        let (hosts, now) = (0..world.hosts.len(), world.now);
         let key_of = |host: &Host| Some(NodeKey::from_uuid(host.process.as_ref()?.identity().id.0));
         let keys: Vec<_> = world.hosts.iter().map(key_of).collect();
         let running = |key: &NodeKey| keys.iter().position(|other| *other == Some(*key));
-        for group in host.disk.journals.groups().iter() {
-            let metrics = host.replicas().and_then(|all| all.seat(group)?.metrics(world.log_clock(n)));
-            let (has_routes, report) = metrics.map(|it| (it.has_routes, it.group)).unwrap_or_default();
-            let voters = || report.voters.iter().filter_map(running);
-            let reached = voters().filter(|voter| !self.are_apart(world, n, *voter)).count();
-            let leader = report.leader.as_ref().and_then(running);
-            let is_cut_off = 2 * reached <= report.voters.len()
-                || report.role == Role::Waiting
-                || !has_routes
-                || voters()
-                    .any(|voter| self.are_apart(world, n, voter) && self.is_followed(world, voter, group, &keys));
-            let known = &mut self.hosts[n];
-            let is_electing = leader.is_none() && known.no_quorum[group.index()].since(now);
+        let metrics = |n: usize| world.hosts[n].replicas()?.seat(group)?.metrics(world.log_clock(n));
+        let all: Vec<_> = hosts.clone().map(|n| metrics(n).unwrap_or_default()).collect();
+        let voters = |n: usize| {
+            all[n]
+                .group
+                .voters
+                .iter()
+                .filter_map(running)
+                .filter(|it| matches!(all[*it].group.role, Role::Leader | Role::Voter))
+        };
+        for n in hosts.filter(|n| world.hosts[*n].disk.journals.groups().contains(group)) {
+            let has_majority =
+                |n| 2 * voters(n).filter(|it| !self.are_apart(world, n, *it)).count() > all[n].group.voters.len();
+            // The voters do not replace a leader for the sake of a node that it does not reach.
+            let is_unreached_leader =
+                |it: usize| self.are_apart(world, n, it) && all[it].group.role == Role::Leader && has_majority(it);
+            let lacks_copy = all[n].group.role == Role::Waiting || !all[n].has_routes;
+            let is_cut_off = lacks_copy || !has_majority(n) || voters(n).any(is_unreached_leader);
+            let (known, lacks_leader) = (&mut self.hosts[n], all[n].group.leader.as_ref().and_then(running).is_none());
+            let is_electing = lacks_leader && known.no_quorum[group.index()].since(now);
             known.no_quorum[group.index()].note_if(is_cut_off || is_electing, now);
-            known.no_leader.note_if(is_cut_off || leader.is_none(), now);
+            known.no_leader.note_if(is_cut_off || lacks_leader, now);
         }
-    }
-
-    /// True if a node leads a group, and reaches a majority. The voters then elect no leader for the nodes that it does not reach.
-    fn is_followed(&self, world: &World, n: usize, group: SessionGroup, keys: &[Option<NodeKey>]) -> bool {
-        let metrics = world.hosts[n].replicas().and_then(|all| all.seat(group)?.metrics(world.log_clock(n)));
-        let Some(report) = metrics.map(|it| it.group).filter(|it| it.role == Role::Leader) else { return false };
-        let voters = (0..keys.len()).filter(|other| keys[*other].is_some_and(|key| report.voters.contains(&key)));
-        2 * voters.filter(|voter| !self.are_apart(world, n, *voter)).count() > report.voters.len()
     }
 }

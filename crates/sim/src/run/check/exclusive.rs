@@ -34,6 +34,11 @@ pub fn has_one_client(run: &Run<'_>) -> Verdict {
     for (host, process) in run.world.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.process.as_ref()?)))
     {
         for (filter, client) in process.workers.iter().flat_map(|worker| worker.shard.exclusive_filters()) {
+            // A replicated session has released its filters while it was offline, and asks for them again when it resumes.
+            let is_claimed = || process.control.exclusive_claims().held_claims().any(|it| it == (filter, client));
+            if run.plan.is_quorum() && !is_claimed() {
+                continue;
+            }
             let (first, holder) = *holders.entry((process.identity().cluster, filter)).or_insert((host, client));
             if holder != client {
                 let excuse = run.troubles.split.is_recent(run.world.now).then_some(excuses::SPLIT_EXCLUSIVE);

@@ -9,7 +9,7 @@ use crate::excuses::{self, Quote, defects, first_of};
 use crate::rule::Rule;
 use crate::run::Run;
 use crate::run::device::{Device, Role};
-use crate::run::history::Audience;
+use crate::run::history::{Audience, Published};
 use crate::run::periods::AGREE_MS;
 use crate::run::session::matches;
 use crate::run::traffic::{PENDING_MAX, PUBLISHERS};
@@ -111,11 +111,13 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
 fn for_room(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let (role, now, troubles, limit) = (run.devices[n].role, run.world.now, &run.troubles, run.plan.queue_limit);
     let since = run.history.message(*messages.first()?).sent_at.max(run.connection_of(n).sent_at);
-    let fed = run.history.messages.iter().filter(|it| Audience::Limited.wants(&it.topic));
+    // A merge may have queued a message twice.
+    let copies = |it: &Published| if run.history.forks.any_since(it.sent_at) { 2 } else { 1 };
+    let fed: usize = run.history.messages.iter().filter(|it| Audience::Limited.wants(&it.topic)).map(copies).sum();
     let has_record = messages.iter().any(|number| Rule::selects(&run.history.message(*number).topic));
     first_of([
         (
-            role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed.count() > limit.len,
+            role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed > limit.len,
             excuses::FULL_QUEUE_REFUSES,
         ),
         (
