@@ -13,7 +13,7 @@ pub const STORED: u64 = 1 << 33;
 pub const OPERATIONS: u64 = 3 << 32;
 /// First seed of the runs of `quorum`.
 pub const QUORUM: u64 = 1 << 34;
-/// First seed of those runs of `quorum` whose faults are damaged records and kills.
+/// First seed of those runs of `quorum` whose only fault is the damage of stored messages.
 pub const QUORUM_DAMAGE: u64 = QUORUM + (1 << 19);
 /// First seed of those runs of `quorum` in which a client's messages arrive together, so that they make bursts.
 pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);

@@ -104,7 +104,7 @@ fn sessions_on_a_quorum_of_disks_lose_nothing() {
 /// Only some runs read a damaged message.
 #[test]
 fn a_damaged_message_is_repaired_from_another_node() {
-    assert!((QUORUM_DAMAGE..QUORUM_DAMAGE + 200).any(|seed| runs(seed, 1, CHAOS)[0].repairs > 0));
+    assert!((QUORUM_DAMAGE..QUORUM_DAMAGE + 12).any(|seed| runs(seed, 1, CHAOS)[0].repairs > 0));
 }
 
 #[test]

@@ -16,6 +16,9 @@ use crate::world::AfterStop;
 /// The times of a sync on a slow disk.
 const SLOW_SYNCS_MS: [u64; 4] = [SLOW_SYNC_MS, 600, 1_500, 1_500];
 
+/// The first so many bytes of a journal have messages of the absent clients.
+const COLLECTED_BYTES: u64 = 100_000;
+
 impl Run<'_> {
     pub(super) fn fault(&mut self) {
         if self.phase != Phase::Traffic {
@@ -32,11 +35,15 @@ impl Run<'_> {
             return;
         }
         // A run damages only one disk. Mostly it waits for a checkpoint, behind which only the messages of queues are left.
+        let least = if self.plan.damages_only_messages { COLLECTED_BYTES } else { 0 };
         let has_checkpoint = {
             let all = &self.world.hosts[n].disk.journals;
-            all.groups().iter().any(|group| all[group].collected > 0)
+            all.groups().iter().any(|group| all[group].collected > least)
         };
-        if fault == Fault::DamageRecord && !has_checkpoint && self.world.rng.random_ratio(3, 4) {
+        if fault == Fault::DamageRecord
+            && !has_checkpoint
+            && (self.plan.damages_only_messages || self.world.rng.random_ratio(3, 4))
+        {
             return;
         }
         self.world.log(|| format!("-- n{n} {fault:?} until {until}"));
@@ -165,11 +172,15 @@ impl Run<'_> {
                 let group =
                     if all.is_divided { used.choose(rng).unwrap_or(SessionGroup::FIRST) } else { SessionGroup::WHOLE };
                 let journal = &mut all[group];
+                self.has_rot = true;
+                if self.plan.damages_only_messages {
+                    journal.erase(0..journal.collected);
+                    return self.start(n);
+                }
                 let address = journal.records.keys().copied().choose(rng).unwrap_or(0);
                 journal.lose_record(address);
                 journal.erase(rng.random_range(0..=journal.collected)..journal.collected);
                 journal.is_torn |= journal.records.range(address..).next().is_none();
-                self.has_rot = true;
             }
             Fault::LoseJournal => disk.journals = Journals::default(),
             _ => (*disk, self.is_outside[n]) = (Disk::default(), true),

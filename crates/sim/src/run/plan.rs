@@ -140,6 +140,8 @@ pub(super) struct Plan {
     pub has_stories: bool,
     pub is_pair: bool,
     pub is_routine: bool,
+    /// A lost record or an absence would bring a snapshot, which replaces the damaged messages before anybody reads them.
+    pub damages_only_messages: bool,
     pub uses_exclusive: bool,
     pub has_evacuations: bool,
     pub has_dead_host: bool,
@@ -202,6 +204,7 @@ impl Plan {
         let is_pair = (QUORUM_PAIRS..QUORUM_CROWDS).contains(&seed) || few_hosts == Some(2);
         let has_crowd = (QUORUM_CROWDS..QUORUM_SMALL).contains(&seed);
         let has_stories = (QUORUM_STORIES..QUORUM_ROUTINE).contains(&seed);
+        let damages_only_messages = (QUORUM_DAMAGE..QUORUM_BURSTS).contains(&seed);
         let is_routine = (QUORUM_ROUTINE..QUORUM_PAIRS).contains(&seed);
         let is_full_size = seed % FULL_SIZE_EVERY == FULL_SIZE_EVERY - 1;
         let has_shipped_times = is_routine || rng.random_ratio(if is_pair { 1 } else { 3 }, 4);
@@ -224,7 +227,7 @@ impl Plan {
         let any = all[rng.random_range(0..all.len())];
         let (faults, is_focused) = match rng.random_range(0..12) {
             _ if is_routine => (Vec::new(), true),
-            _ if (QUORUM_DAMAGE..QUORUM_BURSTS).contains(&seed) => (vec![Fault::DamageRecord, Fault::Kill], false),
+            _ if damages_only_messages => (vec![Fault::DamageRecord], false),
             0 => (vec![Fault::Kill, Fault::PowerCut], true),
             1 => (vec![Fault::SlowDisk, Fault::SlowDisksEverywhere], true),
             2 => (vec![Fault::Isolate], true),
@@ -259,6 +262,7 @@ impl Plan {
             is_pair,
             is_routine,
             uses_exclusive: rng.random_ratio(1, 4),
+            damages_only_messages,
             has_evacuations: false,
             has_dead_host: false,
             is_full_size,
@@ -278,6 +282,8 @@ impl Plan {
     pub fn fault_time(&self, longest: u64) -> u64 {
         match self.layout {
             _ if self.is_routine => longest.min(1_000),
+            // A journal gives up its records only long after their messages were delivered.
+            _ if self.damages_only_messages => 4 * longest,
             Layout::Divided | Layout::Dividing if !self.is_full_size => longest.min(10_000),
             _ => longest,
         }
@@ -290,7 +296,11 @@ impl Plan {
             replication: Replication {
                 rack: n.checked_rem(self.racks).map(|rack| RACKS[rack]).or(any_rack),
                 // Short logs make many checkpoints and snapshots.
-                log_bytes: [2_000, 20_000, 1 << 20][rng.random_range(0..3)],
+                log_bytes: if self.damages_only_messages {
+                    20_000
+                } else {
+                    [2_000, 20_000, 1 << 20][rng.random_range(0..3)]
+                },
                 move_rate: rng.random_ratio(1, 3).then_some(50_000),
                 lends_always: rng.random_ratio(1, 4),
                 ..self.replication
