@@ -62,6 +62,7 @@ impl Run<'_> {
             Fault::Remove => {
                 let other = self.world.rng.random_range(0..count);
                 self.troubles.removal.note(now);
+                self.troubles.hosts[other].is_removed |= other != n;
                 self.world.command(n, Command::ForceLeave(self.world.hosts[other].name.clone()));
             }
             Fault::StuckDisk => {
@@ -110,7 +111,8 @@ impl Run<'_> {
 
     pub(super) fn set_clock(&mut self, host: usize, skew: u64) {
         self.skew_max = self.skew_max.max(skew).max(self.world.hosts[host].skew);
-        self.world.hosts[host].skew = skew;
+        let former = std::mem::replace(&mut self.world.hosts[host].skew, skew);
+        self.troubles.hosts[host].former_skews.push((former, self.world.now));
         self.troubles.clocks_differ.note(self.world.now);
     }
 

@@ -41,6 +41,10 @@ pub(super) struct HostTroubles {
     pub snapshots: Periods,
     /// The history of the other node has replaced its own.
     pub merges: Periods,
+    /// An operator has removed the node, which may not have heard of that yet.
+    pub is_removed: bool,
+    /// Each offset that the wall clock has had, with the time of its end.
+    pub former_skews: Vec<(u64, u64)>,
     dividing_since: Option<u64>,
     cluster: Option<ClusterId>,
 }
@@ -90,6 +94,15 @@ impl Troubles {
         self.hosts.iter().any(|host| host.lost.during(from, to))
     }
 
+    /// The largest difference between the offsets that the wall clocks of these hosts have had since that time.
+    pub fn clock_spread(&self, world: &World, hosts: impl Iterator<Item = usize> + Clone, since: u64) -> u64 {
+        let skews = hosts.flat_map(|n| {
+            let former = self.hosts[n].former_skews.iter().filter(|(_, until)| *until >= since);
+            former.map(|(skew, _)| *skew).chain([world.hosts[n].skew])
+        });
+        skews.clone().max().unwrap_or(0) - skews.min().unwrap_or(0)
+    }
+
     pub fn update(&mut self, world: &World) {
         let now = world.now;
         let is_delayed = !world.network.cuts.is_empty()
@@ -126,6 +139,7 @@ impl Troubles {
             && known.cluster.replace(cluster).is_some_and(|former| former != cluster)
         {
             known.note_wipe(now);
+            known.is_removed = false;
             self.is_impaired = true;
         }
         self.is_impaired |= is_departing || !world.admits_clients(n) || host.frame_loss > 0.0;

@@ -112,6 +112,19 @@ fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
 }
 
 #[test]
+fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
+    fails(defects::LOST_DISCONNECT.sentence, "no will comes", || {
+        let nodes = undivided(3);
+        let mut monitor = watcher(&nodes[0], "wills");
+        let client = nodes[1].connect("device").expiry(600).will("wills", "gone").open();
+        nodes.delay_frames(1, 0);
+        client.close();
+        nodes[1].kill();
+        assert!(all_texts(&mut monitor).is_empty(), "no will comes");
+    });
+}
+
+#[test]
 fn a_will_precedes_the_next_announcement_although_its_node_stalls() {
     fails(defects::LATE_WILL.sentence, "the will comes first", || {
         let nodes = undivided(3);

@@ -63,9 +63,13 @@ fn explain_drop(run: &Run<'_>, audience: Audience, number: u64) -> Option<Quote>
     let (history, limit, message) = (&run.history, run.plan.queue_limit, run.history.message(number));
     let queued = || history.messages.iter().filter(|other| audience.wants(&other.topic));
     let answered_at = |it: &Published| it.acknowledged_at.unwrap_or(u64::MAX);
-    let is_merged = history.forks.explain(message.sent_at, u64::MAX, &run.troubles, excuses::MERGE_REPEATS).is_some();
+    let is_merged = |older: &Published| {
+        let in_fork = history.forks.explain(older.sent_at, answered_at(older), &run.troubles, excuses::MERGE_REPEATS);
+        in_fork.is_some()
+            && [older.sent_at, answered_at(older)].iter().any(|at| history.forks.over_at(*at) >= message.sent_at)
+    };
     let may_be_behind =
-        |(other, it): &(u64, &Published)| *other > number || (*other < number && (is_merged || it.was_refused));
+        |(other, it): &(u64, &Published)| *other > number || (*other < number && (is_merged(it) || it.was_refused));
     let behind = (0..).zip(&history.messages).filter(may_be_behind).filter(|(_, it)| audience.wants(&it.topic));
     let is_full =
         audience == Audience::Limited && limit.overflow == OverflowPolicy::DropOldest && behind.count() >= limit.len;

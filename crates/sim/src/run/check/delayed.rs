@@ -16,7 +16,7 @@ pub fn is_due(run: &Run<'_>, number: u64) -> Verdict {
     if early == 0 {
         return Ok(());
     }
-    let has_jumped = run.troubles.clocks_differ.since(message.sent_at);
+    let has_jumped = early <= run.troubles.clock_spread(run.world, 0..run.plan.hosts, message.sent_at);
     violated(
         Check::Delayed,
         has_jumped.then_some(defects::EARLY_DELAYED),

@@ -6,6 +6,7 @@ use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::will_of;
+use crate::run::troubles::SKEW_MS;
 use crate::violation::{Check, Verdict, require, violated};
 
 /// Looks at the node of each device that has announced itself.
@@ -55,9 +56,15 @@ pub fn is_will_in_order(run: &Run<'_>, n: usize, old: u64) -> Verdict {
 fn explain(run: &Run<'_>, old: u64, new: u64) -> Option<Quote> {
     let (old, new) = (&run.history.connections[&old], &run.history.connections[&new]);
     let has_new_id = run.devices[old.device].role == Role::Presence { keeps_id: false };
+    // The leader dates the will of a lost node, and any node may lead.
+    let (left_at, own) = (old.left_at.unwrap_or(0), &run.troubles.hosts[old.host]);
+    let is_lost = own.lost.since(left_at) || own.is_apart(left_at, new.sent_at);
+    let compared =
+        (0..run.plan.hosts).filter(|n| is_lost || (old.host != new.host && [old.host, new.host].contains(n)));
+    let spread = run.troubles.clock_spread(run.world, compared, left_at);
     first_of([
         (has_new_id && old.ended_at >= Some(new.sent_at), excuses::UNNOTICED_END),
         (old.read_at >= new.read_at, excuses::LAST_CONNECTION),
-        (run.troubles.clocks_differ.during(old.left_at.unwrap_or(0), run.world.now), excuses::CLOCKS_DECIDE),
+        (spread > SKEW_MS && old.ended_at.unwrap_or(left_at) + spread >= new.sent_at, excuses::CLOCKS_DECIDE),
     ])
 }

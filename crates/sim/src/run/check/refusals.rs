@@ -6,6 +6,7 @@ use config::OverflowPolicy;
 use mqtt::Reason;
 
 use crate::excuses::{self, Quote, defects, first_of};
+use crate::process::Host;
 use crate::rule::Rule;
 use crate::run::Run;
 use crate::run::device::{Device, Role};
@@ -39,12 +40,12 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
         Refusal::Connection(Cause::Refused(Reason::ServerBusy)) if troubles.no_room.is_recent(now) => {
             Some(excuses::MEMORY_ADMISSION)
         }
-        Refusal::Connection(Cause::Refused(reason)) => {
-            for_quorum(run, n, &[]).or_else(|| for_rival(run, n)).or_else(|| {
+        Refusal::Connection(Cause::Refused(reason)) => for_quorum(run, n, &[])
+            .or_else(|| for_rival(run, n).filter(|_| reason == Reason::ServerUnavailable))
+            .or_else(|| {
                 let has_waited = reason == Reason::ServerUnavailable && own.snapshots.since(connection.sent_at);
                 has_waited.then_some(defects::WAITING_CONNECT)
-            })
-        }
+            }),
         Refusal::Connection(Cause::NoQuorum) => for_quorum(run, n, &pending).or_else(|| {
             let has_will = run.devices[n].client.will.is_some();
             // The node hears only with its next snapshot that the others have ended its connections.
@@ -55,7 +56,7 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
                 (own.is_apart(since, now) && own.no_quorum[group.index()].since(since), excuses::NO_QUORUM),
             ])
         }),
-        Refusal::Connection(Cause::Stopping) if troubles.removal.since(0) => Some(excuses::NEW_CLUSTER),
+        Refusal::Connection(Cause::Stopping) if own.is_removed => Some(excuses::NEW_CLUSTER),
         Refusal::Connection(_) => None,
     };
     let is_stop = matches!(refusal, Refusal::Connection(_)) && own.departing.since(now);
@@ -115,15 +116,17 @@ fn for_room(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let copies = |it: &Published| if run.history.forks.any_since(it.sent_at) { 2 } else { 1 };
     let fed: usize = run.history.messages.iter().filter(|it| Audience::Limited.wants(&it.topic)).map(copies).sum();
     let has_record = messages.iter().any(|number| Rule::selects(&run.history.message(*number).topic));
+    let is_unread = run.history.limited_returns_at.is_none_or(|at| since <= at + AGREE_MS);
+    // The broadcasts in flight take less than half of the memory.
+    let is_half_full = |host: &Host| {
+        host.memory.limit.zip(host.process.as_ref()).is_some_and(|(limit, it)| 2 * it.memory.used.get() >= limit)
+    };
     first_of([
         (
-            role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed > limit.len,
+            is_unread && role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed > limit.len,
             excuses::FULL_QUEUE_REFUSES,
         ),
-        (
-            role == Role::Broadcaster && run.world.hosts.iter().any(|host| host.memory.limit.is_some()),
-            excuses::BROADCAST,
-        ),
+        (role == Role::Broadcaster && run.world.hosts.iter().any(is_half_full), excuses::BROADCAST),
         (has_record && troubles.full_buffer.since(since), excuses::FULL_BUFFER),
         (troubles.shortage.affects(since, now) && is_for_large_queue(run, messages), excuses::LARGE_BACKLOG),
         (troubles.no_room.affects(since, now), excuses::NO_ROOM),

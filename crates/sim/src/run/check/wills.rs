@@ -61,7 +61,7 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     let explanation = first_of([
         (own.is_apart(ended_at, until), excuses::FALSE_WILL),
         (connection.is_clean && is_uncopied(run, connection, ended_at), excuses::UNCOPIED_WILL),
-        (own.lost.during(ended_at, until), excuses::IN_TRANSIT),
+        (run.plan.is_quorum() && own.lost.during(ended_at, until), defects::LOST_DISCONNECT),
     ]);
     violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
 }
@@ -99,12 +99,18 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
     })
 }
 
-/// The will may have waited on any node, and for its subscriber on any other.
+/// A will needs its own node and those of its subscriber. One that waits may move to any node.
 fn explain_loss_in_memory(run: &Run<'_>, connection: &Connection) -> Option<Quote> {
     let n = run.position_of(Role::Subscriber(if connection.will_delay > 0 { Audience::Late } else { Audience::Wills }));
     let (from, troubles) = (connection.sent_at, &run.troubles);
     let to = connection.left_at? + connection.will_delay + ORPHAN_MS;
-    let is_down = troubles.hosts.iter().any(|own| own.down.affects(from, to)) && !run.plan.is_routine;
+    let may_move = connection.will_delay > 0
+        || matches!(connection.cause, Some(ConnectionEndCause::Stopping | ConnectionEndCause::Evacuated));
+    let is_needed = |host: &usize| {
+        may_move || *host == connection.host || run.devices[n].hosts_during(from, to).any(|it| it == *host)
+    };
+    let is_down = (0..run.plan.hosts).filter(is_needed).any(|host| troubles.hosts[host].down.affects(from, to))
+        && !run.plan.is_routine;
     let on_its_way =
         first_of([(is_down, excuses::IN_TRANSIT), (troubles.split.affects(from, to), excuses::SILENT_NODE)]);
     on_its_way.or(expiry::explain_end_in_memory(run, n, 0))
