@@ -14,7 +14,7 @@ pub struct SessionGroup(u8);
 impl SessionGroup {
     /// The only group of a cluster that is not divided.
     pub const WHOLE: SessionGroup = SessionGroup(0);
-    /// The part that takes what belongs to no client id when a cluster is divided.
+    /// The subgroup for data that belongs to no client id.
     pub const FIRST: SessionGroup = SessionGroup(1);
     /// The number of groups in a divided cluster.
     pub const PARTS: usize = 12;

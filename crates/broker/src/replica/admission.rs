@@ -16,7 +16,7 @@ use crate::routing::routes::{Member, Table};
 /// [`WILDCARDS_FEW`] wildcards. Few filters with few wildcards can match one topic: about the square of the topic's levels.
 const WEIGHT_MIN: u64 = 16;
 const WILDCARDS_FEW: usize = 2;
-/// Replaces [`WEIGHT_MIN`] in a divided cluster, where each group has a part of a filter's subscriptions.
+/// Replaces [`WEIGHT_MIN`] in a divided cluster, where the subscriptions of a filter are spread over twelve subgroups.
 const WEIGHT_MIN_OF_PART: u64 = 4;
 /// Limits for the queue insertions that a shard's uncommitted messages will cause, in work slices of the replica. Publishers
 /// are slowed at `SLICES_MANY`, and refused at `SLICES_MAX`.
@@ -114,7 +114,8 @@ pub(crate) enum ShortageRefusal {
     None,
     /// Only messages that would add to a large backlog that is not being consumed.
     Backlogs(Arc<StalledBacklogs>),
-    /// All new messages, as other session groups have used up a node's memory. Relayed ones pass: that frees their queues.
+    /// All new messages, because other session groups have used up a node's memory. Relayed messages are still accepted, as that
+    /// empties their relay queues.
     AllNew,
     All,
 }

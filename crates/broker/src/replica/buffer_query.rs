@@ -150,7 +150,7 @@ pub(crate) struct BufferSizes(Vec<BufferSize>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BufferSize {
-    /// The hash of the session's id. It keeps the list short, which guests get with each change.
+    /// The hash of the id of the buffer's session. A hash keeps the list short, as guests get the list after each change.
     pub id_hash: u64,
     pub count: u64,
     pub bytes: u64,
@@ -173,7 +173,7 @@ impl BufferSizes {
         self.0.iter().filter(|size| size.has_inherited).map(|size| size.id_hash).collect()
     }
 
-    /// The status of a buffer, as far as it does not concern the lease.
+    /// The status of a buffer, without the fields about its lease.
     pub(super) fn status_of(&self, buffer: &Buffer) -> BufferStatus {
         let Some(records) = self.find(&buffer.id) else {
             return BufferStatus { is_absent: true, ..BufferStatus::default() };

@@ -30,7 +30,7 @@ use crate::timing::replica::{NEWS_MS, POLL_MS};
 const READ_BYTES: u64 = 2 << 20;
 const RECORD_BYTES: u64 = 256;
 const LETTERS_MAX: usize = 1_000;
-/// Maximum number of records that a survey lists: of the whole, and of one of twelve groups.
+/// Maximum number of records that [`BufferOperation::Survey`] lists in the undivided group, and in one subgroup.
 const SURVEY_MAX: usize = 20_000;
 const SURVEY_OF_PART_MAX: usize = 4_000;
 /// Minimum number of bytes by which dead letters may exceed their limit before the buffer refuses all records.
@@ -48,15 +48,15 @@ pub(super) struct BufferConsumers {
     answers: Vec<(u64, BufferAnswer)>,
     /// True if a read or a lease claim has begun after the Raft group's last turn, so that the group has to run again.
     pub needs_turn: bool,
-    /// The sizes in this part of a divided cluster; `None` while the node has no state of the part.
+    /// The sizes of the buffers in this subgroup; `None` until the node knows them.
     pub sizes: Option<BufferSizes>,
     /// The index of the entry after which `sizes` was computed.
     measured_at: Option<u64>,
     /// True if sizes or limits have changed since the last [`share_buffer_sizes`].
     has_news: bool,
-    /// Kept by the first part: the ids of the buffers that are full by their sums over all parts.
+    /// The ids of the buffers that are full if all subgroups are added up. Only the first subgroup sets this field.
     full_in_sum: BTreeSet<Arc<str>>,
-    /// The hashes of the buffers that have records from before the division in the first part; `None` if that is unknown.
+    /// The id hashes of the buffers for which the first subgroup still has records from before the division; `None` if unknown.
     inherited_in_first: Option<Vec<u64>>,
     /// The queries that this guest has sent to its server, by their numbers in the frames.
     forwarded: BTreeMap<u64, ForwardedQuery>,
@@ -64,7 +64,7 @@ pub(super) struct BufferConsumers {
     read_for_guests: Vec<(Asker, BufferReadResult)>,
 }
 
-/// The receiver of a read: a query of this node with its number, or a guest.
+/// The sender of a read request: a query of this node, by its number, or a guest.
 #[derive(Clone, Copy)]
 enum Asker {
     Own(u64),
@@ -365,7 +365,7 @@ impl Replica {
             (reading.cursor, reading.is_sequel) = (Some(BufferCursor { tenure, position }), cursor.is_some());
         }
         let has_ended = consumer.poll.cursor.is_some() && !reading.is_sequel;
-        // A guest sends nothing, so the changing number of its records is no news to its consumer.
+        // A guest sends no records to the sink, so a change of their number need not wake its consumer.
         let shown = |it: BufferStatus| {
             if self.is_guest() { BufferStatus { records: it.records.min(1), bytes: 0, ..it } } else { it }
         };
@@ -401,8 +401,9 @@ impl BufferConsumer {
     }
 }
 
-/// Compares the sums over the twelve parts with the limits, and tells each part when the first has sent the records from
-/// before the division. A twelfth of the limit for each part would refuse one busy key too early.
+/// Adds up the size of each buffer over all subgroups, and compares the sum with the limit. A twelfth of the limit for each
+/// subgroup would refuse one busy key too early. Also tells the subgroups which buffers still have records from before the
+/// division.
 pub(super) fn share_buffer_sizes(seats: &mut [Box<Replica>]) {
     debug_assert!(seats.len() == SessionGroup::PARTS, "a limit applies to the sum over all parts");
     let news = seats.iter_mut().map(|seat| std::mem::take(&mut seat.consumers.has_news));

@@ -43,7 +43,7 @@ pub enum DelayedCopyQuery {
 pub enum DelayedCopyAnswer {
     /// There is no Raft log, or it cannot serve the query now.
     Unavailable,
-    /// The query is for the whole of a divided cluster, or for a part of a cluster that is not divided.
+    /// The cluster has no such session group: it was divided, or this node has moved to another cluster.
     NoSuchGroup,
     Applied,
     Chores(DelayedSyncTasks),
@@ -72,7 +72,7 @@ pub(super) struct BackupCopyState {
     /// A proposal with [`ProposalOrigin::Upkeep`] is unconfirmed.
     is_proposing: bool,
     removals: usize,
-    /// True if the next list of chores has to ask for all messages.
+    /// True if the next [`DelayedSyncTasks`] must make the node check all its delayed messages.
     wants_all: bool,
     loads: Vec<PendingCopyLoad>,
     answers: Vec<(u64, DelayedCopyAnswer)>,
@@ -258,7 +258,7 @@ impl Replica {
         self.copying.loads.push(PendingCopyLoad { ticket: self.group.load_blobs(None, blobs), query, keys, rest });
     }
 
-    /// The chores of a node, with at most `most` keys of each kind.
+    /// The work that brings a node's delayed messages in sync with their copies. Lists at most `most` keys of each kind.
     fn chores_of(&self, own: NodeKey, most: usize, now: Now) -> DelayedSyncTasks {
         let wait = if self.group.leader(now) == Some(own) { INHERIT_MS } else { INHERIT_ANYWHERE_MS };
         let (all, is_late) = (&self.sessions().delayed, |key: &Key| now.unix.saturating_sub(due_time(*key).0) >= wait);

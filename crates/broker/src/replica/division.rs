@@ -1,5 +1,5 @@
-//! The division of the whole into twelve session groups (ADR 0087): its steps in the Raft log, and its replicated state.
-//! `replicas/dividing.rs` has the part of each node.
+//! The division of the undivided group into twelve subgroups (ADR 0087): its requests in the Raft log, and its replicated state.
+//! `replicas/dividing.rs` has the steps that each node takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::common::session_group::SessionGroup;
 /// A request in the Raft log of the whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DivideStep {
-    /// Makes all shards sort their next requests into the parts. It cannot be undone.
+    /// Makes all shards address their next requests to the subgroups. It cannot be undone.
     Begin,
     /// The shards of the proposing node have no further requests for the whole.
     Closed,
@@ -26,7 +26,8 @@ pub(crate) enum DivisionAck {
     None,
     /// The shard has sent its last requests to the whole.
     Dividing,
-    /// The shard has withdrawn the requests to the parts that would pass a void request to the whole.
+    /// The shard knows that the undivided group has ended. If a connection has lost a request with that group, the shard has also
+    /// withdrawn the connection's later requests, so that they do not overtake the lost one.
     Divided,
 }
 
@@ -38,7 +39,7 @@ pub(super) enum DivisionProgress {
     /// The set has the nodes whose [`DivideStep::Closed`] is applied.
     Closing(BTreeSet<NodeKey>),
     Ended,
-    /// The state is that of a part. The attachments up to this number were made in the whole.
+    /// This state belongs to the subgroup `group`. The attachments up to `last_attachment` were made before the division.
     Part {
         group: SessionGroup,
         last_attachment: u64,
@@ -48,8 +49,8 @@ pub(super) enum DivisionProgress {
 #[derive(Default)]
 pub(super) struct DivisionState {
     pub progress: DivisionProgress,
-    /// The slots of the sessions that were attached in the whole, by attachment number. Their tokens name the slot in the
-    /// whole. An entry may outlive its attachment, because a token is also compared with the session.
+    /// The new slots of the sessions that were attached before the division, by attachment number. Their connections still name
+    /// the old slots. An outdated entry does no harm, because a token is also compared with its session.
     inherited_slots: BTreeMap<u64, u32>,
 }
 
@@ -58,13 +59,13 @@ impl DivisionState {
         self.progress == DivisionProgress::Ended
     }
 
-    /// The number of the last attachment that the whole has made; 0 unless the state is that of a part.
+    /// The number of the last attachment before the division; 0 in the undivided group.
     #[inline]
     pub fn last_inherited_attachment(&self) -> u64 {
         if let DivisionProgress::Part { last_attachment, .. } = self.progress { last_attachment } else { 0 }
     }
 
-    /// The slot in this part of an attachment that the whole has made.
+    /// The new slot of a session that got this attachment before the division. `None` for any later attachment.
     #[inline]
     pub fn slot_of(&self, attachment: u64) -> Option<u32> {
         if attachment > self.last_inherited_attachment() {

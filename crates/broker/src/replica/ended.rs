@@ -1,5 +1,5 @@
-//! The latest subscriptions that have ended in a part. A message that was acknowledged before such an end may still be in the
-//! relay queue of another group, and then belongs to the session nevertheless (ADR 0090).
+//! The subscriptions that have recently ended in a subgroup. A message may still be in the relay queue of another subgroup when a
+//! subscription ends. The session has to get that message if it was acknowledged before the end (ADR 0090).
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,7 @@ const ENTRY_BYTES: usize = 64;
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct EndedSubscription {
     pub id: Box<str>,
-    /// The creation time of the session. It tells the session from a later one with the same client id.
+    /// The creation time of the session, which distinguishes it from a later session with the same client id.
     pub created_at: u64,
     pub subscription: Subscription,
     /// The index of the Raft log entry that has ended the subscription, and its time in milliseconds since 1970.
@@ -29,7 +29,7 @@ impl EndedSubscription {
     }
 }
 
-/// The entries are in the order of their ends. A shared group has one only while it has no member in this part.
+/// Ended subscriptions, the oldest first. A shared subscription is listed only if it was the last member in this subgroup.
 #[derive(Default)]
 pub(super) struct EndedSubscriptions {
     all: VecDeque<EndedSubscription>,

@@ -47,7 +47,7 @@ enum ImageRecord<'a> {
     Pace(DeliveryRate),
     Will(WillRecord),
     Delayed(DelayedRecord),
-    /// It follows the counters. The image of an undivided whole lacks it, because release 0.3 refuses unknown records.
+    /// This record follows the counters. It is omitted until a division begins, because release 0.3 refuses unknown records.
     Division(DivisionProgress),
     /// Only a part has these records.
     Ended(EndedSubscription),

@@ -122,7 +122,7 @@ impl Sessions {
         remainder
     }
 
-    /// The messages of a relay queue go to its target, and a buffer stays in its part.
+    /// The subgroup that imports a session. A relay queue goes to its target, and a buffer stays in its subgroup.
     fn part_for_import(&self, session: &Session) -> SessionGroup {
         match relay::target_of(&session.id) {
             Some(target) => target,
@@ -131,8 +131,8 @@ impl Sessions {
         }
     }
 
-    /// Proposals with the sessions that clients have used since the fork, without their messages. They take effect with
-    /// the rules of format 1 too.
+    /// Proposals with the sessions that clients have used since the fork, without their messages. They work with every state
+    /// machine version.
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
         let is_wanted =
@@ -145,7 +145,7 @@ impl Sessions {
 }
 
 impl DivergedState {
-    /// The queues about which [`super::Replicas::surviving_queues`] has to know.
+    /// The names of the queues that this import may add to, for [`super::Replicas::surviving_queues`].
     pub fn scope(&self) -> ImportScope {
         let sessions =
             self.sessions.iter().map(|it| (it.source.part, QueueName::Session(Box::from(&*it.source.client))));
@@ -236,7 +236,7 @@ fn missing_in_other_queue(mut own: Backlog, other: Option<KnownQueue>, fork: For
 /// Encodes the request that imports a session into another Raft history. `at` is the last applied entry. If this history
 /// continued after that entry, the imported session expires later than necessary.
 fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: EntryInfo) {
-    // The facts of a buffer are its lease, which holds only in its own Raft history.
+    // A buffer stores its lease in `facts`. The lease is not imported, as it is valid only in its own Raft history.
     let facts = Raw(if session.is_buffer() { &[] } else { &session.facts });
     let terms = SessionParameters { id: &session.id, rules: session.rules, facts };
     // Import the will only if its connection began after the fork. The other Raft history already has any older will.

@@ -1,4 +1,4 @@
-//! One node's seat in one session group, as a replica or as a guest. It connects the node's shards with the Raft group.
+//! A *participant* is one node in one session group, with a replica or as a guest. It connects the node's shards with Raft.
 
 mod basics;
 mod lag;
@@ -89,7 +89,7 @@ pub struct ReplicaMetrics {
     pub survey: TopQueues,
     /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
     pub crowded: (usize, Vec<QueueMetrics>),
-    /// True while the Raft log has the rules of release 0.2: until each member has been heard with a later release.
+    /// True while the Raft log uses the state machine version of release 0.2, as some member has not reported a later one.
     pub has_old_rules: bool,
     /// Messages that full queues have dropped while this node was the leader.
     pub dropped: u64,
@@ -134,8 +134,8 @@ pub struct Replica {
     /// The index of a Raft log entry with a subscription that another node has applied and this node has not, and the time
     /// since when.
     behind: Option<(u64, u64)>,
-    /// The index of the last entry with a subscription that the start has found in the log and could not apply. It may have
-    /// its SUBACK: a power cut loses the commit index.
+    /// The index of the last entry with a subscription that was in the journal at the start, but not known to be committed. The
+    /// client may have got its SUBACK nevertheless, because a power cut can lose the commit index.
     doubtful_subscription: u64,
     /// The time since which this node cannot follow the leader, and the time at which it must disconnect its clients.
     left_out: Option<(u64, u64)>,
@@ -358,7 +358,7 @@ impl Replica {
         self.group.turn(now);
         self.has_new_fetches = false;
         if !was_founding && self.group.is_bootstrapping() {
-            // A shard that has not heard the first mode would keep its sessions in memory.
+            // Never hold back `Notice::Mode`: without it a shard would keep its sessions in memory.
             let withhold = |all: &mut Vec<Notice>| all.extract_if(.., |it| !matches!(it, Notice::Mode(_))).collect();
             self.withheld = self.group.machine_mut().notices.iter_mut().map(withhold).collect();
         }
@@ -436,7 +436,8 @@ impl Replica {
     /// Handles the proposals that have been applied. Returns the number of applied imports, for [`ReplicaOutput::imported`].
     fn handle_applied_proposals(&mut self, now: Now) -> usize {
         let (confirmed, mut imported) = (self.group.take_confirmed(), 0);
-        // The missed entries may have taken a session from its connection, whose later requests have then had no effect.
+        // This node has missed the last entries of the undivided group. These may have detached a session, so that the confirmed
+        // requests of its connection had no effect. Close the connections first.
         if !confirmed.is_empty() && self.group.ending() == Ending::Missed {
             self.notify_all_shards(|| Notice::Reset);
         }

@@ -1,5 +1,5 @@
-//! Lists of offline replicated sessions, for operators. No shard has these sessions. One node lists each: that of its
-//! last connection if possible, and in a divided cluster always a voter of its group.
+//! Lists of offline replicated sessions, for operators. No shard has these sessions. Exactly one node lists each session, if
+//! possible the node of its last connection. In a divided cluster that node must be a voter of the session's subgroup.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ impl Replicas {
         all
     }
 
-    /// Adds the sessions that this node lists. The routes of twelve groups overlap, so the driver has to count these.
+    /// Adds the sessions that this node lists. It omits the routes of subgroups: they overlap, so the driver counts them.
     pub fn add_gauges(&self, gauges: &mut Gauges) {
         self.all_seats().for_each(|seat| seat.add_gauges(gauges));
     }
@@ -141,7 +141,7 @@ impl Replicas {
         self.all_seats().map(Replica::routes).collect::<Vec<_>>().into_iter().flatten()
     }
 
-    /// The keys of the shared groups with members of which this node has a replica. A key may come several times.
+    /// The keys of the shared groups that have members in the replicas of this node. A key may occur several times.
     pub fn shared_groups(&self) -> Vec<Arc<str>> {
         self.all_seats().flat_map(|seat| seat.sessions().filters.groups.keys().cloned()).collect()
     }
@@ -186,8 +186,8 @@ impl Replicas {
     }
 }
 
-/// True if the node `own` lists the offline sessions that were last connected to `node`. `others` are the other nodes that could.
-/// The one with the lowest key also lists the sessions of all nodes that cannot.
+/// True if the node `own` lists the offline sessions that were last connected to `node`. `others` are the other nodes that list
+/// sessions. If `node` is not among them, the node with the lowest key stands in for it.
 fn is_listed_by(own: NodeKey, node: NodeKey, mut others: impl Iterator<Item = NodeKey>) -> bool {
     node == own || others.all(|other| other != node && other > own)
 }

@@ -62,7 +62,7 @@ pub(crate) enum Notice {
     /// Bloom filters of the client ids with a session and with a will copy. `None` means that any client id may have a
     /// session.
     Ids(Option<[IdFilter; 2]>),
-    /// True while a guest that has waited in vain for a server has no routes of its group.
+    /// True while a guest has no routes of its group, because no upstream has answered during its start.
     LacksRoutes(bool),
     Scarcity(ShortageRefusal),
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
@@ -128,15 +128,15 @@ pub(crate) enum Notice {
     RenewWills,
     /// The Raft log has published the will of the connection with this client id and stamp.
     WillPublished(Arc<str>, u64),
-    /// Work for the shard that passes on the relay queues of a group that this node leads.
+    /// A task for the leader's shard that forwards the relay queues.
     Relay(Box<RelayNotice>),
-    /// The relay queues have passed on all that they had when the request with this number was applied.
+    /// The answer to the `RelayRequest::Await` with this number: the targets have applied all items that were queued before it.
     RelaysDrained(u64),
     /// The division has begun. The shard sends all further requests to the session groups.
     Dividing,
-    /// The whole has ended. Its unconfirmed requests are void.
+    /// The undivided group has ended, and will confirm no further request.
     Divided,
-    /// The node has left its cluster, and has only the whole again.
+    /// The node has left its divided cluster, and begins again with an empty undivided group.
     Undivided,
 }
 

@@ -65,7 +65,7 @@ pub(super) struct Queue {
     contents: Option<Box<QueueContents>>,
     /// The position of the next message.
     pub next: u64,
-    /// Messages before this position were handed to a connection. They may have been sent, so only it may drop them.
+    /// Messages before this position were handed to a connection. Only that connection may drop them, as it may have sent them.
     pub handed: u64,
 }
 

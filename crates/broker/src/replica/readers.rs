@@ -24,7 +24,7 @@ pub(super) struct ReadRuleUpdater {
     zones: BTreeMap<String, Arc<Zone>>,
     /// True if a pass has ended that began after the last change of the ACL or of these zones.
     is_current: bool,
-    /// The last [`Extension::SuspendReaders`] of this node, while any of its requests is not applied.
+    /// The value of the last [`Extension::SuspendReaders`] that this node has proposed; `None` once its proposals are applied.
     pub suspends: Option<bool>,
 }
 
@@ -44,8 +44,8 @@ impl ReadRuleUpdater {
         has_effect
     }
 
-    /// Appends a request that suspends or resumes all stored rules, if one is due. A pass may take seconds, and old rules must
-    /// not keep the messages of a new right out of the queues meanwhile. `is_idle` is true if no pass runs or is due.
+    /// Appends a request that suspends or resumes all stored read rules, if one is due. They are suspended while a pass updates
+    /// them, because old rules could deny messages that the new ACL allows. `is_idle` is true if no pass runs or is due.
     pub fn encode_suspension(&mut self, sessions: &Sessions, is_idle: bool, out: &mut Vec<u8>) {
         self.is_current |= is_idle && self.source.is_some();
         let is_suspended = self.suspends.unwrap_or(sessions.counters.are_readers_suspended);

@@ -35,8 +35,8 @@ impl Buffer {
         Buffer { id: id.into(), dead_id: dead_id.into(), dropped: AtomicU64::new(0) }
     }
 
-    /// The session group that stores the records with this order key. This function is part of the stored format. It
-    /// completes the hash of a client id as `SessionGroup::part_for` does, so the default key has the group of its client.
+    /// The session group that stores the records with this order key. This function is part of the stored format. It ends like
+    /// the hash of `SessionGroup::part_for`, so records with the default key are in the same group as their client.
     #[inline]
     pub fn group_for(key: u64, is_divided: bool) -> SessionGroup {
         if !is_divided {

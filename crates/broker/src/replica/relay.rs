@@ -17,7 +17,7 @@ use crate::routing::groups::MemberSelector;
 /// A number for each session group, by [`SessionGroup::index`].
 pub(crate) type ByGroup = [u64; SessionGroup::PARTS + 1];
 
-/// A flag in a `seen`. The node did not follow that group, so the index does not tell which entries are older than a message.
+/// A flag in an index of [`RelayRequest::Seen`]. The node was not following that group, so the index may be far too low.
 pub(super) const OUT_OF_TOUCH: u64 = 1 << 62;
 
 macro_rules! for_each_group {
@@ -31,7 +31,8 @@ macro_rules! for_each_group {
 
 /// The ids of the pseudo-sessions that store the relay queues. Like those of buffers, they begin with U+0000.
 const IDS: [&str; SessionGroup::PARTS + 1] = for_each_group!("\0relay to group ");
-/// Pseudo-filters that a group refuses while a relay queue is long, and while it is full. No filter of a client matches them.
+/// Pseudo-filters by which a group tells the shards that a relay queue is long or full. They travel as refused filters, and match
+/// no topic of a client.
 const LONG_FILTERS: [&str; SessionGroup::PARTS + 1] = for_each_group!("$\0long relay ");
 const FULL_FILTERS: [&str; SessionGroup::PARTS + 1] = for_each_group!("$\0full relay ");
 
@@ -44,7 +45,7 @@ pub(crate) fn target_of(id: &str) -> Option<SessionGroup> {
     id.starts_with('\0').then(|| SessionGroups::PARTS.iter().find(|target| queue_id(*target) == id))?
 }
 
-/// The sizes of a relay queue at which something changes.
+/// The sizes at which a relay queue slows down or refuses its publishers.
 #[derive(Clone, Copy)]
 pub(crate) enum RelayLimit {
     /// Publishers for the queue wait.
@@ -74,7 +75,7 @@ pub(crate) const NO_PACKET_ID: u16 = 0;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RelayRequest<'a> {
-    /// The `seen` of the proposing node in each group, for the messages that follow in this proposal.
+    /// The last index that the proposing node has seen in each group. It applies to the messages that follow in this proposal.
     Seen(ByGroup),
     /// A QoS 2 message of a replicated session, for the plain subscribers in `groups` and for members of shared groups.
     Publish {
@@ -100,7 +101,7 @@ pub(crate) enum RelayRequest<'a> {
         history: u32,
         end: u64,
     },
-    /// Passes the first item of the group's queue for itself to these groups, each for the shared group with that key.
+    /// Assigns the first item of the group's own relay queue to shared groups. Each pick has a session group and a shared key.
     Assign {
         history: u32,
         position: u64,
@@ -117,8 +118,8 @@ pub(crate) enum RelayRequest<'a> {
         id: &'a str,
         options: u32,
     },
-    /// Later items for `target` wait until this batch of the shard is committed there. The next three requests change no
-    /// replicated state.
+    /// Holds back later items for `target` until the shard's `batch` is committed there, which `Lift` reports. `Fence`, `Lift`
+    /// and `Await` change no replicated state.
     Fence {
         target: SessionGroup,
         shard: u16,
@@ -154,26 +155,28 @@ pub(crate) enum RelayRecipients {
     Subscribers { seen: u64 },
     /// The plain subscribers of a will.
     Will,
-    /// One member of each matching shared group. Such an item is in the queue of a group for itself, until it is assigned.
+    /// One member of each shared group that matches a will. The item waits in the source's own relay queue for an `Assign`.
     SharedWill,
-    /// A member of the shared group with this tag. An inherited message displaces no other one from a full queue.
+    /// A member of the shared group with this tag. With `is_inherited` the message comes from another queue, and a full queue
+    /// drops nothing for it.
     Member { tag: u32, pick: MemberSelector, is_inherited: bool },
     /// The buffer of a [`RelayRequest::Record`].
     Buffer,
 }
 
-/// The `options` of an item have, from the lowest bit on: QoS 1, so that no limit drops it, the kind, two flags and the history.
+/// Layout of the `options` of a relay item, from the lowest bit: QoS, kind, two flags, history. The QoS is always 1, so that no
+/// limit for QoS 0 drops the item.
 const KIND_SHIFT: u32 = 2;
 const STICKY: u32 = 1 << 4;
-/// Tells a record from a will, which has the same kind.
+/// This flag distinguishes a record from a will, as both have the kind 1.
 const RECORD: u32 = STICKY;
 const INHERITED: u32 = 1 << 5;
 const HISTORY_SHIFT: u32 = 6;
-/// Keeps `seen` apart from the values by which an import recognizes wills.
+/// Set in the `group` field of an item that stores `seen` there. An import could otherwise mistake the item for a will.
 const SEEN_MARK: u32 = 1 << 31;
 
 impl RelayRecipients {
-    /// A shared message that has waited elsewhere. `affinity` is that of [`QueueItem`].
+    /// The recipient of a shared message that moves here from another queue. It keeps its [`QueueItem::affinity`], if it has one.
     pub fn inherited(tag: u32, affinity: u32, index: u32) -> RelayRecipients {
         let pick = affinity.checked_sub(1).map_or(MemberSelector::Index(index), |n| MemberSelector::Sticky(n.into()));
         RelayRecipients::Member { tag, pick, is_inherited: true }
@@ -221,8 +224,8 @@ pub(crate) fn history_of(item: &QueueItem) -> u32 {
     item.options >> HISTORY_SHIFT
 }
 
-/// Prepares the items of a relay queue for an import. Each one for plain subscribers gets, as its `group`, the number of earlier
-/// ones with the same checksum.
+/// Numbers equal messages of a relay queue, so that an import does not take them for duplicates. The `group` field of each item
+/// for plain subscribers gets the number of earlier items with the same checksum.
 pub(super) fn number_twins(items: impl Iterator<Item = QueueItem>) -> impl Iterator<Item = QueueItem> {
     let mut counts = BTreeMap::new();
     items.map(move |item| match (RelayRecipients::from_item(&item), item.stored) {
@@ -234,8 +237,8 @@ pub(super) fn number_twins(items: impl Iterator<Item = QueueItem>) -> impl Itera
     })
 }
 
-/// The position up to which a group has applied the items of one source, for the latest histories of that source. The marks
-/// are the `facts` of the group's own relay queue for that source.
+/// The positions up to which a group has applied the items of one source, for the last four Raft histories of that source. The
+/// group stores them in the `facts` field of its own relay queue towards that source.
 #[derive(Clone, Copy, Default)]
 pub(super) struct AppliedMarks([(u32, u64); 4]);
 
@@ -263,7 +266,7 @@ impl AppliedMarks {
         facts
     }
 
-    /// The first position of this history that is new.
+    /// The first position of this history that has not been applied.
     pub fn end(&self, history: u32) -> u64 {
         self.0.iter().find(|(known, _)| *known == history).map_or(0, |(_, end)| *end)
     }
@@ -277,11 +280,11 @@ impl AppliedMarks {
     }
 }
 
-/// The positions after the items that the relay queues of a group had at one moment.
+/// The end position of each relay queue of a group, at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RelayEnds(pub(super) ByGroup);
 
-/// The state of a replica about relay queues that is not replicated. Its loss repeats or delays some work.
+/// A replica's local state about its relay queues. It is not replicated: its loss only repeats or delays some work.
 #[derive(Default)]
 pub(super) struct RelayProgress {
     /// The index of an entry with [`RelayRequest::Seen`], and the values. They are used only within that entry.

@@ -36,10 +36,10 @@ pub(super) struct ReliefConditions {
     pub is_shortening: bool,
     /// True if new messages need room, this node is the Raft leader, and its last cut of the queues has been applied.
     pub may_cut: bool,
-    /// The bytes of the largest queue of all session groups on this node. The disk is shared with that queue.
+    /// The bytes of the largest queue on this node, in any session group. All groups share one disk.
     pub largest_bytes: u64,
-    /// The memory of all session groups on this node, in items: that of their backlogs, that of the delayed messages among
-    /// those, and the sum of [`ShortageRelief::kept_items`]. All are 0 with one group.
+    /// Memory use of all subgroups on this node, counted in items: all backlogs, the delayed messages among them, and the sum of
+    /// [`ShortageRelief::kept_items`]. All three are 0 in an undivided cluster.
     pub node_items: u64,
     pub node_delayed_items: u64,
     pub node_kept_items: u64,
@@ -51,7 +51,7 @@ pub(super) struct ShortageRelief {
     next_at: u64,
     /// The time of the last cut, and the size of all backlogs before it.
     last_cut: Option<(u64, u64)>,
-    /// The lowest [`ReliefConditions::node_items`] before a cut, among the cuts that followed each other closely.
+    /// The lowest value of [`ReliefConditions::node_items`] at which a cut of the current series has begun.
     node_items_at_cut: u64,
     /// The items of the large backlogs that cannot be shortened, as of the last round of a memory shortage.
     pub kept_items: u64,
@@ -92,8 +92,8 @@ impl ShortageRelief {
         (self.round, self.kept_items) = (None, 0);
     }
 
-    /// Records a cut of backlogs with the size `total`, unless the last cut may still take effect. It cannot if this group
-    /// has grown back, or if the other groups of the node have taken the memory that it has freed.
+    /// Returns true, and records the cut, if backlogs with the size `total` may be cut now. After a cut the next one waits for
+    /// [`EFFECT_MS`], unless the backlogs of this group or of this node have grown back to their earlier size.
     fn begin_cut_if_due(&mut self, total: u64, need: ReliefConditions, now: Now) -> bool {
         let recent = self.last_cut.filter(|(at, _)| now.at < at + EFFECT_MS);
         let is_refilled = matches!(need.shortage, Shortage::Memory(_))
@@ -133,7 +133,8 @@ impl ShortageRelief {
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
                 let is_memory = matches!(round.need.shortage, Shortage::Memory(_));
-                // The shortage may be on another node, of which only this group's part is known here.
+                // Check the share of delayed messages in this group and on this node, as the node with the shortage may be
+                // another one.
                 let is_small_on_node = is_memory && need.node_delayed_items < need.node_items / FREED_SHARE;
                 let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
                 self.kept_items = if is_memory { kept } else { 0 };
@@ -188,7 +189,7 @@ impl ReliefRound {
                 owner.slot().map_or(Extension::ShortenGroup(name, most), |slot| Extension::Shorten(slot, most));
             (0..shorten_request_count(&queue, size, findings.level)).for_each(|_| request.encode_into(out));
         }
-        // A short relay queue has only messages that are on their way to another group.
+        // A short relay queue is no stalled backlog: its messages are in flight to another group.
         let is_passing =
             is_buffer && target_of(name).is_some() && !RelayLimit::Long.is_reached(queue.len(), queue.bytes());
         if is_shortened || is_passing || size - qos0 <= findings.level / LARGE_SHARE {

@@ -1,5 +1,5 @@
-//! All seats of one node: its seat in the whole, or its seats in the twelve parts (ADR 0087). A seat is a [`Replica`], which
-//! may be a guest. Drivers talk only to [`Replicas`].
+//! All participants of one node: one in the undivided group, or one in each of the twelve subgroups (ADR 0087). A participant is
+//! a [`Replica`], which may be a guest. Drivers talk only to [`Replicas`].
 //!
 //! | file | task |
 //! |---|---|
@@ -46,7 +46,7 @@ use turn::{RouteQueue, SeatInput};
 /// The results of one turn of all seats.
 #[derive(Default)]
 pub struct ReplicasOutput {
-    /// The effects, in their order. The group of an [`Effect::Send`] has no meaning, as its bytes say what they are.
+    /// The effects of each group, in their order. Ignore the group of an [`Effect::Send`]: the frame itself names its groups.
     pub effects: Vec<(SessionGroup, Vec<Effect>)>,
     /// For [`crate::Shard::receive_notices`], with the number of the shard. A shard must get its notices in this order.
     pub notices: Vec<(usize, Notices)>,
@@ -68,15 +68,15 @@ pub enum LayoutChange {
 }
 
 pub struct Replicas {
-    /// The setup of the whole. That of each part follows from it.
+    /// The setup of the undivided group. The setup of each subgroup is derived from it.
     setup: Setup,
-    /// The whole, or the twelve parts in their order.
+    /// The participant in the undivided group, or the participants in the twelve subgroups in their order.
     #[allow(clippy::vec_box, reason = "a seat moves to another thread for its turn")]
     seats: Vec<Box<Replica>>,
     /// The inputs of each part that wait for its turn, in the order of `seats`.
     inputs: [SeatInput; SessionGroup::PARTS],
     shards: usize,
-    /// The last inputs that new seats need.
+    /// The latest values of the driver's setters, which the participants in new subgroups get after a division.
     nodes: Vec<(NodeKey, MemberState)>,
     zones: Option<Zones>,
     read_rule_source: Option<ReadRuleSource>,
@@ -166,7 +166,7 @@ impl Replicas {
         }
     }
 
-    /// Sets the fields of [`Capacity`] in which the journals of the parts differ.
+    /// Sets the fields of [`Capacity`] that describe the journal of one subgroup.
     pub fn set_journal_state(&mut self, group: SessionGroup, journal_bytes: u64, is_writable: bool) {
         if let Some(input) = group.index().checked_sub(1).map(|at| &mut self.inputs[at]) {
             input.journal = Some((journal_bytes, is_writable));
@@ -288,7 +288,7 @@ impl Replicas {
 
 /// The seats, and facts about all of them.
 impl Replicas {
-    /// True if the seats are those of the twelve parts.
+    /// True once this node has opened the twelve subgroups.
     #[inline]
     pub fn is_divided(&self) -> bool {
         self.seats.len() > 1
@@ -306,7 +306,7 @@ impl Replicas {
         self.groups().contains(group).then(|| &*self.seats[position(group)])
     }
 
-    /// Returns a seat for an input, so that it runs in the next turn.
+    /// Returns a participant in order to give it an input, and schedules it for the next turn.
     pub fn seat_mut(&mut self, group: SessionGroup) -> Option<&mut Replica> {
         self.groups().contains(group).then(|| self.seat_at_mut(position(group)))
     }
@@ -326,7 +326,7 @@ impl Replicas {
         &mut self.seats[at]
     }
 
-    /// Returns all seats for an input.
+    /// Returns all participants in order to give them an input, and schedules them for the next turn.
     pub(super) fn seats_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.inputs.iter_mut().for_each(|input| input.is_due = true);
         self.seats.iter_mut().map(|seat| &mut **seat)
@@ -365,7 +365,7 @@ impl Replicas {
         self.seats().any(|(group, seat)| !seat.sessions().is_empty() || (group.is_part() && seat.is_guest()))
     }
 
-    /// False while the Raft log has the rules of release 0.2.
+    /// False while the Raft log uses the state machine version of release 0.2.
     pub fn supports_extensions(&self) -> bool {
         self.is_divided() || self.seats[0].sessions().supports_extensions()
     }

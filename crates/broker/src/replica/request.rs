@@ -200,7 +200,7 @@ pub(crate) struct QueueRules {
 
 impl QueueRules {
     pub fn from_zone(zone: &Zone) -> QueueRules {
-        // In a mailbox each priority has the whole limit.
+        // In a mailbox the limit applies to each priority separately.
         let queues = 1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
         QueueRules {
             count: zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0),
@@ -443,8 +443,8 @@ pub(crate) struct ConnectionFacts<'a> {
     pub read_rules: Raw<'a>,
 }
 
-/// Ends [`ConnectionFacts::listener`]. A session stays with another mountpoint only at the same listener, so replicas of release
-/// 0.4 come to the same decision without knowing this mark (ADR 0103).
+/// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So
+/// replicas of release 0.4, which take the suffix for part of the id, decide in the same way (ADR 0103).
 pub(crate) const GRANTED_MOUNT_MARK: char = ' ';
 
 impl<'a> OwnerIdentity<'a> {
@@ -519,7 +519,7 @@ impl<'de> Deserialize<'de> for CheckedMessage {
 pub(crate) struct CheckedMessageBytes<'a>(pub &'a [u8]);
 
 impl CheckedMessageBytes<'_> {
-    /// Describes this message as stored in the journal. The bytes must lie within `whole`.
+    /// Describes this message as stored in the journal. The bytes must lie within `proposal`.
     pub fn to_journal_message(self, whole: JournaledBytes<'_>) -> Option<JournalMessage> {
         Some(JournalMessage::new(Blob::new(whole.address_of(self.0), self.0), &mqtt::message::decode(self.0).ok()?))
     }

@@ -81,7 +81,8 @@ impl RouteFeed {
             let old = [Destination::log(group), Destination::log_acknowledged(group)];
             changes.extend(old.map(|destination| Change::Forget { destination }));
         }
-        // A change of source replaces the routes at once. The catch-all route would miss QoS 0 and shared groups meanwhile.
+        // After a change of the upstream, replace all routes in one step. Between two steps the catch-all route would have to
+        // stand in, and it misses QoS 0 and shared groups.
         let step = if is_anew && group.is_part() && self.was_complete { usize::MAX } else { STEP };
         let is_complete = routes.is_some_and(|routes| {
             routes.drain(..routes.len().min(step)).for_each(|route| push_interest_changes(group, route, &mut changes));

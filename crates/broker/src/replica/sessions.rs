@@ -1,5 +1,5 @@
-//! The replicated state machine. Its state depends only on the Raft log: not on settings, clocks or the order of a hash
-//! table. A change in the effect of a request needs a new version of the rules: [`Sessions::RULES`].
+//! The replicated state machine. Its state depends only on the Raft log: not on settings, clocks or the order of a hash table. A
+//! change in the effect of a request needs a new [`Sessions::RULES`].
 
 mod adoption;
 mod audience;

@@ -21,7 +21,7 @@ pub(super) struct ShortageState {
     allowance: Option<WeightLimits>,
     weights_at: u64,
     pub relief: ShortageRelief,
-    /// The earliest entry that can have this node's last cut of the queues.
+    /// A lower bound for the index of the entry with this node's last request to shorten queues.
     cut_index: u64,
     /// The large backlogs that the last round through the queues has found during this shortage.
     backlogs: Option<Arc<StalledBacklogs>>,
@@ -51,7 +51,7 @@ impl SumAndMax {
         SumAndMax { sum: self.sum + other.sum, max: self.max.max(other.max) }
     }
 
-    /// True if `own` is one of the large terms of this sum.
+    /// True if `own` is at least half of the largest value.
     fn is_large(self, own: u64) -> bool {
         own > 0 && 2 * own >= self.max
     }
@@ -98,8 +98,8 @@ impl Replica {
         SeatLoad { memory, disk, largest_queue_bytes, delayed_memory, kept_items: self.shortages.relief.kept_items }
     }
 
-    /// Sets the capacity of a node that has several seats with the load `all`. The limits for queued messages apply to their
-    /// sum, and only the groups with a large part of it have to shrink. The others stop growing when the memory is used up.
+    /// Gives a subgroup its share of the node's capacity. `all` is the load of all subgroups, to which the limits for queued
+    /// messages apply. Only the largest subgroups have to shrink. The others stop growing when the memory is used up.
     pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: SeatLoad) {
         let size = self.sessions().size();
         let others = all.memory.sum.saturating_sub(size.backlog);
@@ -119,7 +119,7 @@ impl Replica {
 
     pub(super) fn relieve_shortage(&mut self, now: Now) {
         let excess = self.group.backlog_shortage(now).filter(|_| self.sessions().has_rules_3());
-        // A new generation of the Raft log may be shorter.
+        // Limit `cut_index` to the applied index, as a new generation of the Raft log may have fewer entries.
         let overflow =
             excess.and_then(|_| self.group.overflow(self.shortages.cut_index.min(self.group.applied_index()), now));
         let Some(shortage) = overflow.or(excess).or_else(|| self.group.shortage(now)).filter(|_| !self.is_guest())
@@ -201,7 +201,7 @@ impl Replica {
         (SessionGroup::PARTS * voters).div_ceil(nodes.max(voters)) as u64
     }
 
-    /// True if the disk cannot hold this node's share of the messages once each part keeps its own copy of a broadcast.
+    /// True if the disk is too small for the division. Each subgroup will store its own copy of a message for many subscribers.
     pub(super) fn lacks_disk_for_parts(&self) -> bool {
         let (parts, stored) = (SessionGroup::PARTS as u64, self.group.live_bytes_max());
         let in_all_parts = self.sessions().size().blobs.min(parts * stored);

@@ -30,7 +30,8 @@ impl Shard {
         let bytes = |client: &Client| {
             let unwritten = if let State::Connected { conn, .. } = client.state { output(conn) } else { 0 };
             match client.is_replicated() {
-                // The output repeats the messages in flight. A consumer that begins to drain its queue must not seem to grow.
+                // The output has copies of the inflight messages. Count them once, or a consumer that drains its queue would seem
+                // to grow.
                 false => client.kept_bytes().max(unwritten),
                 // Ignore a replicated session with little unwritten output. Disconnecting frees only the output: the queue
                 // stays in the Raft log, and shrinks only if the client keeps reading.

@@ -63,8 +63,8 @@ impl Shard {
 
 /// The end of the connection, and the wait of an evicted client's will.
 impl Shard {
-    /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time.
-    /// A will of any kind also takes its place behind the client's messages.
+    /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time. Also keeps
+    /// any will from overtaking the client's earlier messages.
     pub(super) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
         if self.sessions.outbox.is_divided() {
             self.fence_will(slot);
@@ -242,7 +242,7 @@ impl Shard {
             // connection of the client.
             let is_later = |known: Stamp| match will.end {
                 ConnectionEnd::Silent(_) => !will.end.may_have_been_open_at(known),
-                // This process has never heard the other node, which may have served the client in a history of its own.
+                // This process has never reached the other node, which may have served the client in a separate Raft history.
                 ConnectionEnd::Open(_) => self.sessions.outbox.is_alone,
                 ConnectionEnd::Seen(_) => false,
             };

@@ -105,7 +105,7 @@ impl Replica {
         self.can_send(self.node) && rivals.all(|other| rank(other) < rank(&self.node))
     }
 
-    /// True if a node runs, and has the records of this group. Every member has those of the whole.
+    /// True if a node runs and has a replica with the records. In the undivided group every node has a replica.
     fn can_send(&self, node: NodeKey) -> bool {
         (node == self.node || self.running.contains(&node))
             && (!self.sessions().group.is_part() || self.group.voter_nodes().any(|voter| voter == node))

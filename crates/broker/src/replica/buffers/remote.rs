@@ -42,7 +42,7 @@ enum BufferFrame<'a> {
 }
 
 impl Replica {
-    /// Handles the part of a query that needs the records, on a node that has none.
+    /// Handles a query on a guest. The query goes to the upstream if its answer needs the records.
     pub(super) fn forward_buffer_query(&mut self, query: u64, operation: BufferOperation, now: Now) {
         let (buffer, is_wanted) = match &operation {
             BufferOperation::Survey(buffer, _) | BufferOperation::DeadLetters(buffer, _) => (Some(buffer), None),
@@ -61,7 +61,8 @@ impl Replica {
                 BufferFrame::Beyond { dead_id: &buffer.dead_id, bytes_max, from }
             }
             BufferOperation::Delete(_) => BufferFrame::ListSessions,
-            // A replica reports the dead letters. If none is in reach, an empty answer would hide them.
+            // Only nodes with a replica report dead letters. If no replica is reachable, an empty answer would wrongly say that
+            // there are none.
             _ => {
                 let is_reported = self.server().is_some() || (is_known && status.dead_letters == 0);
                 let answer = if is_reported { BufferAnswer::Applied(0) } else { BufferAnswer::Unavailable };

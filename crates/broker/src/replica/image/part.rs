@@ -40,7 +40,7 @@ impl FinalState {
         let published =
             |record| if let WillRecord::Published(node, stamp) = record { Some((node, stamp)) } else { None };
         FinalState {
-            // No node of a divided cluster goes on alone, so nothing would end an open fork there.
+            // Close an open fork here. No node of a divided cluster runs alone, so no later event would close it.
             counters: Counters { forked_until: whole.counters.forked_until.min(whole.at.index), ..whole.counters },
             pages: whole.table.pages.clone(),
             work_queues,

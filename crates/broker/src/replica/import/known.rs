@@ -1,4 +1,4 @@
-//! The knowledge that an import needs of the Raft history that takes it, so that no message is queued twice there.
+//! The checksums of the messages that the surviving Raft history already has. An import skips these messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(in crate::replica) enum QueueName {
     Work(Box<str>),
 }
 
-/// The queues that an import may add to, each with the part that has it in a divided cluster. They are sorted.
+/// The sorted names of the queues that an import may add to, each with its subgroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportScope(pub(in crate::replica) Arc<Vec<(SessionGroup, QueueName)>>);
 

@@ -1,5 +1,5 @@
-//! The proposals of an import before they are sorted into groups. They name the part of all that they contain, so they fit
-//! a cluster that is divided, that is not, or that is divided in the middle of the import. They never leave the process.
+//! The proposals of an import, before they are split by session group. Each record names its subgroup, so the same proposal works
+//! before, during and after a division. This encoding never leaves the process.
 
 use std::collections::BTreeMap;
 
@@ -41,9 +41,8 @@ pub(in crate::replica) fn requests_by_group(mut proposal: &[u8], is_divided: boo
     all
 }
 
-/// Sorts requests that a replica has made for the whole into the parts: its salvage, and the changes of operators. It leaves
-/// out the maintenance that each part does by itself, and buffers, which their consumers and imports create. Of the messages of
-/// a shard it keeps only wills, which no client repeats.
+/// Splits requests for the undivided group by subgroup. It keeps salvaged sessions, the changes of operators, and wills. It drops
+/// other messages, which their clients repeat. It also drops maintenance and buffers, which each subgroup creates anew.
 pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<SessionGroup, Vec<u8>> {
     let mut all: BTreeMap<SessionGroup, Vec<u8>> = BTreeMap::new();
     let part_of = |id: &str| match id.starts_with('\0') {
@@ -54,7 +53,7 @@ pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<Sessi
     while let Some(request) = codec::take::<Request<'_>>(&mut requests) {
         let parts = match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
-                // This request belongs to the next one.
+                // An `Import` goes to the same subgroup as the `Adopt` that follows it.
                 Some(Extension::Import { .. }) => continue,
                 Some(Extension::Will(WillRequest::Published(..) | WillRequest::Lost { .. })) => SessionGroups::PARTS,
                 Some(Extension::Will(WillRequest::Remove { id, .. })) => part_of(id),
@@ -79,7 +78,7 @@ pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<Sessi
 /// Gives a will to the plain subscribers of all parts. Only the first part gets its shared groups, and passes the will on to
 /// their members.
 fn add_if_will(bytes: &[u8], all: &mut BTreeMap<SessionGroup, Vec<u8>>) {
-    // QoS 0 may be lost but not repeated, and the whole may have committed the request unseen.
+    // Skip a will of QoS 0, which must not come twice. The undivided group may have committed it without this node's knowledge.
     let is_acknowledged = |message| mqtt::message::decode(message).is_ok_and(|it| it.qos > mqtt::QoS::AtMostOnce);
     let Some(will) = frame::parse(bytes).filter(|it| it.head.is_ordered && is_acknowledged(it.message)) else { return };
     let mut plain = Vec::new();

@@ -1,4 +1,4 @@
-//! The facts and the simple actions of a seat, which all its other files use.
+//! Accessors and small actions of a [`Replica`], which its other files use.
 
 use consensus::{Capacity, Effect, NodeKey, Now, codec};
 
@@ -18,7 +18,7 @@ impl Replica {
         self.session_group
     }
 
-    /// A session group has the current rules from its start, which the empty state of a guest does not show.
+    /// True from state machine version 3 on. Every subgroup has that version, although the empty state of a guest says 0.
     pub(in crate::replica) fn has_rules_3(&self) -> bool {
         self.session_group.is_part() || self.sessions().has_rules_3()
     }
@@ -59,7 +59,7 @@ impl Replica {
         self.group.machine_mut().notify_all_shards(notice);
     }
 
-    /// True unless the node's own replica feeds its shards. [`Replica::sessions`] is then empty or out of date.
+    /// True while the shards get their notices from an upstream. [`Replica::sessions`] is then empty or out of date.
     pub fn is_guest(&self) -> bool {
         self.remote.guest.is_some() || self.group.is_served()
     }

@@ -1,5 +1,5 @@
-//! Notices a voter of a part that falls behind. A node with more replicas than the others has more work with each broadcast.
-//! The quorum does not need that node, so its own clients would wait ever longer unless the publishers wait for it too.
+//! Detects a voter of a subgroup that falls behind, such as a node that has more replicas than the others. The quorum commits
+//! without that voter. So publishers have to be slowed down, or the clients of that node would get their messages ever later.
 
 use consensus::Now;
 
@@ -9,8 +9,8 @@ use crate::timing::replica::AFTERMATH_MS;
 
 #[derive(Default)]
 pub(super) struct VoterLag {
-    /// The last entry that this node had seen at each of its last two steps. Statuses come once in a step, so a voter lags if
-    /// it has not reported the earlier entry as applied.
+    /// The last index that this node had seen at each of the last two checks. Voters send a status between two checks, so a voter
+    /// lags if it has not applied the earlier index.
     seen: [u64; 2],
     until: u64,
     /// The value last sent to the shards in [`Notice::LaggingVoter`].
@@ -18,7 +18,7 @@ pub(super) struct VoterLag {
 }
 
 impl Replica {
-    /// Call it once in each step of 200 ms.
+    /// Tells the shards whether a voter lags. Call it once in each [`crate::timing::replica::FEED_STEP_MS`].
     pub(super) fn notify_lagging_voter(&mut self, now: Now) {
         // A voter whose disk is stuck gains nothing from a slower publisher.
         let voters = self.group.replica_views(now).filter(|view| view.is_voter && view.is_healthy);

@@ -50,7 +50,8 @@ impl Replica {
             {
                 return self.call_server(Call::Probe(id.to_string(), probe), caller, now);
             }
-            // Like a replica that has never had a state, a guest without any ids serves clean sessions.
+            // The id has no session, or the guest has never got the ids. Clean sessions are then admitted, as by an empty
+            // replica.
             Some(_) if probe == SessionProbe::Owner => Reply::Owner(Box::default()),
             Some(_) => Reply::MayExist(false),
         };
@@ -143,7 +144,7 @@ impl Replica {
         }
     }
 
-    /// Gives the answer that assumes the least.
+    /// Ends a call that has got no reply, with an answer that is safe whatever the state is.
     pub(in crate::replica) fn give_up_call(&mut self, caller: Caller) {
         let sessions = self.group.machine_mut();
         match caller {

@@ -108,7 +108,8 @@ impl Replica {
 
     pub(super) fn route_source_state(&mut self, now: Now) -> RouteSourceState {
         let own = self.last_subscription_index();
-        // A SUBACK has waited for this node only if it was running. So after a start it stays behind when its peer goes silent.
+        // Subscriptions that were made while this node was down did not wait for it. So a starting node counts as behind until it
+        // has applied them, even if the peer that has reported them goes silent.
         let has_caught_up = self.group.has_caught_up_since_start() || self.mode == ReplicaMode::Off;
         if has_caught_up {
             self.doubtful_subscription = 0;

@@ -13,7 +13,8 @@ impl Replica {
     /// snapshot without the entries before it.
     pub(super) fn handle_replaced_state(&mut self, effects: &[Effect], now: Now) {
         let events = || effects.iter().filter_map(|e| if let Effect::Event(event) = e { Some(event) } else { None });
-        // The shards of a guest do not depend on its replica, unless they have seen entries that the group lacks.
+        // A guest gets its notices from its upstream, so a new local state does not affect its shards. A divergence does: the
+        // shards have then seen entries that the group lacks.
         let is_guest = self.remote.guest.is_some();
         let is_replaced = events().any(|event| match event {
             Event::Installed { is_sequel: false, .. } | Event::Discarded => !is_guest,
@@ -98,7 +99,7 @@ impl Replica {
         }
     }
 
-    /// Lets the connections continue with the state of a replica whose last notices they have missed.
+    /// Sends the shards the current state of their sessions, so that their connections can go on after missed notices.
     pub(in crate::replica) fn resync_connections(&mut self) {
         let sessions = self.group.machine_mut();
         let all = sessions.sessions_for_resync(self.node);

@@ -18,13 +18,13 @@ impl Replica {
         self.feed.was_complete
     }
 
-    /// True if this node leads, and its shards may decide by their routes who gets a queued message. Before their first routes
-    /// they lack even the catch-all route, and would drop the message as one without subscribers.
+    /// True if this node is the leader, and its shards have routes by which they can pass on queued messages. Without any routes
+    /// a shard would find no subscriber, and drop the message.
     pub(in crate::replica) fn is_in_charge_of_queues(&self, now: Now) -> bool {
         self.mode == ReplicaMode::Ready && self.feed.has_begun && self.group.leader(now) == Some(self.node)
     }
 
-    /// True while the shards of a starting node may have only the catch-all route of a part, and do not refuse its messages.
+    /// True while a starting node waits for the routes of a subgroup, and its shards do not refuse messages yet.
     pub(super) fn awaits_first_routes(&self, now: Now) -> bool {
         let is_open = self.session_group.is_part() && !self.feed.was_complete && !self.feed.is_lacking;
         is_open && (now.at < self.starts_until || self.is_guest_without_routes())
@@ -34,8 +34,8 @@ impl Replica {
         self.remote.guest.as_ref().is_some_and(|guest| guest.routes.is_none())
     }
 
-    /// Lets the shards refuse messages from the end of the start until they have their first routes. A shard chooses the
-    /// members of shared groups, so a message that takes only the catch-all route would be committed without them.
+    /// Makes the shards refuse messages if a guest still has no routes at the end of its start. The catch-all route does not
+    /// suffice: it misses shared groups, because the publisher's shard chooses their members.
     pub(super) fn notify_lack_of_routes(&mut self, now: Now) {
         let is_lacking = !self.feed.was_complete
             && (self.feed.is_lacking || (now.at >= self.starts_until && self.is_guest_without_routes()));

@@ -1,4 +1,5 @@
-//! The guests of a replica, and the notices that a node needs again if it changes its source. None of it is replicated.
+//! The guests that a replica feeds, and its recent wills and errands. A guest that changes its upstream gets these again. This
+//! state is not replicated.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,10 +20,11 @@ const RECENT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]
 pub(in crate::replica) struct Audience {
-    /// True while a server feeds the shards of this node. The own replica, if any, then tells them nothing.
+    /// True while an upstream feeds the shards of this node. A local replica then sends them no notices.
     pub is_served: bool,
     pub guests: Vec<Guest>,
-    /// True if a connection has come or gone. The guests then need the index at once, as their requests name it as seen.
+    /// True if a session was attached or detached. The guests then get the applied index at once, because an attach request fails
+    /// if its node has not seen the previous one.
     pub has_presence_changed: bool,
     /// The hashes of the client ids that have got a session or a will copy in this turn.
     pub(super) new_ids: Vec<u8>,
@@ -41,7 +43,7 @@ pub(in crate::replica) struct Guest {
     pub(super) sent_at: u64,
     /// The number of the guest's frames that had calls or settings.
     pub(super) call_frames: u64,
-    /// Calls that are not begun. `loading_bytes` is the size of the reads that are.
+    /// Calls that have not been started. `loading_bytes` is the total size of the running reads.
     pub(super) calls: VecDeque<(u64, Call)>,
     pub(super) loading_bytes: u64,
     /// The number of further ids that the guest's Bloom filter can take.
@@ -51,9 +53,9 @@ pub(in crate::replica) struct Guest {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum GuestStage {
-    /// The replica is not as far as the guest yet, or is in the middle of an entry.
+    /// The feed cannot begin yet: this replica is behind the guest, or in the middle of an entry.
     Waiting,
-    /// The guest has the routes and the state. Its sessions may still belong to its previous process.
+    /// The guest has got the routes and the state, but not its sessions. These may still be attached to its previous process.
     HasState,
     Open,
     /// The subscription ends with this turn.
@@ -69,7 +71,7 @@ pub(super) struct ToldState {
     pub sizes: Option<BufferSizes>,
 }
 
-/// A notice that a `Resync` cannot replace, because its message is in no queue of a connection.
+/// A will or an errand that is kept for repetition. A `Resync` would not bring it, as it is in no queue of a connection.
 pub(super) struct Recent {
     key: RecentKey,
     time: u64,
@@ -135,7 +137,7 @@ impl Recent {
 }
 
 impl Audience {
-    /// The guest on this node, if it gets the notices about its connections.
+    /// The guest with this node key, if it already gets the notices about its connections.
     #[inline]
     pub fn open_guest(&self, node: NodeKey) -> Option<&Guest> {
         self.guests.iter().find(|guest| guest.node == node && guest.stage == GuestStage::Open)
@@ -189,7 +191,7 @@ impl Audience {
         self.recent.range(self.recent.partition_point(|recent| recent.key <= key)..)
     }
 
-    /// The messages that have lately left their queues for a shard, which may ask any replica for them.
+    /// The messages that were recently handed from a work queue to a shard. That shard may read them from any replica.
     pub fn yielded_blobs(&self) -> impl Iterator<Item = Blob> {
         let lists = self.recent.iter().filter_map(|recent| match &recent.what {
             RecentNotice::Yielded { items, .. } => Some(items),
@@ -203,7 +205,7 @@ impl Audience {
         self.guests.iter_mut().for_each(|guest| guest.stage = GuestStage::Closing);
     }
 
-    /// Follows a replacement of the state, after which no feed can go on and no address is valid.
+    /// Ends all feeds and forgets the recent notices after the state was replaced, as their journal addresses are invalid.
     pub fn on_state_replaced(&mut self) {
         self.close_feeds();
         (self.recent, self.recent_bytes, self.last_key) = Default::default();

@@ -18,12 +18,12 @@ const READ_BYTES_MAX: u64 = 320 << 20;
 
 /// The side of the guest.
 impl Replica {
-    /// Sends the calls that have space, and confirms the frames of the feed.
+    /// Sends as many waiting calls as the limits allow, and acknowledges the frames of the feed.
     pub(in crate::replica) fn send_calls(&mut self, is_step: bool, now: Now) {
         let Some(mut guest) = self.remote.guest.take() else { return };
         if is_step {
             let is_overdue = |pending: &PendingCall| match pending.caller {
-                // A read never ends without its messages, because the shard would count them as lost.
+                // A read never times out, because the shard would count its messages as lost.
                 Caller::Fetch(..) => false,
                 Caller::Owner(_) => now.at >= pending.since + OWNER_MS,
                 Caller::Probe(_) => now.at >= pending.since + PROBE_MS,

@@ -16,19 +16,19 @@ const FRAME_BYTES: usize = 256 << 10;
 /// Maximum bytes that are sent but not confirmed. A guest confirms at least every `CONFIRM_BYTES`.
 const WINDOW_BYTES: usize = 2 << 20;
 pub(super) const CONFIRM_BYTES: usize = WINDOW_BYTES / 8;
-/// Unconfirmed bytes, sent or not, above which deliveries have no message.
+/// Unconfirmed bytes, sent or not, above which a delivery carries only the address of its message.
 const INLINE_BYTES: usize = 4 << 20;
 /// Unsent bytes above which the subscription ends. The state and the replies do not count: see [`Feed::excuse`].
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]
 pub(in crate::replica) struct Feed {
-    /// Deliveries that are not encoded yet. Queues fill this list as they fill that of a shard.
+    /// Deliveries that are not encoded yet. Queues append to this list as they do to the notices of a local shard.
     pub deliveries: Vec<Notice>,
     /// The items of the open frame, and the numbers of its messages by their addresses.
     items: Vec<u8>,
     messages: BTreeMap<u64, u32>,
-    /// The items of closed frames. Each has its reach, once the turn that made it has ended.
+    /// The closed frames, each with the index of the last entry that it may cover. That index is set at the end of the turn.
     queue: VecDeque<(Vec<u8>, Option<u64>)>,
     queued_bytes: usize,
     excused_bytes: usize,
@@ -58,7 +58,8 @@ impl Feed {
         notice.into_iter().for_each(|notice| self.push(&FeedItem::ForAll(notice)));
     }
 
-    /// Adds items that have another limit than the feed, and that a new subscription would only repeat.
+    /// Adds items that do not count towards `QUEUE_BYTES_MAX`. They have their own limits, and ending the subscription would not
+    /// help: the next one would send them again.
     pub(super) fn excuse(&mut self, add: impl FnOnce(&mut Feed)) {
         self.encode_deliveries();
         let before = self.unsent_bytes();
@@ -123,7 +124,7 @@ impl Feed {
 
     fn encode(&mut self, item: &FeedItem<'_>) {
         codec::put(&mut self.items, item);
-        // A frame with messages stays open longer, so that a large message serves all its subscribers.
+        // A frame with messages may grow larger, so that a large message is sent once for all its subscribers.
         if self.items.len() >= FRAME_BYTES + if self.messages.is_empty() { 0 } else { 2 * INLINE_BYTES } {
             self.close_frame();
         }

@@ -64,7 +64,7 @@ impl Replica {
         while !items.is_empty() {
             self.take_feed_item(guest, codec::take(&mut items)?, &mut messages, now)?;
         }
-        // A change of the Raft history has reset the reach.
+        // Set `reach` again, because an item with a new Raft history may have reset it.
         guest.reach = guest.reach.max(reach);
         Some(())
     }

@@ -213,7 +213,7 @@ impl WireScarcity {
     }
 }
 
-/// A will that the Raft log has published, without the parts that only the leader needs.
+/// A will that the Raft log has published, without the fields that only the leader needs.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct WireWill {
     pub message: CheckedMessage,

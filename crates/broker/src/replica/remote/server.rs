@@ -1,4 +1,4 @@
-//! A replica as the server of guests: it begins each feed with the state, and ends each turn with the changes.
+//! A replica as the upstream of guests. It sends each new guest the current state, and then the changes of each turn.
 
 use consensus::codec::Raw;
 use consensus::{Effect, NodeKey, Now, Position};
@@ -100,7 +100,7 @@ impl Replica {
             guest.feed.excuse(|feed| self.send_state(feed));
             self.rezoning.restart();
         }
-        // The sessions of an earlier process stay attached to the node until the first proposal of this one.
+        // A restarted guest gets its sessions only after its first proposal, which detaches those of its previous process.
         if guest.stage == GuestStage::HasState && (!is_starting || (position.run == run && position.admitted > 0)) {
             guest.stage = GuestStage::Open;
             let (sessions, node) = (self.group.machine_mut(), guest.node);
@@ -171,7 +171,8 @@ impl Replica {
         }
     }
 
-    /// Sends the index and the confirmations. Entries that do not concern the guest wait for the next frame.
+    /// Sends the applied index and the number of the guest's applied proposals. An index that is no news to the guest waits for
+    /// the next frame.
     fn send_progress(&self, guest: &mut Guest, is_step: bool, now: Now) {
         debug_assert!(guest.has_state(), "a feed begins with the state");
         let Some(position) = self.group.position_of(guest.node, now) else { return };
@@ -205,7 +206,7 @@ fn send_all_ids(sessions: &Sessions, feed: &mut Feed) -> usize {
     capacity_for(hashes.len() / 4) - hashes.len() / 4
 }
 
-/// A Bloom filter cannot forget an id, so a full one is replaced.
+/// Sends the hashes of new client ids. If the guest's Bloom filter is full, sends all ids instead, which replaces the filter.
 fn send_new_ids(sessions: &Sessions, guest: &mut Guest, hashes: &[u8]) {
     if !hashes.is_empty() {
         guest.ids_left = match guest.ids_left.checked_sub(hashes.len() / 4) {

@@ -1,5 +1,5 @@
-//! Chooses the source of a seat's notices: its own replica or a server. Each new source is at least as far as the last one,
-//! and begins with a `Resync`. So the clients stay connected, and no message is lost or repeated.
+//! Chooses where a participant gets its notices: from its own replica or from an upstream. A new source has applied at least as
+//! much as the previous one, and begins with a `Resync`. So clients stay connected, and no message is lost or repeated.
 
 use std::cmp::Reverse;
 
@@ -15,7 +15,7 @@ use crate::timing::replica::{
 };
 
 impl Replica {
-    /// Returns true once in each period.
+    /// Returns true once in each [`FEED_STEP_MS`], when the periodic work is due.
     pub(in crate::replica) fn begin_remote_step(&mut self, now: Now) -> bool {
         std::mem::replace(&mut self.remote.stepped_at, now.at) / FEED_STEP_MS != now.at / FEED_STEP_MS
     }
@@ -51,7 +51,7 @@ impl Replica {
         true
     }
 
-    /// Keeps a guest subscribed at a fit server, until its own replica can take over.
+    /// Keeps a guest subscribed to a healthy upstream, until its own replica can take over.
     pub(in crate::replica) fn choose_source(&mut self, is_step: bool, now: Now) {
         let Some(mut guest) = self.remote.guest.take() else { return };
         if guest.link.as_ref().is_some_and(|link| link.is_open) {
@@ -80,19 +80,19 @@ impl Replica {
         Some(position)
     }
 
-    /// The last will or errand that the shards have got; `None` if they are not owed earlier ones.
+    /// The last will or errand that the shards have got; `None` after a start, when they need no earlier ones.
     fn last_recent_key(&self, guest: &GuestState) -> Option<RecentKey> {
         let followed = self.group.followed().filter(|_| self.group.has_caught_up_since_start())?;
         Some(guest.recent.max((followed.index, u32::MAX)))
     }
 
-    /// Switches to the node's own replica if that is level with the feed. Otherwise returns the guest's state.
+    /// Switches to the node's own replica if that has caught up with the feed. Otherwise returns the guest's state.
     fn try_own_replica(&mut self, mut guest: Box<GuestState>, now: Now) -> Option<Box<GuestState>> {
         let recent = self.last_recent_key(&guest);
         let is_level = self.group.can_serve(self.needed_position(&guest), now);
         let continuity = if is_level { self.group.follow_own_replica(now) } else { Continuity::Refused };
         if matches!(continuity, Continuity::Refused) {
-            // Under load the server is always a little ahead. So a replica that is nearly level needs a pause of the feed.
+            // Under load the upstream is always a little ahead. So pause the feed when the local replica has nearly caught up.
             let is_near =
                 (1..=self.group.applied_index()).contains(&guest.earlier_reach) && self.group.leader(now).is_some();
             if guest.link.as_ref().is_some_and(|link| link.is_open) && (is_near || self.is_leader(now) == Some(true)) {
@@ -114,7 +114,7 @@ impl Replica {
         None
     }
 
-    /// Replaces the state that the shards have from a server by that of the own replica.
+    /// Sends the shards the state of the local replica, which replaces the state that they have got from the upstream.
     fn retell_state(&mut self, guest: &GuestState) {
         debug_assert!(guest.calls.sent.is_empty(), "the unanswered calls go to the next source");
         debug_assert!(!self.is_guest(), "the shards have one source at a time");

@@ -21,7 +21,7 @@ pub(in crate::replica) struct Remote {
     pub guest: Option<Box<GuestState>>,
     /// Reads for guests, by ticket.
     pub(super) loads: BTreeMap<u64, GuestLoad>,
-    /// The own position at the last turn that ended between two entries.
+    /// The position of the local replica at the last turn that ended between two entries.
     pub(super) position: Option<Position>,
     /// The time of the last periodic work.
     pub(super) stepped_at: u64,
@@ -57,11 +57,11 @@ pub(in crate::replica) struct GuestState {
     pub(super) tried: Vec<NodeKey>,
     pub(super) attempts: u32,
     pub(super) subscribe_at: u64,
-    /// The last time at which the shards had a source.
+    /// The last time at which an upstream or the local replica was feeding the shards.
     pub served_at: u64,
     /// The index of the last entry of which the shards may have got notices.
     pub(super) reach: u64,
-    /// The value of `reach` at the last periodic work. The own replica is nearly level if it has applied that entry.
+    /// The value of `reach` at the last periodic work. A local replica that has applied this entry has nearly caught up.
     pub(super) earlier_reach: u64,
     pub(super) recent: RecentKey,
     /// Route changes that the shards have not got yet; `None` while the node has no complete routes of the group.
@@ -70,7 +70,7 @@ pub(in crate::replica) struct GuestState {
     pub are_routes_new: bool,
     pub subscribed_in: u64,
     pub ids: Option<IdFilterWriter>,
-    /// True if the node had a replica with sessions. Any id may then have one, until a server has sent the ids.
+    /// True if the node has just lost its replica. Any client id may then have a session, until an upstream has sent the ids.
     pub had_replica: bool,
     /// The filters that the shards refuse for this group.
     pub refusing: BTreeSet<Arc<str>>,

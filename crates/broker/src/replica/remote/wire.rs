@@ -76,7 +76,7 @@ pub(super) struct Subscribe {
     pub run: u64,
     /// True until the first proposal of that process is confirmed.
     pub is_starting: bool,
-    /// The server must be at least this far.
+    /// The position that the upstream must have applied before the feed begins.
     pub needed: Option<Position>,
     /// The guest has got the wills and errands up to this one. `None` means that it wants no earlier ones.
     pub recent: Option<RecentKey>,
@@ -104,7 +104,7 @@ pub(super) enum FeedItem<'a> {
         to: ConnAddress,
         position: u64,
         options: u32,
-        /// The affinity is in the upper half, where the usual 0 takes no byte.
+        /// The affinity is in the upper 32 bits. It is usually 0, and then adds no byte to the varint.
         group_and_affinity: u64,
         message: u32,
     },
@@ -141,7 +141,7 @@ pub(super) enum FeedItem<'a> {
     Reply(u64, Reply<'a>),
 }
 
-/// Facts about a guest's delayed messages, which save it most calls.
+/// A summary of the copies of a guest's delayed messages. With it the guest answers most queries without a call.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::replica) struct CopyFlags {
     /// True if the Raft log counts the guest as lost.
@@ -157,7 +157,7 @@ pub(in crate::replica) struct GroupTotals {
     pub queued_bytes: u64,
 }
 
-/// A question that needs a replica. It changes nothing, so another server may get it again.
+/// A query of a guest to its upstream. It is idempotent, so the guest may repeat it at another upstream.
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::replica) enum Call {
     /// Reads messages. The number is the slot of their session.

@@ -27,7 +27,8 @@ use crate::replica::sessions::Sessions;
 use crate::routing::routes::{Change, Destination};
 use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, SECOND_VOTER_MS, TELL_MS};
 
-/// Maximum bytes of the envelopes that wait until the parts open. They spare the parts a second election.
+/// Maximum bytes of the frames for subgroups that arrive before this node has opened them. They are kept because a lost request
+/// for votes would cost a second election.
 const EARLY_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
@@ -37,21 +38,24 @@ pub(super) struct LocalDivision {
     pub is_wanted: bool,
     /// True if the Raft log was unused when this process first saw it; `None` until then.
     was_unused: Option<bool>,
-    /// True once the node has been ready. Neither the division nor a move of a part takes that back.
+    /// True once the node has reported that it is ready. It then stays ready during the division, and while replicas move.
     was_ready: bool,
     pub needs_turn: bool,
     pub first_copies: Option<FirstCopies>,
     /// The time at which `Closing` or `Opening` began.
     since: u64,
-    /// The latest answer of each shard, and its batches for the parts that have to wait. The shards limit their batches.
+    /// For each shard: its last acknowledgement of a step, and its batches that wait for the subgroups to open. The shards limit
+    /// the size of these batches.
     shards: Vec<(DivisionAck, Vec<RequestBatch>)>,
     early_envelopes: VecDeque<(NodeKey, Bytes)>,
     early_bytes: usize,
-    /// The time at which this node counts as late, see [`LATE_OPENING_MS`]; `u64::MAX` once it has been so.
+    /// The time at which this node adds the catch-all route, see [`LATE_OPENING_MS`]; `u64::MAX` once it has done so.
     late_at: Option<u64>,
-    /// True if the shards have seen all entries of the whole and have no void requests, so that their connections go on.
+    /// True if the connections survive the division: the shards have seen all entries of the undivided group, and it has
+    /// confirmed all their requests.
     keeps_connections: bool,
-    /// Requests that the whole has not confirmed. The parts get those that no client repeats.
+    /// *Void* requests: the undivided group has ended without confirming them. They go to the subgroups unless a client will
+    /// repeat them.
     void: Vec<Bytes>,
     /// The proposals that this node has saved from other Raft histories.
     pub salvaged: Vec<Vec<u8>>,
@@ -66,7 +70,7 @@ impl LocalDivision {
         self.stage = self.stage.max(DivisionStage::Requested);
     }
 
-    /// True once the shards have been told to sort their requests into the parts.
+    /// True once the shards have been told to address their requests to the subgroups.
     #[inline]
     pub fn has_begun(&self) -> bool {
         self.stage >= DivisionStage::Closing
@@ -83,7 +87,7 @@ impl Replicas {
         self.division.has_begun() && !self.is_divided()
     }
 
-    /// True while a division has the quorum to open the parts soon.
+    /// True while a division is in progress and does not lack a quorum, so that the subgroups will open soon.
     pub(super) fn is_division_advancing(&self) -> bool {
         match self.division.stage {
             DivisionStage::Requested | DivisionStage::Closing => {
@@ -93,7 +97,8 @@ impl Replicas {
         }
     }
 
-    /// The readiness of the node, if a division decides it. A starting node waits for the parts, and a ready one stays ready.
+    /// Overrides the readiness of the node: a starting node waits for a running division, and a ready node stays ready. `None` if
+    /// the participants decide.
     pub(super) fn readiness_by_division(&self) -> Option<bool> {
         match self.division.stage {
             DivisionStage::Undivided => {
@@ -130,7 +135,7 @@ impl Replicas {
         }
     }
 
-    /// Proposes to the parts, once they are open, those void requests that no client repeats.
+    /// Proposes the void requests to the subgroups once these are open, except the requests that clients will repeat.
     fn repeat_void_requests(&mut self) {
         let void = if self.is_divided() { std::mem::take(&mut self.division.void) } else { Vec::new() };
         for (part, requests) in void.iter().flat_map(|requests| sort_into_parts(requests)) {
@@ -177,7 +182,7 @@ impl Replicas {
                 division.request();
                 return self.propose_next_step(now);
             }
-            // A cluster with an earlier release serves its clients undivided, and stays so.
+            // Clients have used the Raft log while a node of an earlier release prevented the division. Do not divide it later.
             if whole.mode == ReplicaMode::Ready && !whole.sessions().is_unused() {
                 division.was_unused = Some(false);
             }
@@ -220,19 +225,20 @@ impl Replicas {
         }
     }
 
-    /// Hands the driver its job, and tells the shards that the whole confirms nothing more.
+    /// Asks the driver to write the twelve journals, and tells the shards that the undivided group has ended.
     fn end_whole(&mut self, now: Now) {
         debug_assert!(self.out.layout.is_none(), "the driver gets one change of the journals at a time");
         let (whole, division) = (&mut self.seats[0], &mut self.division);
         let job = whole.group.division(now).map(|end| DivisionJob::new(end, whole.sessions()));
-        // A shard that has not answered yet may have requests on their way here.
+        // A shard that has not acknowledged the division may still have requests in flight to the undivided group.
         let has_closed = division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
         division.keeps_connections = job.is_some() && has_closed && whole.group.has_caught_up_since_start();
         for (origin, requests) in whole.group.unconfirmed_proposals() {
             match origin {
                 ProposalOrigin::Shard { .. } if !requests.is_empty() => {
                     division.keeps_connections = false;
-                    // No client repeats the adoption of a session, whose shard has already given its messages away.
+                    // Keep the requests, as they may adopt a session. Its shard no longer has the messages, and no client would
+                    // repeat them.
                     division.void.push(requests.clone());
                 }
                 ProposalOrigin::Replica | ProposalOrigin::Upkeep => division.void.push(requests.clone()),
@@ -305,9 +311,9 @@ impl Replicas {
         }
     }
 
-    /// Handles an envelope of a member that is divided while this node is not yet.
+    /// Keeps frames for the subgroups from a member that has opened them before this node.
     pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes, now: Now) {
-        // The member tells of the division in answer to a status, and only an active whole sends those.
+        // Activate the undivided group so that it sends statuses. The member answers a status with the end of the Raft log.
         self.seats[0].request_replication();
         self.division.late_at.get_or_insert(now.at + LATE_OPENING_MS);
         let LocalDivision { early_envelopes, early_bytes, .. } = &mut self.division;
@@ -318,7 +324,7 @@ impl Replicas {
         }
     }
 
-    /// Answers a frame of a member that still has the whole.
+    /// Tells a member that still sends frames of the undivided group that this group has ended.
     pub(super) fn tell_of_division(&mut self, node: NodeKey, now: Now) {
         if self.told_of_end.get(&node).is_none_or(|at| now.at >= at + TELL_MS)
             && let Some(frame) = self.seats.iter().find_map(|seat| seat.group.end_frame())

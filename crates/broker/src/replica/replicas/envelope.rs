@@ -1,5 +1,5 @@
-//! The frames of all parts from one node to another, packed together. An envelope is [`FIRST_BYTE`], and then each frame
-//! with its group and its length. A frame with the group of the whole belongs to `survey.rs`.
+//! An *envelope* packs the frames of all subgroups from one node to another. It is [`FIRST_BYTE`], and then each frame with its
+//! group and its length. The group number 0 marks a frame of `survey.rs`.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ pub(super) fn open(envelope: &Bytes) -> impl Iterator<Item = (SessionGroup, Byte
     let mut rest = envelope.get(1..).unwrap_or_default();
     std::iter::from_fn(move || {
         let (group, Raw(frame)) = codec::take(&mut rest)?;
-        // A Raft log may keep the bytes of a frame, and a small one must not keep its whole envelope in memory.
+        // Copy a small frame. The Raft log may keep its bytes, and a slice would keep the entire envelope in memory.
         let is_most = frame.len() > envelope.len() / 2;
         Some((group, if is_most { envelope.slice_ref(frame) } else { Bytes::copy_from_slice(frame) }))
     })

@@ -1,5 +1,5 @@
-//! A node that comes without replicas could serve at once, as a guest. But operators stop the next node when this one is ready.
-//! So it first gets its replicas of the groups that lack a copy.
+//! Delays the readiness of a node without replicas until it has replaced the missing replicas of its subgroups. It could serve at
+//! once as a guest, but operators stop the next node as soon as this one is ready.
 
 use consensus::Now;
 
@@ -8,7 +8,7 @@ use crate::timing::replica::{CHOICE_MS, FIRST_COPIES_MS};
 
 #[derive(Clone, Copy)]
 pub(super) struct FirstCopies {
-    /// The number of groups whose missing copy this node is to become.
+    /// The number of groups that lack a replica, and have chosen this node for it.
     awaited: usize,
     until: u64,
 }
@@ -41,7 +41,7 @@ impl FirstCopies {
         self.awaited > 0
     }
 
-    /// True while the node awaits copies, or may be about to.
+    /// True while the node waits for replicas, or the placement may still choose it for one.
     pub fn may_be_awaited(self, seats: &[Box<Replica>], now: Now) -> bool {
         self.are_awaited() || knows_all_leaders(seats, now)
     }

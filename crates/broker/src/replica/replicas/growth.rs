@@ -1,5 +1,5 @@
-//! Counts by how much new messages have made the queues of a node grow during a shortage. A measurement of memory or disk also
-//! sees a start, a snapshot or another program, so only this count lets leaders drop messages (ADR 0096).
+//! Measures how much new messages have made the queues of a node grow during a shortage. Only this growth lets a leader drop
+//! messages (ADR 0096), because the use of memory or disk also rises with a start, a snapshot or another program.
 
 use consensus::{Capacity, Machine, StateSize};
 
@@ -42,11 +42,12 @@ impl QueueGrowth {
         self.disk = if is_disk_short { self.disk.saturating_add_signed(disk) } else { 0 };
     }
 
-    /// Adds the count to the measurements of the driver.
+    /// Returns the capacity that the driver has measured, completed by the growth of the queues.
     pub fn apply_to(&self, capacity: Capacity) -> Capacity {
         let left = (capacity.memory_reserve / MEMORY_RESERVE_SHARE).saturating_sub(self.memory);
         Capacity {
-            // If all messages were refused before the queues have grown that much, no cut would ever end the refusals.
+            // Report the allowed growth as free memory. Otherwise all messages would be refused, the queues would never grow
+            // enough for a cut, and the refusals would never end.
             memory_free: capacity.memory_free.max(if self.is_incomplete { 0 } else { left }),
             has_grown_in_memory: self.memory > 0 && left == 0,
             has_grown_on_disk: self.disk > capacity.disk_reserve / DISK_RESERVE_SHARE,

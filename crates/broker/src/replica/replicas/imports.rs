@@ -13,7 +13,7 @@ pub(super) struct PendingImports(VecDeque<PendingImport>);
 struct PendingImport {
     /// The groups that have not applied their requests yet.
     awaited: SessionGroups,
-    /// The proposal, while the whole has it. A division may make it void there.
+    /// A copy of the proposal while the undivided group has not applied it. After a division it is proposed to the subgroups.
     unsorted: Vec<u8>,
 }
 
@@ -46,7 +46,7 @@ impl Replicas {
     pub fn import(&mut self, proposal: Vec<u8>) {
         let (is_divided, mut awaited) = (self.is_divided(), SessionGroups::NONE);
         let mut requests = requests_by_group(&proposal, is_divided);
-        // An empty proposal takes the way through the Raft log too, so that a turn follows which counts it.
+        // Propose even without requests, so that a later turn reports this proposal as applied.
         if requests.is_empty() {
             requests.insert(self.seats[0].session_group(), Vec::new());
         }
@@ -57,7 +57,7 @@ impl Replicas {
         self.imports.0.push_back(PendingImport { awaited, unsorted: if is_divided { Vec::new() } else { proposal } });
     }
 
-    /// Proposes the imports to the parts that the whole has not applied.
+    /// Proposes to the subgroups all imports that the undivided group had not applied at its end.
     pub(super) fn repeat_void_imports(&mut self) {
         std::mem::take(&mut self.imports.0).into_iter().for_each(|void| self.import(void.unsorted));
     }

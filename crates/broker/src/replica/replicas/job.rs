@@ -26,12 +26,12 @@ impl DivisionJob {
         DivisionJob(Some(Arc::new(LastCheckpoint { division, state: FinalState::new(whole) })))
     }
 
-    /// True if the journal of each part begins with the records of the whole. Otherwise all twelve journals are empty.
+    /// True if the driver has to copy the old journal into the journal of each subgroup. Otherwise all twelve begin empty.
     pub fn keeps_journal(&self) -> bool {
         self.0.is_some()
     }
 
-    /// The first checkpoint of a part. Its last step says which records of the whole the part needs.
+    /// The steps that write the first checkpoint of a subgroup. The last step names the old records that it still needs.
     pub fn checkpoint(&self, part: SessionGroup) -> impl Iterator<Item = CheckpointStep> + use<> {
         let steps = self.0.as_ref().map(|last| last.division.checkpoint(part.index(), last.state.image_of(part)));
         steps.into_iter().flatten()

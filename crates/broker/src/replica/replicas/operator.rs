@@ -105,8 +105,8 @@ impl Replicas {
         Ok(())
     }
 
-    /// Returns the result of [`Replicas::divide`] without beginning anything. Only this node can tell whether its own disk
-    /// holds the parts, so a driver asks each node.
+    /// Returns the result of [`Replicas::divide`] without beginning anything. A driver asks each node, because only the node
+    /// itself knows whether its disk has space for the subgroups.
     pub fn check_division(&self, now: Now) -> Result<(), DivisionRefusal> {
         match self.division.stage {
             DivisionStage::Undivided => {}

@@ -1,4 +1,4 @@
-//! The seats that a node's journals describe at a start, and the return to an empty whole.
+//! Creates the participants of a node from its journals at a start, and ends them at a wipe.
 
 use consensus::{Effect, Fork, Machine, Now, Recovery, Setup};
 
@@ -25,7 +25,7 @@ impl Recoveries {
         Recoveries::Whole(Box::new(recovery))
     }
 
-    /// Adds the urgent contents of a journal of any group that waits for its import, see [`Recovery::salvage`].
+    /// Adds the sessions and wills of a journal that waits for its import, without its messages: see [`Recovery::salvage`].
     pub fn salvage(&mut self, mut set_aside: Recovery<Sessions>, fork: Fork) {
         self.add_salvaged(set_aside.final_state().salvage(fork));
     }
@@ -81,7 +81,8 @@ impl Replicas {
             if group.is_part() {
                 out.effects.push((group, effects));
             } else {
-                // The driver first completes the division, so the state of the whole is in the journals of the parts by then.
+                // The driver finishes writing the twelve journals first. So these are set aside and cleared, and not the old
+                // journal.
                 let is_kept = effects.iter().any(|effect| matches!(effect, Effect::SetAside(_)));
                 let wipe = || import.filter(|_| is_kept).map(Effect::SetAside).into_iter().chain([Effect::Clear]);
                 out.effects.extend(SessionGroups::PARTS.iter().map(|part| (part, wipe().collect())));

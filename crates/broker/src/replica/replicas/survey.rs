@@ -19,7 +19,7 @@ const SUMS_MAX: usize = 32_768;
 
 #[derive(Serialize, Deserialize)]
 enum SurveyFrame {
-    /// Asks for queues of a part, without the first `skip` checksums of the first one.
+    /// Asks for the checksums in these queues of a subgroup. The first `skip` checksums of the first queue are left out.
     Request { number: u64, part: SessionGroup, names: Vec<QueueName>, skip: usize },
     /// The first queues of a request. With `has_more`, the last of them may have further checksums.
     Answer { number: u64, queues: Vec<Option<KnownQueue>>, has_more: bool },
@@ -42,11 +42,11 @@ pub(super) struct Survey {
 impl Survey {
     fn new(scope: ImportScope, parts: SessionGroups, now: Now) -> Survey {
         let (next, skip, repeat_at, wanted_until, queues) = Default::default();
-        // The numbers of an earlier survey are lower, so its late answers do not count.
+        // Derive the request number from the clock, so that late answers to an earlier survey do not match.
         Survey { scope, parts, next, skip, number: now.unix << 20, repeat_at, wanted_until, queues }
     }
 
-    /// Goes on to the next queue that only another node has, and returns its part.
+    /// Skips the queues that this node has itself. Returns the subgroup of the next queue to ask for.
     fn next_part(&mut self) -> Option<SessionGroup> {
         self.next += self.scope.0[self.next..].iter().take_while(|(part, _)| !self.parts.contains(*part)).count();
         self.scope.0.get(self.next).map(|(part, _)| *part)

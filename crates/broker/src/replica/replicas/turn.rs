@@ -1,4 +1,4 @@
-//! A turn of all seats: the frames that they have got, the work of those that are due, and their output.
+//! One turn of [`Replicas`]: passes frames to the participants, runs each that has work, and collects their output.
 
 use consensus::{Bytes, Capacity, Effect, NodeKey, Now, Transfers};
 
@@ -19,17 +19,17 @@ pub(super) struct SeatInput {
     pub journal: Option<(u64, bool)>,
 }
 
-/// The route changes of all seats. Only one list is on its way to the shards at a time.
+/// The route changes of all participants. Only one list is in flight to the shards at a time.
 #[derive(Default)]
 pub(super) struct RouteQueue {
-    /// The groups that have changes in the list that is on its way.
+    /// The groups that have changes in the list that is in flight.
     under_way: Option<SessionGroups>,
     waiting: Vec<Change>,
     waiting_groups: SessionGroups,
 }
 
 impl RouteQueue {
-    /// Adds changes, of which the seats of `groups` want to know when they are visible.
+    /// Adds changes. The participants in `groups` are told when the shards see them.
     pub fn push(&mut self, groups: SessionGroups, mut changes: Vec<Change>) {
         if !changes.is_empty() {
             self.waiting.append(&mut changes);
@@ -132,13 +132,13 @@ impl Replicas {
     /// Like [`Replicas::turn`], but `run` calls [`SeatTurn::run`] for the parts that have work, and returns all of them in any
     /// order. Some turns do not call it, such as those of the whole.
     pub fn turn_with(&mut self, now: Now, run: impl FnOnce(Vec<SeatTurn>) -> Vec<SeatTurn>) -> ReplicasOutput {
-        // Seats that run at once could each accept a snapshot.
+        // Run the participants one by one if a snapshot begins. In parallel, two of them could each accept a snapshot.
         let mut frames = self.inputs.iter().flat_map(|input| &input.frames);
         if !self.is_divided() || frames.any(|(_, frame)| consensus::begins_snapshot(frame)) {
             return self.turn(now);
         }
         let (due, transfers) = (self.prepare_parts(now), self.transfers());
-        // The seats cannot see each other's snapshots begin, so only one of them may begin to send one.
+        // A node sends one snapshot at a time. Parallel participants cannot coordinate that, so only one may begin to send.
         let count = due.iter().count();
         self.parallel_turns = self.parallel_turns.wrapping_add(usize::from(count > 1));
         let sender = due.iter().nth(self.parallel_turns % count.max(1));
@@ -186,7 +186,7 @@ impl Replicas {
         self.take_output()
     }
 
-    /// Shares the facts that concern the whole node, and returns the parts that have work.
+    /// Updates the placement and each subgroup's share of the node's capacity. Returns the subgroups that have work.
     fn prepare_parts(&mut self, now: Now) -> SessionGroups {
         self.placement.update(self.seats.iter_mut().map(|seat| &mut seat.group), now);
         self.growth.update(&self.seats, self.capacity);

@@ -13,14 +13,14 @@ use crate::replica::request::{AttachmentToken, ConnAddress};
 use crate::replica::session::{Session, SessionPresence};
 
 impl Sessions {
-    /// Notifies a shard of this node, whatever the source of its other notices is.
+    /// Notifies a shard of this node, even while an upstream feeds it.
     pub(in crate::replica) fn notify_shard(&mut self, shard: u16, notice: Notice) {
         if let Some(notices) = self.notices.get_mut(usize::from(shard)) {
             notices.push(notice);
         }
     }
 
-    /// Notifies all shards of this node, whatever the source of their other notices is.
+    /// Notifies all shards of this node, even while an upstream feeds them.
     pub(in crate::replica) fn notify_all_shards(&mut self, notice: impl Fn() -> Notice) {
         self.notices.iter_mut().for_each(|notices| notices.push(notice()));
     }
@@ -77,7 +77,7 @@ impl Sessions {
         }
     }
 
-    /// Gives a will to the shards of this node. Only the first one can be in charge of it.
+    /// Gives a will to the shards of this node. Only shard 0 gets `is_in_charge`, so that the will is reported once.
     pub(in crate::replica) fn give_will_to_shards(&mut self, mut will: LoggedWill) {
         for notices in &mut self.notices {
             let (is_in_charge, owner) = (std::mem::take(&mut will.is_in_charge), will.owner.take());
@@ -90,8 +90,8 @@ impl Sessions {
         }
     }
 
-    /// Hands messages that have left a work queue to a shard. In a session group all replicas keep them readable, because
-    /// the node may change its source before it has read them.
+    /// Hands messages from a work queue to a shard. All replicas of a subgroup keep them readable, because the shard's node may
+    /// change its upstream before it has read them.
     pub(super) fn yield_to_shard(&mut self, node: NodeKey, shard: u16, key: Arc<str>, items: Vec<QueueItem>) {
         if self.at.own == Some(node) {
             self.give_yielded_to_shard(shard, &key, &items);

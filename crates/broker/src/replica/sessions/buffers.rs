@@ -34,8 +34,8 @@ pub(in crate::replica) struct Lease {
     pub inheritance: Option<Inheritance>,
 }
 
-/// The relation of a buffer to its records from before the division. Only the disk has their keys, so they all go to the
-/// first session group. The other groups have later records of the same keys, and must send these afterwards.
+/// Keeps the records of a buffer in order across the division. All earlier records go to the first subgroup, because their order
+/// keys are only on disk. The other subgroups must not send their later records before those have been sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::replica) enum Inheritance {
     /// The records before this position are from before the division.
@@ -66,8 +66,8 @@ impl Lease {
     }
 }
 
-/// The `facts` of a buffer's session in a part of the division; `None` if the part does not get the session. Only the first
-/// part gets its queue.
+/// The `facts` with which a subgroup gets the session of a buffer at the division; `None` if it does not get the session. Only
+/// the first subgroup gets the queued records.
 pub(in crate::replica) fn facts_in_part(session: &Session, part: SessionGroup) -> Option<Box<[u8]>> {
     let (queue, is_first) = (session.queue(), part == SessionGroup::FIRST);
     if !session.id.starts_with(RECORDS) || queue.len() == 0 {

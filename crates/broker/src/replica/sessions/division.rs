@@ -32,7 +32,7 @@ impl Sessions {
         self.counters.attachments == 0 && self.queued == 0 && self.len() == self.buffers.len()
     }
 
-    /// The part that takes the work queue of a shared group: that of its first member.
+    /// The subgroup that gets the work queue of a shared group at the division. It is the subgroup of the first member.
     pub(in crate::replica) fn part_of_work_queue(&self, key: &str) -> SessionGroup {
         let first = self.filters.groups.get(key).map(|members| &*self.table[members.nth(0).session()].id);
         SessionGroup::part_for(first.unwrap_or(key).as_bytes())

@@ -1,5 +1,5 @@
-//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has capacity, and returns there when
-//! the connection ends. With the rules of format 1 each message goes to the member that its publisher has picked.
+//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has capacity, and returns
+//! there when the connection ends. Before state machine version 2 each message goes to the member that its publisher has picked.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ impl Sessions {
         arrival: &ArrivingMessage<'_>,
     ) {
         let Some(members) = self.filters.groups.get(key) else {
-            // Another session group may have members, and the way through the memory of a shard could lose the message.
+            // Another subgroup may have members. Use the relay queue, because a shard that forwards the message could crash.
             if self.group.is_part() && arrival.stored.qos > 0 {
                 let is_inherited = matches!(reach, FrameRecipients::Picks(1..));
                 return self.relay(
@@ -103,8 +103,8 @@ impl Sessions {
         }
     }
 
-    /// Takes a message of a shared group that the connected members may not read, as far as the shards know these. An absent
-    /// reader gets it, or else a member that has just connected. Without one a shard goes on with the next session group.
+    /// Queues a shared message that the ACL denies to all connected members that the shards know. It goes to an absent member
+    /// that may read it, or else to a member that has just connected. If there is neither, a shard tries the next session group.
     #[cold]
     fn queue_for_untried_member(&mut self, key: &str, step: PassStep, attempt: u32, arrival: &ArrivingMessage<'_>) {
         self.work.has_new_rules = true;
@@ -201,8 +201,8 @@ impl Sessions {
         }
     }
 
-    /// Handles a member that leaves a shared group. The last member keeps the group's queued messages. A part does not know
-    /// whether it has had the last member, so a shard decides.
+    /// Handles a member that leaves a shared group. The last member keeps the group's queued messages. A subgroup cannot see the
+    /// members in other subgroups, so it asks a shard whether this member was the last one.
     pub(super) fn leave_group(&mut self, key: &str, member: Target) {
         if self.filters.groups.contains_key(key) {
             return;
@@ -222,8 +222,8 @@ impl Sessions {
         }
     }
 
-    /// Ends the work queue of a shared group without members. The last member of a part keeps the messages: a crash may
-    /// have lost the decision of the shard, or the members in other parts have left at the same time.
+    /// Ends the work queue of a shared group without members. In a subgroup, the member that has left last gets the messages.
+    /// This covers a crash of the shard that had to decide, and members that have left several subgroups at once.
     pub(super) fn abandon_work_queue(&mut self, key: &str) {
         let work = self.take_work_queue(key);
         if let Some(member) = self.last_member(group_tag(key)) {

@@ -51,7 +51,7 @@ pub(super) enum MessageAge {
     Seen(u64),
     /// Like `Seen`, for a message that was acknowledged before it has reached this group. It may have [`OUT_OF_TOUCH`].
     Relayed(u64),
-    /// A will that another group has published. Only its time relates it to the entries of this group.
+    /// A will that another group has published. It has no index in this group, so times are compared.
     RelayedWill,
 }
 
@@ -247,9 +247,9 @@ impl Sessions {
         self.fan_out.is_none()
     }
 
-    /// Queues an imported message for the plain subscribers whose client ids belong to one part. A subscriber that has
-    /// the message is skipped: the part may have applied it before the source has removed it, and an import may be repeated.
-    /// `twins` is the number of earlier items of its relay queue with the same checksum, which are other messages.
+    /// Queues an imported relay item for the plain subscribers in one subgroup. The subgroup may already have applied the item,
+    /// and an import may be repeated. So a subscriber is skipped if it has more than `twins` messages with this checksum. `twins`
+    /// is the number of earlier messages in the relay queue that have the same checksum.
     pub(super) fn queue_for_subscribers_in(
         &mut self,
         part: SessionGroup,
@@ -355,7 +355,7 @@ impl Sessions {
             self.denied += u64::from(self.at.is_author) * messages.len() as u64;
         } else if is_wanted {
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
-            // A part has only its share of the targets of a broadcast.
+            // A subgroup sees only about a twelfth of the subscribers of a broadcast.
             let is_shared = targets * if self.group.is_part() { SessionGroup::PARTS } else { 1 } >= SHARING_TARGETS_MIN;
             self.change_queue(target.session(), |editor| {
                 messages.iter().for_each(|one| editor.publish(one, like));

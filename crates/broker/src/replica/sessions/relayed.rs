@@ -89,8 +89,8 @@ impl Sessions {
         self.change_queue(slot, |editor| editor.publish(arrival, like));
     }
 
-    /// Remembers a subscription that has just ended. Its UNSUBACK waits until all nodes have seen this entry, so that no later
-    /// message counts as an earlier one.
+    /// Remembers a subscription that has just ended. Its UNSUBACK waits until all nodes have seen this entry. So a message that
+    /// is published after the UNSUBACK never matches the subscription.
     pub(super) fn keep_ended_subscription(&mut self, slot: u32, subscription: Subscription) {
         debug_assert!(self.group.is_part(), "only the image of a part may have ended subscriptions");
         let (session, ended_in) = (&self.table[slot], self.at.index);
@@ -101,12 +101,12 @@ impl Sessions {
         }
     }
 
-    /// Adds the plain subscriptions to a topic whose end the publisher's node had not seen. A session gets one copy for a
-    /// filter, however often it has subscribed to it.
+    /// Adds the plain subscriptions that have ended after the entry `seen`, and so were in force for the publisher. A session
+    /// gets one copy for a filter, however often it has subscribed to it.
     pub(super) fn add_ended_subscribers(&mut self, message: &MessageRef<'_>, seen: u64, targets: &mut Vec<Target>) {
         let all = self.ended.after(seen & !OUT_OF_TOUCH);
         let (count, mut added) = (all.len(), BTreeSet::new());
-        // An UNSUBACK does not wait for a node that is cut off, so only the clocks tell whether its message is earlier.
+        // An UNSUBACK does not wait for a node that is cut off. For a message from such a node, compare the clocks too.
         for ended in all.filter(|ended| seen & OUT_OF_TOUCH == 0 || message.created.0 <= ended.ended_at) {
             let filter = &ended.subscription.filter;
             if split_shared_filter(filter).is_none()
@@ -121,7 +121,7 @@ impl Sessions {
         self.spend_budget(count as u64);
     }
 
-    /// The session that has left the shared group with this tag as its last member in this part.
+    /// The session that was the last member, in this subgroup, of the shared group with this tag.
     pub(super) fn last_member(&self, tag: u32) -> Option<Target> {
         let is_it = |key: &str| split_shared_filter(key).is_some() && group_tag(key) == tag;
         self.former_subscriber(self.ended.after(0).find(|ended| is_it(&ended.subscription.filter))?)

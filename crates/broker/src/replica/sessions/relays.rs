@@ -1,5 +1,5 @@
-//! A session group as the source of relayed messages (ADR 0090). It has a queue for each other group. Its queue for itself has
-//! the messages of shared groups for which the leader has yet to choose a session group.
+//! A subgroup as the source of relayed messages (ADR 0090). It has a relay queue for each other subgroup. One more, its *own*
+//! relay queue, has the messages of shared groups for which the leader has yet to choose a subgroup.
 
 use consensus::codec::Raw;
 use consensus::{JournaledBytes, NodeKey};
@@ -27,7 +27,8 @@ const WILLS_MAX: u64 = 1 << 20;
 const WILL_BYTES_MAX: u64 = 1 << 30;
 /// Maximum bytes of queued messages that the leader also has in memory.
 const RECENT_BYTES_MAX: usize = 2 << 20;
-/// Maximum number of fences, and of shards' waits. The oldest are dropped, which costs order or a timeout.
+/// Maximum number of fences, and of waiting shards. Beyond it the oldest is dropped: messages may then lose their order, or a
+/// wait times out.
 const WAITS_MAX: usize = 16_384;
 
 impl Sessions {
@@ -170,7 +171,8 @@ impl Sessions {
         }
     }
 
-    /// The slot of the pseudo-session that has the queue for a group, and the marks of the items from that group.
+    /// Returns the slot of the pseudo-session for another group, and creates it if necessary. It stores the relay queue towards
+    /// that group, and the [`AppliedMarks`] of the items from that group.
     pub(super) fn ensure_relay_session(&mut self, other: SessionGroup) -> u32 {
         self.table.find(queue_id(other)).unwrap_or_else(|| {
             let rules = SessionRules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
@@ -180,7 +182,7 @@ impl Sessions {
         })
     }
 
-    /// Removes the first item of the group's queue for itself, unless another leader has decided about it.
+    /// Removes the first item of the own relay queue, if it is the named one. An earlier leader may have assigned that already.
     fn take_unassigned(&mut self, history: u32, position: u64) -> Option<(QueueItem, JournalMessage)> {
         let mut first = None;
         self.pop_relayed(self.group, |it| (history_of(it), it.position) == (history, position), |it| first = Some(it));
@@ -191,7 +193,7 @@ impl Sessions {
         if let Some((item, stored)) = self.take_unassigned(history, position)
             && let RelayRecipients::Member { tag, pick, .. } = RelayRecipients::from_item(&item)
         {
-            // A member may have come whose route the shard did not have yet.
+            // A new member may have subscribed after the shard has looked at its routes.
             if let Some(key) = self.filters.groups.keys().find(|key| group_tag(key) == tag).cloned() {
                 self.queue_relayed_shared(&key, pick, true, &stored.into());
             } else if let Some(member) = self.last_member(tag) {

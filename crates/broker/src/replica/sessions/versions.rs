@@ -1,8 +1,8 @@
-//! The versions of the replication rules. The rules of format 1 remain for stored entries of the releases 0.2 and 0.3, and apply until
-//! the leader has heard a later version from each member. The current rules add the [`Extension`]s, windows, byte limits
-//! and work queues. Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay
-//! in flight, gives offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory,
-//! and queues ordered messages (ADR 0060 to 0062, 0094).
+//! The versions of the state machine. Version 0 remains for stored entries of the releases 0.2 and 0.3, and applies until each
+//! member has reported a later version to the leader. Version 2 adds the [`Extension`]s, windows, byte limits and work queues.
+//! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
+//! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
+//! messages (ADR 0060 to 0062, 0094).
 
 use consensus::NodeKey;
 

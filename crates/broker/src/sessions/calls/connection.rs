@@ -133,7 +133,7 @@ impl Shard {
         }
         self.judge_replicated_will(slot, now, fx);
         let client = &self.clients[slot];
-        // Report the end of a session without expiry here. The Raft log does not know why the connection ended, so it
+        // Report the end of a session without expiry here, as only the shard knows why the connection has ended. The Raft log
         // reports only sessions that have outlived their connections.
         if client.expiry == 0 {
             self.report_session(slot, end, fx);

@@ -30,7 +30,7 @@ impl Shard {
     pub(crate) fn refuses_delayed(&self, publisher: Option<u32>, message: &MessageRef<'_>) -> bool {
         let (outbox, own) = (&self.sessions.outbox, self.delayed_group(publisher));
         let topic = crate::delayed::target_topic(message.topic).unwrap_or_default();
-        // A group that refuses all topics does not tell whether it has a subscriber of this one.
+        // Count only the refusals of single topics. A group that refuses all topics may have no subscriber for this one.
         let has_stalled_queue = |group: SessionGroup| {
             matches!(outbox[group].scarcity, ShortageRefusal::Backlogs(_))
                 && outbox[group].scarcity.refuses_topic(topic)

@@ -1,4 +1,4 @@
-//! Calls for a message on its way out: the way by which a session gets it, and the record of its sending.
+//! Calls for the delivery of a message: whether a session gets it directly or from the Raft log, and what is stored about it.
 
 use mqtt::session::{DeliveryOutcome, EncodeCache};
 use mqtt::{Message, MessageRef, QoS};
@@ -23,7 +23,7 @@ const MOVING_MAX: usize = 10_000;
 
 /// The way in which a session gets the messages of a burst.
 pub(crate) enum BurstDelivery {
-    /// As a whole, if its connection allows that.
+    /// All at once, if the connection allows that.
     Direct,
     OneByOne,
     /// The Raft log delivers the messages.

@@ -1,4 +1,4 @@
-//! Calls for a message on its way in: its part in the Raft log, and the time of its acknowledgement.
+//! Calls for an incoming message: its requests to the Raft log, and the time of its acknowledgement.
 
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
@@ -49,7 +49,8 @@ impl ShardSessions {
         PublishMark(self.outbox.staged_count)
     }
 
-    /// The trail of a client that begins to publish. Its messages stay behind the will of its previous connection.
+    /// The ordering state for a client that begins to publish. Its messages must not overtake the will of its previous
+    /// connection.
     pub(crate) fn new_trail(&self, id: &str, fx: &impl Effects) -> RecentPublishes {
         match self.outbox.releasing.get(id) {
             Some(release) if !release.asks_log => {
@@ -72,7 +73,7 @@ impl ShardSessions {
         !targets.logs.unknown.is_empty() || !self.outbox.missed.is_empty()
     }
 
-    /// The deliveries to shared groups that have to precede a message.
+    /// Returns the earlier messages of the same publisher that shared groups have missed. They must be delivered before `next`.
     pub(crate) fn missed_before(&mut self, next: &MessageRef<'_>, targets: &Targets) -> Vec<(String, Message)> {
         self.outbox.missed.serve_before(next, targets)
     }
@@ -84,7 +85,7 @@ impl ShardSessions {
         }
     }
 
-    /// Ends a message for which no PUBLISH waits, so that it is not taken for the next one.
+    /// Moves a staged message for which no PUBLISH waits into its batches, so that the next PUBLISH does not wait for it.
     pub(crate) fn finish_staging(&mut self) {
         self.outbox.flush_staged();
     }
@@ -105,7 +106,8 @@ impl ShardSessions {
         picks: impl Iterator<Item = (SessionGroup, &'a GroupTargets, MemberSelector)> + Clone,
         bytes: &mut Vec<u8>,
     ) {
-        // During the division a route may be of the wrong kind. A part without members passes the message on.
+        // During a division or after a wipe, a route may name a group that takes no requests. Choose another one by the name of
+        // the shared group. A subgroup without members relays the message.
         let is_divided = self.outbox.is_divided();
         let picks = picks.map(move |(to, group, pick)| match to.is_part() == is_divided {
             true => (to, group, pick),
@@ -155,8 +157,8 @@ impl ShardSessions {
 }
 
 impl Shard {
-    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and goes through them to stay
-    /// behind earlier messages (ADR 0062). The set is for [`Shard::hold_behind_relays`], unless it is empty.
+    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and must go through them to stay in
+    /// order (ADR 0062). Also returns the groups for which the caller has to call [`Shard::hold_behind_relays`].
     #[inline(always)]
     pub(crate) fn track_logged_message(
         &mut self,
@@ -171,15 +173,15 @@ impl Shard {
         (self.sessions.outbox.needs_log_ordering(message, SessionGroups::WHOLE, trail), SessionGroups::NONE)
     }
 
-    /// Keeps the message that has just been dispatched behind its publisher's relayed messages to the groups `behind`.
+    /// Holds back the message that has just been dispatched, until the groups `behind` have its publisher's relayed messages.
     #[cold]
     pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
         self.hold_staged_message(behind, trail);
     }
 
-    /// Sends the records of a QoS 2 message to the group of its publisher's replicated session, in one proposal with the
-    /// packet identifier. If that group had only the identifier after a crash, the repeated message would run no rule.
-    /// The group relays records to the groups of their keys. Later records of the connection take the same way, to stay in order.
+    /// Puts the sink records of a QoS 2 message into the same proposal as its packet identifier. Otherwise a crash could keep the
+    /// identifier and lose the records, and the repeated message would run no rule. The publisher's group relays each record to
+    /// the group of its key. Later records of the connection are relayed too, to stay in order.
     pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS) {
         let outbox = &mut self.sessions.outbox;
         self.source.recording.relayed_for = publisher.filter(|slot| {

@@ -34,7 +34,7 @@ impl Shard {
         let (verdict, client) = (self.will_verdict(slot, now), &mut self.clients[slot]);
         let (has_copy, is_replicated) = (has_will_copy_in_log(client), client.is_replicated());
         let Some(will) = &mut client.will else { return };
-        // A back end decides now, or the rules behind it may allow the will.
+        // Ask the back ends if they have to decide for the first time, or if the new rules may lift their denial.
         if matches!(
             (verdict, will.permission),
             (None, WillPermission::Unasked) | (_, WillPermission::Answered(Verdict::Deny))

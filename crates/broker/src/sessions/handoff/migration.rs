@@ -368,7 +368,7 @@ impl HandoffMessage<'_> {
 impl FetchingSession {
     /// Asks the old node to hand over the session, or to discard it.
     pub(crate) fn send_request(&self, client: &str, fx: &mut impl Effects) {
-        // The old node discards the session of another tenant, and reads an empty claimant as none.
+        // Name the client, so that the old node discards the session of another tenant. An empty claimant means no check.
         let resuming = self.waiting.as_ref().filter(|_| !self.discard);
         let claimant = &resuming.map(|waiting| waiting.pending.as_tenant(|it| it.encode())).unwrap_or_default();
         let message = HandoffMessage::AskAs { discard: self.discard, stamp: self.stamp, claimant };

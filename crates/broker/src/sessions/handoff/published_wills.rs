@@ -31,7 +31,8 @@ pub(crate) struct PublishedWill {
 }
 
 impl PublishedWill {
-    /// True if this node may have lacked the claims of a peer that has returned at that time. Both times are of this node.
+    /// True if the will may have been published before this node had the claims of a peer that became reachable at the given
+    /// time. Both times are by the clock of this node.
     pub fn may_precede(self, returned: Stamp) -> bool {
         self.at.0 <= returned.unix_millis() + UNNOTICED_MS
     }
@@ -59,8 +60,8 @@ impl PublishedWills {
         }
     }
 
-    /// Marks the recent wills as published during a network split that was just noticed. False if there are none, also
-    /// among those that were marked for another peer.
+    /// Marks the recent wills as published during a network split that was just noticed. Returns false if no will is marked,
+    /// neither now nor for an earlier peer.
     pub(crate) fn assign_recent_to_split(&mut self, at: Epoch) -> bool {
         self.forget_old_wills(at);
         let recent = std::mem::take(&mut self.recent_wills);
@@ -74,8 +75,8 @@ impl PublishedWills {
         while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
     }
 
-    /// Takes a claim that no split has held back, which makes the record of its client's will obsolete. A much later one shows
-    /// that all claims from the split have arrived, and clears all records.
+    /// Handles a claim that was made after the split, and forgets the record of that client's will. A claim from much later shows
+    /// that all claims of the split have arrived, so all records are forgotten.
     #[inline]
     pub(crate) fn forget_before(&mut self, client: &str, claim: Stamp, reunited: Stamp) {
         if !self.wills.is_empty() {

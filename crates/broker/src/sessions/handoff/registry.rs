@@ -106,7 +106,7 @@ impl ClaimRegistry {
         !self.out_of_reach.is_empty()
     }
 
-    /// The time at which a peer has last become reachable, if its claim is older than that.
+    /// The time at which a peer last became reachable; `None` unless the given claim is older than that.
     #[inline]
     pub(crate) fn return_after(&self, peer: Destination, claim: Stamp) -> Option<Stamp> {
         self.returns.get(&peer).copied().filter(|returned| claim < *returned)

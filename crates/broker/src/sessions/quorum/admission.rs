@@ -1,4 +1,4 @@
-//! Inputs for features that publish: whether the Raft log takes their messages, and when it has them.
+//! Inputs for features that publish: whether the Raft log accepts their messages, and whether it has committed them.
 
 use mqtt::{Message, QoS};
 

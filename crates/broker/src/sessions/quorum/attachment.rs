@@ -14,7 +14,7 @@ pub(crate) struct Attachment {
     /// The group that takes the requests for the session.
     pub group: SessionGroup,
     pub handle: AttachmentToken,
-    /// True if the slot in `handle` is that in the whole, and the part has not named the new one.
+    /// True if `handle` still has the session's slot from before the division. The subgroup uses another slot.
     pub is_slot_outdated: bool,
     /// The serial number in the connection's [`crate::replica::request::ConnAddress`].
     pub serial: u64,
@@ -42,7 +42,8 @@ pub(crate) struct Attachment {
     /// message.
     pub doubtful: Box<[Fingerprint]>,
     pub last_published: Fingerprint,
-    /// Set from the first relayed record of the connection on. It has the targets for which no answer waits yet.
+    /// `Some` once the connection has had a sink record relayed. The set has the target groups of the records for which no
+    /// acknowledgement waits yet.
     pub record_targets: Option<SessionGroups>,
 }
 

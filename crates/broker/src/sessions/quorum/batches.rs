@@ -46,8 +46,8 @@ impl RaftOutbox {
         codec::put(&mut outbox.batch.requests, request);
     }
 
-    /// Answers a notice of `group` with a request that has a token. If that group is the whole and has ended, all parts get
-    /// the request, and only the one with the session knows the token.
+    /// Sends `group` a request that names its session only by a token. If that group has been divided, all subgroups get the
+    /// request, and those without the session ignore it.
     pub(super) fn push_to_heirs(&mut self, group: SessionGroup, request: &Request<'_>) {
         self.resolve(group.into()).iter().for_each(|heir| self.push_request(heir, request));
     }
@@ -173,18 +173,18 @@ impl RaftOutbox {
         self.last + 1
     }
 
-    /// True if the batch that a group was filling at the time of this `next_batch` is still open.
+    /// True if a group has closed no batch since [`RaftOutbox::next_batch`] returned `batch`.
     pub fn is_being_filled(&self, group: SessionGroup, batch: u64) -> bool {
         batch > self[group].last
     }
 
-    /// The position with the requests to these groups so far, and with those that follow in this turn.
+    /// The position that covers all requests to these groups so far, and the requests that follow in this turn.
     #[inline]
     pub fn next_position(&self, groups: SessionGroups) -> LogPosition {
         LogPosition { groups: self.resolve(groups), batch: self.next_batch() }
     }
 
-    /// The position with the requests to these groups so far. During the division it includes those to the whole.
+    /// The position that covers all requests to these groups so far. During the division it also covers the undivided group.
     pub fn latest_position(&self, groups: SessionGroups) -> LogPosition {
         let groups = self.resolve(groups).union(SessionGroups::WHOLE);
         let of_group = |group: SessionGroup| {
@@ -224,7 +224,8 @@ impl RaftOutbox {
         self.last = last;
     }
 
-    /// Takes the next batch that is due. The whole comes last, as its answer to the division vouches for the parts.
+    /// Takes the next batch that is due. The undivided group comes last: its `DivisionAck` lets the subgroups propose their
+    /// waiting batches, so all withdrawals must have arrived before it.
     #[inline]
     pub(super) fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
         self.flush_staged();

@@ -138,7 +138,7 @@ impl Shard {
         }
     }
 
-    /// Fails waits that have left their groups. A PUBLISH is refused once, however many groups it waits for.
+    /// Fails waits that were removed from their outboxes. A PUBLISH is refused once, however many groups it waits for.
     pub(super) fn refuse_waits(&mut self, mut waits: Vec<(SessionGroup, CommitWait)>, now: Now, fx: &mut impl Effects) {
         let mut tickets = BTreeSet::new();
         for (_, wait) in &mut waits {

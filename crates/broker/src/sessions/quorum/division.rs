@@ -33,7 +33,8 @@ impl Shard {
         self.sessions.outbox.whole.acknowledge(DivisionAck::Dividing);
     }
 
-    /// The whole may end without these messages. Their clients then repeat them, and no later message or record must be ahead.
+    /// Pauses the clients whose messages the undivided group has not confirmed. If it ends without them, the clients repeat them,
+    /// and no later message or record must have overtaken them.
     fn pause_unconfirmed_publishers(&mut self, now: Now, fx: &mut impl Effects) {
         let waits = self.sessions.outbox.whole.waits.iter();
         let publishes = waits.filter(|wait| matches!(wait.then, AfterCommit::Publish { .. }));
@@ -89,7 +90,7 @@ impl Shard {
         outbox.has_whole_ended = true;
         outbox.full_buffers.clear();
         outbox.repeat_reads(reads);
-        // A later message of a connection must not reach a session that a void one has missed.
+        // Withdraw the later requests of each connection that has lost one, so that they do not overtake its repetition.
         let of_requests = void.iter().filter(|(_, wait)| !matches!(wait.then, AfterCommit::Read(_)));
         let serials = Vec::from_iter(of_requests.map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
         for part in SessionGroups::PARTS.iter().filter(|_| !serials.is_empty()) {
@@ -101,7 +102,8 @@ impl Shard {
         SessionGroups::PARTS.iter().for_each(|part| self.start_fetches(part));
     }
 
-    /// Continues a wait that the whole has committed, but whose routes it has not seen on all nodes.
+    /// Moves a wait for routes to the client's subgroup. The undivided group has committed the request, but has ended before all
+    /// nodes had the routes.
     fn await_routes_of_part(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
         let has_subscribed = matches!(wait.then, AfterCommit::Suback { .. } | AfterCommit::Adopt);
         let Some(client) = self.clients.get(wait.slot).filter(|_| has_subscribed) else {
@@ -112,7 +114,7 @@ impl Shard {
         self.wait_for_log(part, wait.slot, wait.serial, wait.then, now);
     }
 
-    /// Asks again for the CONNECTs that wait for a look-up, which has no timeout. The whole may have ended without answering.
+    /// Repeats the look-ups of all waiting CONNECTs. A look-up has no timeout, and its group may have ended without an answer.
     fn repeat_probes(&mut self) {
         let is_attach = |wait: &&CommitWait| matches!(wait.then, AfterCommit::Attach);
         let attaching: BTreeSet<u64> = self.sessions.outbox.all_waits().filter(is_attach).map(|it| it.serial).collect();
@@ -139,7 +141,7 @@ impl Shard {
             let (waits, unrouted) = outbox.take_waits(group);
             void.extend(waits.into_iter().chain(unrouted.into_iter().map(|wait| (group, wait))));
         }
-        // Skip a number, as the positions of the void requests include the batch that was being filled.
+        // Skip a batch number. Positions of void requests may name the open batch, so no new batch may get its number.
         outbox.last += 1;
         let end = outbox.next_batch();
         outbox.void.iter_mut().for_each(|(_, batches)| batches.end = batches.end.min(end));

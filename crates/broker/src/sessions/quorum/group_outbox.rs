@@ -36,7 +36,7 @@ const NOT_YET: Now = Now(u64::MAX);
 
 /// A batch that is closed but not committed.
 struct UncommittedBatch {
-    /// The next batch number of the shard at the time of the batch's first request.
+    /// The value of [`super::outbox::RaftOutbox::next_batch`] when the batch got its first request.
     opened_in: u64,
     number: u64,
     bytes: usize,
@@ -50,7 +50,7 @@ pub(crate) struct GroupOutbox {
     pub patience: QuorumWaitPolicy,
     /// The time at which the replica's mode last changed, or at which this shard last missed updates from the replica.
     pub disturbed_at: Now,
-    /// The time at which a part first had a leader. The wait for that is no disturbance.
+    /// The time at which a subgroup first had a leader. Changes of the mode up to then do not set `disturbed_at`.
     pub opened_at: Now,
     /// The beginning and the end of the last time without a leader.
     pub outage: (Now, Option<Now>),
@@ -65,7 +65,7 @@ pub(crate) struct GroupOutbox {
     pub allowance: WeightLimits,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
-    /// True while a part has not reported yet, so that the last state of the whole stands in.
+    /// True until the first notices of a subgroup. Meanwhile the outbox uses the last state of the undivided group.
     is_inherited: bool,
     /// True if the group has asked for the wills of the clean sessions.
     pub(super) wants_wills: bool,
@@ -89,13 +89,13 @@ pub(crate) struct GroupOutbox {
     /// `bytes` is the sum of the sizes of these batches.
     uncommitted: VecDeque<UncommittedBatch>,
     bytes: usize,
-    /// The weight (queue insertions) of all uncommitted requests. `batch_weight` is the part in the current batch.
+    /// The weight (queue insertions) of all uncommitted requests. `batch_weight` is the share of the current batch.
     weight: u64,
     batch_weight: u64,
     pub(super) has_lagging_voter: bool,
     /// While a voter lags, the weight that has been committed since all nodes last applied a batch.
     pub(super) unapplied_weight: u64,
-    /// The `staged_count` of the shard with the last message that went to this group.
+    /// The value of the shard's `staged_count` just after the last message for this group.
     pub(super) awaited_at: u64,
     /// Answers that wait for their batch to be committed, in batch order. In `unrouted` they then wait until all nodes have
     /// the routes.
@@ -105,7 +105,7 @@ pub(crate) struct GroupOutbox {
 
 /// The state of the group.
 impl GroupOutbox {
-    /// The outbox of a part of this whole, which waits for the division. `seed` is for its table of filters.
+    /// Creates the outbox of a subgroup from that of the undivided group. `seed` is for its table of filters.
     pub(super) fn new_part(&self, group: SessionGroup, now: Now, seed: u64) -> GroupOutbox {
         debug_assert!(!self.group.is_part() && group.is_part(), "only the whole is divided");
         let mut part = GroupOutbox {
@@ -129,7 +129,7 @@ impl GroupOutbox {
         part
     }
 
-    /// Forgets the state of the whole before the first notices of a part, which name only differences from an empty state.
+    /// Drops the state that was copied from the undivided group. The first notices of a subgroup assume an empty state.
     #[inline]
     pub(super) fn end_inheritance(&mut self) {
         if std::mem::take(&mut self.is_inherited) {
@@ -297,7 +297,7 @@ impl GroupOutbox {
         RequestBatch { group: self.group, number, ..std::mem::replace(&mut self.batch, next) }
     }
 
-    /// The next batch number of the shard at the time of the oldest uncommitted request.
+    /// The value of [`UncommittedBatch::opened_in`] for the oldest uncommitted request.
     #[inline]
     pub(super) fn uncommitted_since(&self) -> Option<u64> {
         self.uncommitted.front().map(|batch| batch.opened_in).or(self.opened_in)
@@ -316,7 +316,8 @@ impl GroupOutbox {
         );
     }
 
-    /// Forgets the waits and the state of a Raft log that has ended. Its closed batches still leave, as they may adopt sessions.
+    /// Forgets the waits and the state of a Raft log that has ended. Closed batches are still sent, as they may contain sessions
+    /// that have left the shard's memory.
     pub(super) fn end(&mut self) {
         *self = GroupOutbox { group: self.group, closed: std::mem::take(&mut self.closed), ..GroupOutbox::default() };
     }

@@ -23,7 +23,7 @@ pub(crate) type MissedDelivery = (String, Message);
 pub(crate) struct MissedGroups {
     kept: BTreeMap<KeptKey, KeptMessage>,
     count: u64,
-    /// The latest messages, each with the `staged_count` before it. The current PUBLISH may have caused them.
+    /// The latest messages, each with the value of `staged_count` before it. The current PUBLISH finds its own messages by that.
     latest: Vec<(u64, KeptKey)>,
 }
 
@@ -74,7 +74,7 @@ impl MissedGroups {
     pub fn serve_before(&mut self, next: &MessageRef<'_>, targets: &Targets) -> Vec<MissedDelivery> {
         let (stream, mut deliveries) = (stream_of(next), Vec::new());
         let all = self.kept.range_mut((stream, 0)..=(stream, u64::MAX)).map(|(_, kept)| kept);
-        // The messages before one that lacks nothing were served along with it.
+        // Go from the newest to the oldest. Once a message has missed no shared group, the earlier ones have not either.
         for kept in all.rev().filter(|kept| kept.message.view().topic == next.topic) {
             let before = deliveries.len();
             kept.serve(targets, &mut deliveries);
@@ -86,7 +86,8 @@ impl MissedGroups {
         deliveries
     }
 
-    /// Makes an answer wait for the messages after the mark, each with a ticket from `hold`. Returns their unknown groups.
+    /// Makes an acknowledgement wait for the messages that were kept since `mark`. `hold` adds a hold for each of them. Returns
+    /// the session groups whose routes they wait for.
     #[cold]
     pub fn delay_answer(&mut self, mark: u64, answer: DeferredAck, mut hold: impl FnMut() -> Ticket) -> SessionGroups {
         let mut unknown = SessionGroups::NONE;

@@ -96,7 +96,7 @@ impl Shard {
                     self.will_was_published(slot, now, fx);
                 }
             }
-            // A whole that is being divided takes no more requests for its work queues.
+            // During the division, the undivided group takes no more requests for its work queues.
             Notice::Offer { .. } if !self.session_groups().contains(group) => {}
             Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
             Notice::Relay(notice) => self.on_relay_notice(group, *notice, fx),
@@ -123,7 +123,7 @@ impl Shard {
             Notice::History { has_rules_3, is_alone } if !outbox.is_divided() => {
                 (outbox.has_rules_3, outbox.is_alone) = (has_rules_3, is_alone)
             }
-            // Requests for the parts depend on the whole until it has ended.
+            // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
             Notice::Outlook(outlook) => {
                 let groups = outbox.resolve(group.into()).union(group.into());
                 groups.iter().for_each(|group| outbox[group].patience.set_outlook(outlook, now));
@@ -164,7 +164,7 @@ impl Shard {
         let groups = self.sessions.outbox.resolve(group.into());
         let mut kept = BTreeSet::new();
         for ResyncedSession { address: ConnAddress { slot, serial, .. }, handle, expiry, items } in held {
-            // The slot in a token changes at the division. The number is unique only within a group.
+            // Compare the attachment number and the group. The slot changes at the division, and each group has its own numbers.
             let is_same =
                 |own: &&mut Attachment| groups.contains(own.group) && own.handle.attachment == handle.attachment;
             let Some(own) = self.sessions.outbox.attachment_mut(slot).filter(is_same) else {

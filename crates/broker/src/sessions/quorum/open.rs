@@ -100,14 +100,14 @@ impl Shard {
         self.complete_connect(slot, &pending, is_present, now, fx);
     }
 
-    /// True if a waiting CONNECT is still the newest of its client id. It is if all nodes were reachable since it arrived,
-    /// as a newer claim would have ended it. It also is if this node runs alone, as the other node's connections are lost.
-    /// Otherwise its time is compared with `rival_at`, the time of the CONNECT that has got the session meanwhile.
+    /// True if a waiting CONNECT is still the newest of its client id. That is certain if all nodes have been reachable since it
+    /// arrived, as a newer claim would have ended it. It is also certain if this node runs alone. Otherwise the CONNECT must be
+    /// later than `rival_at`, the time of the CONNECT that has got the session meanwhile.
     pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         let outbox = &self.sessions.outbox[group];
         let may_wait = self.may_wait_for_groups(group.into(), self.clients[slot].zone.session_quorum_wait, since, now);
-        // The mode of a part shows no split that has ended before the part had its first leader.
+        // `disturbed_at` misses a network split that ended before the subgroup had its first leader, so ask the registry.
         let had_split =
             outbox.opened_at >= since && self.sessions.registry.has_reunited_since(self.clients[slot].stamp);
         let is_steady = outbox.is_ready() && outbox.disturbed_at < since && !had_split;

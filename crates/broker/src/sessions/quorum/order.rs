@@ -43,7 +43,8 @@ impl Shard {
         }
     }
 
-    /// Stops reading from a publisher whose next messages could overtake its last one, which is held or has gone to `groups`.
+    /// Stops reading from a publisher, so that its next messages cannot overtake its last one. That message is either held back
+    /// for relayed messages, or has gone to `groups`.
     pub(in crate::sessions) fn pause_after_publish(
         &mut self,
         slot: u32,
@@ -67,7 +68,7 @@ impl Shard {
         }
     }
 
-    /// The same for one group, which need not have a leader.
+    /// Like `pause_until_applied_in`, for one group, even if it has no leader.
     pub(super) fn pause_reading(
         &mut self,
         slot: u32,

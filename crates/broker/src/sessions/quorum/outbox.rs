@@ -39,15 +39,15 @@ pub(crate) struct WillCopyKey {
 pub(crate) struct WillCopies {
     /// The timestamp with which each will was sent to the Raft log, by client slot.
     pub stamps: BTreeMap<u32, u64>,
-    /// The copies of wills that this shard has published, each with the requests whose commit ends it. There is a queue for
-    /// each set of groups, so a group without a quorum holds up only its own.
+    /// The copies of wills that this shard has published. Each is removed once its position is committed. Each set of groups has
+    /// its own queue, so that a group without a quorum does not hold up the others.
     pub ending: Vec<VecDeque<(LogPosition, WillCopyKey)>>,
     pub published: PublishedWills,
     /// A timestamp taken at the start of this process.
     pub started: Stamp,
 }
 
-/// The end of a connection's back-pressure. A greater value outlasts a smaller one.
+/// The event that ends a connection's back-pressure. Of two events, the greater one applies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SlowedUntil {
     /// The batch with this number is committed.
@@ -56,13 +56,13 @@ pub(super) enum SlowedUntil {
     EndOfWait(u64),
 }
 
-/// Indexing by a [`SessionGroup`] gives the outbox of that group. An undivided shard has only that of the whole.
+/// The outboxes of a shard, indexed by [`SessionGroup`]. Before a division, every index gives the undivided group.
 #[derive(Default)]
 pub(crate) struct RaftOutbox {
     pub(super) whole: GroupOutbox,
     /// Empty until the division begins.
     pub(super) parts: Vec<GroupOutbox>,
-    /// True from the end of the whole's Raft log on. Until then the whole confirms its last batches, and serves reads.
+    /// True once the undivided group has ended. Until then it confirms its last batches, and serves all reads.
     pub(super) has_whole_ended: bool,
     /// The batches that were uncommitted when their Raft log ended, for the last few divisions and wipes.
     pub(super) void: Vec<(SessionGroups, Range<u64>)>,
@@ -73,9 +73,10 @@ pub(crate) struct RaftOutbox {
     pub(super) staged: StagedMessage,
     /// Number of messages and records that have been staged or awaited so far.
     pub staged_count: u64,
-    /// The `staged_count` with the last QoS 1 or 2 message that a group had no space for.
+    /// The value of `staged_count` when a QoS 1 or 2 message was last dropped because its group was full. A PUBLISH with an
+    /// earlier mark has lost a message.
     pub(super) dropped_at: u64,
-    /// The groups in which no further message like the last published one fits.
+    /// The groups that have no capacity for another message with the weight of the last one.
     pub(super) saturated: SessionGroups,
     /// Connections under back-pressure, by serial number and group.
     pub(super) slowed: BTreeMap<(u64, SessionGroup), SlowedUntil>,
@@ -148,14 +149,14 @@ impl RaftOutbox {
         SessionGroup::for_key(key, self.is_divided())
     }
 
-    /// The groups that take the requests for `groups`. Routes may still name the whole after the division, or parts after a
-    /// wipe.
+    /// Returns `groups`, or all current groups if one of them takes no requests. Routes may still name the undivided group after
+    /// a division, or subgroups after a wipe.
     #[inline]
     pub fn resolve(&self, groups: SessionGroups) -> SessionGroups {
         if groups.without(self.groups()).is_empty() { groups } else { self.groups() }
     }
 
-    /// The group whose journal has the messages of `group` now.
+    /// The group from whose journal the messages of `group` are read. It is the undivided group until that has ended.
     #[inline]
     pub(super) fn source_of(&self, group: SessionGroup) -> SessionGroup {
         debug_assert!(!self.has_whole_ended || self.is_divided(), "the parts take requests before the whole ends");

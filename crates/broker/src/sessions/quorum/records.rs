@@ -104,7 +104,8 @@ impl Shard {
             let outbox = &mut self.sessions.outbox;
             // Ignore an observer's refusal if the dead letters are below their limit again: observers learn that late.
             let is_refused = is_refused && outbox.full_buffers.contains(&buffer.dead_id);
-            // Back-pressure has let the message wait for the group of its key. For that of its publisher it waits from now on.
+            // Back-pressure has only checked the group of the record's key. The publisher's group slows the client down from now
+            // on.
             let has_waited = is_refusable && relayed.is_none();
             let failure = match message {
                 _ if outbox[group].mode == ReplicaMode::Off

@@ -1,5 +1,5 @@
-//! A QoS 2 message of a replicated session reaches other session groups through relay queues, and its other messages go there
-//! directly (ADR 0090). This file admits the relayed messages, and keeps both kinds in the order of their publisher.
+//! Keeps the messages of a replicated publisher in order (ADR 0090). Its QoS 2 messages reach other session groups through relay
+//! queues, while its other messages go there directly. This file also decides whether a relay queue admits a message.
 
 use consensus::codec::{self, Raw};
 use mqtt::{MessageRef, Now, QoS};
@@ -71,8 +71,8 @@ impl Shard {
         self.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
     }
 
-    /// Sends the message that was staged after the mark through the group of this publisher. A message that a subscriber's
-    /// queue refuses stays staged. A full relay queue makes the PUBLISH fail.
+    /// Relays the follow-up that was staged after the mark through the publisher's group. If the queue of a subscriber refuses
+    /// the follow-up, it stays staged. If a relay queue is full, the PUBLISH fails.
     pub(in crate::sessions) fn relay_follow_up(&mut self, slot: u32, mark: u64) {
         let (serial, outbox) = (self.clients[slot].serial, &mut self.sessions.outbox);
         let Some((source, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) else { return };
@@ -87,7 +87,8 @@ impl Shard {
             && staged.message().is_some_and(|message| message.qos > QoS::AtMostOnce)
             && outbox.refusal_of_staged().is_none();
         if needs_relay && targets.iter().any(is_full) {
-            // A crash could lose a direct copy and keep the packet identifier. The repeated PUBLISH would then run no rule.
+            // Do not send the follow-up directly instead. A crash could lose it and keep the packet identifier, and the repeated
+            // PUBLISH would then run no rule.
             outbox.discard_staged();
             outbox.missed.forget_since(mark);
             self.source.recording.failure = Some(DropReason::NoCapacity);
@@ -166,8 +167,8 @@ impl Shard {
         }
     }
 
-    /// Takes the staged message back until the relayed messages of its publisher have arrived in the groups `behind`. The
-    /// wait begins at the end of the PUBLISH, as the pause after ordered messages does.
+    /// Holds back the staged message until the groups `behind` have its publisher's relayed messages. The wait begins at the end
+    /// of the PUBLISH, in `pause_after_publish`.
     pub(in crate::sessions) fn hold_staged_message(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
         let outbox = &mut self.sessions.outbox;
         let staged = outbox.staged();
@@ -182,8 +183,8 @@ impl Shard {
         self.sessions.relays.held = Some(Box::new(HeldMessage { frames, behind, ends_ordering, answer: None }));
     }
 
-    /// Stops reading from a client until `targets` have applied the items that its session group has for them, and all nodes
-    /// have then applied the requests to the groups in `barriers`.
+    /// Stops reading from a client for two waits. First `targets` apply the items that the client's group has queued for them.
+    /// Then all nodes apply the requests to the groups in `barriers`.
     pub(super) fn pause_until_relayed(
         &mut self,
         slot: u32,

@@ -21,8 +21,8 @@ use crate::routing::routes::{Destination, Interest};
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
 
-/// Number of offers of the same items after which an unreadable message counts as lost, and a will goes on without the routes
-/// that are still unknown. A node that has just lost the lead gets no further offer, so it drops nothing.
+/// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a will is
+/// sent by the known routes. A deposed leader gets no further offer, so it drops nothing.
 const ATTEMPTS_MAX: u32 = 6;
 
 impl Shard {
@@ -55,7 +55,7 @@ impl Shard {
         }
     }
 
-    /// Takes the steps that reads, commits and time have made possible.
+    /// Continues the relays whose read or commit has finished, and ends the waits that have timed out.
     #[inline]
     pub(in crate::sessions) fn advance_relays(&mut self, now: Now, fx: &mut impl Effects) {
         if !self.sessions.relays.is_idle() {
@@ -240,7 +240,7 @@ fn head_of(offer: &RelayOffer) -> Option<(u32, u64)> {
     offer.items.first().map(|first| (history_of(&first.item), first.item.position))
 }
 
-/// The items of one message that its target gets, each with the key of its shared group if the routes have it.
+/// Selects the items of one message that the target has to get. Each has the key of its shared group, if the routes know it.
 fn items_to_deliver(
     items: &[Delivery],
     targets: &Targets,
@@ -257,7 +257,7 @@ fn items_to_deliver(
     items.iter().filter_map(describe).collect()
 }
 
-/// The parts for which a catch-all route stands in.
+/// The subgroups whose routes this node lacks, so that they have the catch-all route.
 pub(super) fn groups_with_unknown_routes(interest: &Interest) -> SessionGroups {
     let mut unknown = SessionGroups::NONE;
     interest.matches("any", |_, share| match share.destination.session_group() {

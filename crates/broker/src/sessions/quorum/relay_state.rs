@@ -41,7 +41,7 @@ impl ShardRelays {
     }
 }
 
-/// The way of one offer to its target. A queue has one at a time, so that items arrive in order.
+/// The progress of one offer towards its target. A relay queue has one offer in progress, so that its items stay in order.
 pub(super) struct RelayTransfer {
     pub step: TransferStep,
     /// The history and the position of the first item.
@@ -61,7 +61,7 @@ pub(super) enum TransferStep {
     },
 }
 
-/// A connection that is not read until the targets of its session group have applied the items so far.
+/// A connection that is paused until the targets have applied the items that its session group has queued so far.
 pub(super) struct RelayWait {
     pub slot: u32,
     pub serial: u64,
@@ -81,6 +81,6 @@ pub(super) struct HeldMessage {
     pub behind: SessionGroups,
     /// True if this is the last QoS 0 message that goes through the Raft logs to stay in order.
     pub ends_ordering: bool,
-    /// The acknowledgement, on whose ticket the message has a hold.
+    /// The acknowledgement of the message. Its ticket has a hold until the message is sent.
     pub answer: Option<(Publisher, AckTicket, Ticket)>,
 }

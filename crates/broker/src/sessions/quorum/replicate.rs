@@ -150,7 +150,7 @@ impl Shard {
         let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
         let State::Connected { conn, session } = &client.state else { return };
         let crowded: SessionGroups = groups.iter().filter(|group| outbox[*group].needs_backpressure()).collect();
-        // The commits of other parts must not resume the client.
+        // Record which subgroup slows the client down, so that a commit in another one does not resume it.
         crowded.iter().filter(|group| group.is_part()).for_each(|part| outbox.slow_down_in(client.serial, part));
         if !crowded.is_empty() || session.has_many_pending_acks() || outbox.is_slowed(client.serial) {
             fx.pause(*conn);

@@ -18,7 +18,7 @@ pub(crate) struct StagedMessage {
     variants: Vec<(SessionGroups, Vec<u8>)>,
     /// A large message whose payload completes each frame.
     large: Option<Message>,
-    /// The `staged_count` of the outbox with this message.
+    /// The value of the outbox's `staged_count` just after this message was staged.
     pub(super) number: u64,
 }
 

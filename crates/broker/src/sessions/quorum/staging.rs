@@ -15,8 +15,8 @@ use crate::replica::{SessionGroup, SessionGroups};
 
 /// Uncommitted bytes of one group above which its messages and CONNECTs are refused.
 const BYTES_MAX: usize = 32 << 20;
-/// A part refuses already above `PART_BYTES_SURE` while all parts together hold more than `PARTS_BYTES_MAX`. So parts
-/// without a quorum use a bounded amount of memory, and cannot take the share of the others.
+/// While all subgroups together hold more than `PARTS_BYTES_MAX`, each is limited to `PART_BYTES_SURE`. So subgroups without a
+/// quorum use a bounded amount of memory, and cannot take the share of the others.
 const PART_BYTES_SURE: usize = 8 << 20;
 const PARTS_BYTES_MAX: usize = 64 << 20;
 
@@ -157,7 +157,7 @@ impl RaftOutbox {
     }
 }
 
-/// From the stage into the batches.
+/// Moving the staged message into the batches.
 impl RaftOutbox {
     /// Adds the staged message to the batches of its groups. Returns false, and adds it to none, if a group that the PUBLISH
     /// has used is full.
@@ -289,8 +289,8 @@ impl RaftOutbox {
 
 /// Back-pressure on single connections.
 impl RaftOutbox {
-    /// Applies back-pressure to the publisher of the last message, in each group in which no further one fits. Returns those
-    /// of these groups that have a lagging voter.
+    /// Applies back-pressure to the publisher of the last message, in each group that has no capacity for another such message.
+    /// Returns the groups among them that have a lagging voter.
     #[inline]
     pub fn slow_down(&mut self, serial: u64) -> SessionGroups {
         let mut lagging = SessionGroups::NONE;

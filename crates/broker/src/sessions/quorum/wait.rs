@@ -72,7 +72,8 @@ impl AfterCommit {
             | AfterCommit::ReleaseApplied(_)
             | AfterCommit::Read(_)
             | AfterCommit::MissedGroups(_) => true,
-            // A part keeps an ended subscription for the relayed messages of nodes that had not seen its end.
+            // In a subgroup the UNSUBACK waits too. A node that has not seen the end of the subscription still relays messages to
+            // it.
             AfterCommit::Unsuback { .. } => group.is_part(),
             _ => false,
         }

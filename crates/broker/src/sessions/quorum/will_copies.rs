@@ -42,7 +42,7 @@ impl Shard {
             }
             let Some(slot) = outbox.unsent_wills.pop_first() else { break };
             let will = self.clients.get(slot).and_then(|client| client.will.as_ref());
-            // The answer of the back ends schedules an open will again.
+            // A will that still lacks its verdict is scheduled again when the back ends answer.
             if will.is_some_and(|will| will.permission != WillPermission::Open) {
                 self.send_will_copy(slot, now, fx);
             }
@@ -103,9 +103,9 @@ impl RaftOutbox {
         }
     }
 
-    /// Removes the copy of a will whose connection has ended, or returns it for [`RaftOutbox::remove_will_copy_after`]. With
-    /// session groups the will goes to other Raft logs than its copy, and a crash between their commits would lose it.
-    /// A node that stops waits for all its commits.
+    /// Removes the copy of a will whose connection has ended. In a divided cluster it returns the copy instead, for
+    /// [`RaftOutbox::remove_will_copy_after`]: the will goes to other Raft logs, and a crash must not commit only the removal. A
+    /// stopping node needs no such care, as it waits for all its commits.
     #[inline]
     pub(in crate::sessions) fn end_will_copy(
         &mut self,
@@ -120,8 +120,8 @@ impl RaftOutbox {
         None
     }
 
-    /// Removes a copy once the messages after the `staged_count` of `mark` are committed. Meanwhile the copy gets the `end` of
-    /// its connection. After a loss of this node, it would otherwise replace the retained messages of all the time until then.
+    /// Removes a copy once the messages since `mark` are committed. Meanwhile the copy gets the `end` of its connection.
+    /// Otherwise, if this node is lost, the will would replace retained messages that were published after that end.
     pub(in crate::sessions) fn remove_will_copy_after(
         &mut self,
         mark: u64,

@@ -54,7 +54,7 @@ impl Shard {
             );
             (has_waited && !keeps_order).then(|| self.group_of_idle_member(&members, key, now)).flatten()
         } else {
-            // Members that are all offline take the messages only from a group that has no members.
+            // Move messages to offline members only if their present session group has no members at all.
             let (token, is_memberless) = (self.rng.next(), own.is_none());
             let is_better = |to: &SessionGroup| {
                 let is_online =
@@ -82,7 +82,7 @@ impl Shard {
         now.since(*first) >= WORK_WAIT_MS
     }
 
-    /// The session group of a replicated member on this shard that could take a message at once, and for which none waits.
+    /// The session group of an idle replicated member on this shard: it has capacity, and no message is queued for it.
     fn group_of_idle_member(&mut self, members: &GroupTargets, key: &Arc<str>, now: Now) -> Option<SessionGroup> {
         let groups = &self.subscriptions.groups;
         let slots = groups.group(groups.find(&members.name, &members.filter)?)?.replicated();
@@ -113,7 +113,7 @@ impl Shard {
         match errand {
             FetchPurpose::Orphan { key, hops } => self.redispatch_to_group(&key, &queued.message, hops, fx),
             FetchPurpose::Yielded(key) => match self.least_loaded_member(&key) {
-                // A message that was passed to a replicated member has not been tried there, so it repeats that step.
+                // The replicated member for which this message was meant has not checked it, so the same step is repeated.
                 Some((member, _)) if self.denies_member(member, &queued.message.view(), fx) => {
                     let step = PassStep::from_affinity(affinity).unwrap_or_default();
                     self.pass_on_denied(Some(member.session()), &queued, step, fx);

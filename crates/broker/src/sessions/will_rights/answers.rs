@@ -40,7 +40,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        // The source behind a failed one may allow this one publication, as for any message, but not against an earlier denial.
+        // If a source has failed, the next source may allow this will, as for any message. It cannot override an earlier denial.
         let passes = all_allow(answers) && due.will.permission != WillPermission::Answered(Verdict::Deny);
         let by_rules = self.permissions.judge_will(&due.will, &mut due.owner.0, &self.settings, now, &mut self.stats);
         let verdict = by_rules.or(lasting_verdict(answers)).or(passes.then_some(Verdict::Allow));

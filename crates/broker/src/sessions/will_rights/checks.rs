@@ -1,4 +1,4 @@
-//! The wills about which a shard has to ask the ACL back ends, and the pace of these questions.
+//! The wills about which a shard has to query the ACL back ends, and the rate limits of these queries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::timing::shard::{DUE_INTERVAL_MS, WILL_RETRY_MS};
 
 /// Maximum number of wills that wait for their verdict in one shard.
 const DUE_MAX: usize = 1 << 18;
-/// Numbers of questions that are asked together, about due wills and about others. Asking about all at once would delay logins.
+/// Numbers of concurrent queries about due wills, and about other wills. Querying all at once would delay logins.
 const DUE_AT_A_TIME: usize = 64;
 const STALE_AT_A_TIME: usize = 8;
 const DOUBLINGS_MAX: u32 = 5;
 
-/// The client id of a due will, and the number of its questions.
+/// The client id of a due will, and the number that identifies its queries.
 pub(super) type DueKey = (Arc<str>, u64);
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(in crate::sessions) struct WillChecks {
     last_number: u64,
     /// Slots of the clients whose wills need a new answer.
     pub(in crate::sessions) stale: BTreeSet<u32>,
-    /// Slots that become stale at `retry_at`.
+    /// Slots whose query has failed, and is repeated at `retry_at`.
     failed: BTreeSet<u32>,
     retry_at: Option<Now>,
     doublings: u32,
@@ -44,13 +44,13 @@ pub(super) struct DueWill {
     /// A copy of the client, with the stamp of its connection.
     pub owner: OwnedProfile,
     pub due_at: Now,
-    /// The time of the next question; `None` while one is open.
+    /// The time of the next query; `None` while a query is running.
     pub ask_at: Option<Now>,
     /// True if the Raft log publishes the will at `due_at`, unless the shard withdraws it.
     pub is_in_log: bool,
     /// True if a newer connection of the client waits for the will.
     pub has_returned: bool,
-    /// The request of that connection's node for the session.
+    /// The handoff request of the node that has this newer connection.
     pub request: Option<SessionRequest>,
 }
 

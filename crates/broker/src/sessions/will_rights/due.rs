@@ -75,7 +75,7 @@ impl Shard {
         self.sessions.will_checks.insert(key, due);
     }
 
-    /// Leaves a replicated client with its will only if the Raft log may publish it.
+    /// Removes the will of a replicated session unless the Raft log may publish it.
     pub(in crate::sessions) fn judge_replicated_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let Some(will) = client.will.as_ref().filter(|will| will.permission != WillPermission::Granted) else { return };
@@ -144,8 +144,8 @@ impl Shard {
         self.sessions.will_checks.insert(key, DueWill { ask_at: None, ..due });
     }
 
-    /// The client has connected with the claim `stamp`. That cancels a will whose delay has not passed [MQTT-3.1.3-9]. Any other
-    /// gets its last question at once.
+    /// Handles a new connection with the claim `stamp`. It cancels a will whose delay has not passed [MQTT-3.1.3-9]. For any
+    /// other will, the back ends are queried at once and for the last time.
     #[inline]
     pub(in crate::sessions) fn hurry_due_wills(&mut self, id: &str, stamp: Stamp, now: Now, fx: &mut impl Effects) {
         if !self.sessions.will_checks.has_due_wills() {

@@ -1,4 +1,5 @@
-//! Questions about a will that is not due yet. The Raft log, a restart and a stop cannot wait for an answer, and use this one.
+//! Queries the ACL back ends about a will before it is due. The Raft log, a restart and a stop use this early answer, because
+//! they cannot wait for a back end.
 
 use mqtt::Now;
 
@@ -45,7 +46,7 @@ impl Shard {
         }
     }
 
-    /// Stores the answer to a question. After a failure the question is repeated.
+    /// Stores the answer to a query. A failed query is repeated.
     pub(super) fn record_early_answer(&mut self, query: &WillQuery, answers: &[AclAnswer], now: Now) {
         let is_meant = |slot: &u32| self.clients[*slot].will.as_ref().is_some_and(|will| will.query == query.number);
         let Some(slot) = self.clients.find(&query.client).filter(is_meant) else { return };

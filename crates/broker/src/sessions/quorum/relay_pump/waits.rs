@@ -24,7 +24,7 @@ impl Shard {
         }
     }
 
-    /// Sends the held messages of connections that a refusal lets read again, so that their next messages do not overtake them.
+    /// Sends the held messages of refused connections. These are read again, and their next messages must not overtake.
     pub(in crate::sessions::quorum) fn release_held_messages_of(
         &mut self,
         serials: &BTreeSet<u64>,
