@@ -4,7 +4,7 @@
 use cluster::Stamp;
 use mqtt::Epoch;
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::timing::shard::DELAY_SECS_MAX;
 
 /// The topic prefix of delayed messages.
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(stamp_in(SessionGroup::WHOLE, stamp(0)), stamp(0));
         let old = key(Epoch(5), stamp(0));
         assert!(group_of(old, true).is_part());
-        for group in crate::common::session_group::SessionGroups::PARTS.iter() {
+        for group in crate::base::session_group::SessionGroups::PARTS.iter() {
             let [first, second] = [1, 2].map(|n| key(Epoch(5), stamp_in(group, stamp(n))));
             assert_eq!([true, false].map(|is_divided| group_of(first, is_divided)), [group, SessionGroup::WHOLE]);
             assert!(old < first && first < second && second < key(Epoch(6), stamp(0)) && due_time(second) == Epoch(5));

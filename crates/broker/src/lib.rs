@@ -4,9 +4,9 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod base;
 mod clients;
 pub mod collections;
-mod common;
 pub mod delayed;
 mod drops;
 mod effects;
@@ -21,15 +21,15 @@ pub mod stats;
 mod timing;
 
 pub use access::mountpoint::fill_mountpoint;
+pub use base::ending::{ConnectionEndCause, SessionChange};
+pub use base::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
+pub use base::info::{
+    ClientIdentity, ClientInfo, ClientListFields, ConnId, MessageCounts, OutgoingDropCounts, SubscriptionInfo,
+};
 pub use clients::pending_conn::{ConnInfo, validate_connect};
 pub use clients::tickets::Tickets;
 pub use cluster::Stamp;
 pub use collections::byte_chain::ByteChain;
-pub use common::ending::{ConnectionEndCause, SessionChange};
-pub use common::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
-pub use common::info::{
-    ClientIdentity, ClientInfo, ClientListFields, ConnId, MessageCounts, OutgoingDropCounts, SubscriptionInfo,
-};
 pub use config::{SessionDurability, Zone};
 pub use delayed::target_topic as delayed_target;
 pub use drops::{DropReason, DropTally, Drops};

@@ -89,5 +89,5 @@ pub use sessions::Sessions;
 pub use standing::member_states;
 pub use sweep::{QueueMetrics, TopQueues};
 
-pub use crate::common::session_group::{SessionGroup, SessionGroups};
+pub use crate::base::session_group::{SessionGroup, SessionGroups};
 pub use crate::timing::replica::INHERIT_MS;

@@ -294,7 +294,7 @@ impl Retained {
         let own = message.expiry.map(|secs| message.created.0.saturating_add(u64::from(secs) * 1000));
         // A will is published later than its timestamp says, so its creation time is used.
         let written =
-            if crate::common::will_time::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
+            if crate::base::will_time::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
         let rule = self.rules.expiry_interval.map(|time| written + time.as_millis() as u64);
         own.or(rule)
     }

@@ -62,6 +62,7 @@ use mqtt::{Message, Now, QoS};
 
 use crate::access::Access;
 use crate::access::permissions::Permissions;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::directory::Directory;
 use crate::clients::gateway_clients::GatewayClients;
@@ -69,7 +70,6 @@ use crate::clients::pending::PendingAnswers;
 use crate::clients::pending_conn::{ConnInfo, validate_connect};
 use crate::clients::tickets::Tickets;
 use crate::collections::shrink::Shrink;
-use crate::common::info::ConnId;
 use crate::drops::Drops;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;

@@ -9,14 +9,14 @@ use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
 use crate::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
+use crate::base::ending::NEVER;
+use crate::base::endpoint::{Endpoint, Protocol};
+use crate::base::info::ConnId;
 use crate::clients::counts::Counts;
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
 use crate::clients::pending_conn::PendingConn;
 use crate::clients::will::Will;
 use crate::collections::timers;
-use crate::common::ending::NEVER;
-use crate::common::endpoint::{Endpoint, Protocol};
-use crate::common::info::ConnId;
 use crate::routing::routes::Set;
 use crate::routing::subscription::{Options, Subscription};
 use crate::routing::targets::RouteCache;

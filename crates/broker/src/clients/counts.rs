@@ -2,7 +2,7 @@
 
 use mqtt::QoS;
 
-use crate::common::info::{MessageCounts, OutgoingDropCounts};
+use crate::base::info::{MessageCounts, OutgoingDropCounts};
 use crate::drops::DropReason;
 
 /// Packet and message counters of a client. QoS 0 has no counter: its count is the total minus QoS 1 and QoS 2.

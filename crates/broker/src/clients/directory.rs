@@ -8,11 +8,11 @@ use foldhash::fast::FixedState;
 use mqtt::Now;
 use slab::Slab;
 
+use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::collections::shrink::{Shrink, remove_and_shrink};
 use crate::collections::split_table::SplitTable;
 use crate::collections::timers::{self, Timers};
-use crate::common::info::ConnId;
 
 /// Marks a connection that belongs to no client.
 const NOBODY: u32 = u32::MAX;

@@ -1,10 +1,10 @@
 //! Finds the [`OwnerIdentity`] of a login and of a client of the shard.
 
 use crate::access::Grant;
+use crate::base::endpoint::{Endpoint, Gateway};
+use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use crate::clients::client::{Client, LoginAttributes};
 use crate::clients::pending_conn::PendingConn;
-use crate::common::endpoint::{Endpoint, Gateway};
-use crate::common::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 
 impl PendingConn {
     /// Calls `judge` with this login as a claimant that only other mountpoints limit.

@@ -12,12 +12,12 @@ use mqtt::{Epoch, Now, Reason};
 
 use crate::access::mountpoint::fill_percent_forms;
 use crate::access::{AclSubject, Grant};
+use crate::base::ending::zone_expiry_secs;
+use crate::base::endpoint::Endpoint;
+use crate::base::info::ConnId;
 use crate::clients::client::{LatestConnection, LoginAttributes};
 use crate::clients::counts::Counts;
 use crate::clients::will::Will;
-use crate::common::ending::zone_expiry_secs;
-use crate::common::endpoint::Endpoint;
-use crate::common::info::ConnId;
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use crate::access::{Operation, Verdict};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Will {
-    /// The will message. Its creation time field holds a [`crate::common::will_time::ConnectionEnd`] instead.
+    /// The will message. Its creation time field holds a [`crate::base::will_time::ConnectionEnd`] instead.
     pub(crate) message: Message,
     /// The will delay in seconds.
     pub(crate) delay: u32,
@@ -91,7 +91,7 @@ mod tests {
     use mqtt::QoS;
 
     use super::*;
-    use crate::common::will_time::ConnectionEnd;
+    use crate::base::will_time::ConnectionEnd;
 
     const NOW: u64 = 1_800_000_000_000;
     const DAY: u64 = 86_400_000;

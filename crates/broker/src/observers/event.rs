@@ -8,10 +8,10 @@ use mqtt::session::DeliveryOptions;
 use mqtt::{MessageRef, Properties, QoS, Reason, Version};
 
 use crate::access::{AclDecider, Attributes, Operation, Verdict};
+use crate::base::ending::{ConnectionEndCause, SessionChange};
+use crate::base::endpoint::{Gateway, Protocol};
+use crate::base::info::ClientIdentity;
 use crate::clients::pending_conn::expiry_secs;
-use crate::common::ending::{ConnectionEndCause, SessionChange};
-use crate::common::endpoint::{Gateway, Protocol};
-use crate::common::info::ClientIdentity;
 use crate::drops::DropReason;
 pub use crate::observers::profile::Profile;
 use crate::replica::RecordTrigger;

@@ -8,10 +8,10 @@ use config::Zone;
 use mqtt::Version;
 
 use crate::access::{AclSubject, Attributes, Grant};
+use crate::base::endpoint::{Endpoint, Protocol};
+use crate::base::info::{ClientIdentity, ClientInfo};
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
-use crate::common::endpoint::{Endpoint, Protocol};
-use crate::common::info::{ClientIdentity, ClientInfo};
 use crate::replica::notice::StoredProfile;
 
 /// The client of an event. The full client information is built only on request.

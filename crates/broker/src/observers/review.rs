@@ -3,7 +3,7 @@
 use mqtt::session::AckTicket;
 use mqtt::{Message, QoS};
 
-use crate::common::info::ConnId;
+use crate::base::info::ConnId;
 use crate::observers::profile::OwnedProfile;
 
 /// The decision of an external process about a message that has waited for it.
@@ -27,7 +27,7 @@ pub struct PostponedMessage {
     pub(crate) client: OwnedProfile,
     pub(crate) packet: Option<PostponedPacket>,
     /// The end of the connection. It is set only for a will.
-    pub(crate) end: Option<crate::common::will_time::ConnectionEnd>,
+    pub(crate) end: Option<crate::base::will_time::ConnectionEnd>,
 }
 
 #[derive(Clone, Copy)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mqtt::MessageRef;
 use smallvec::SmallVec;
 
-use crate::common::info::ClientIdentity;
+use crate::base::info::ClientIdentity;
 use crate::observers::event::EventKind;
 use crate::replica::Replicas;
 use crate::replica::notice::WantedEvents;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::routing::routes::{Member, Table};
 
 /// A filter with fewer subscriptions than this counts as free in admission control, unless it has more than

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::item::BufferRecordId;
 use super::records::Buffer;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::routing::groups::stable_hash;
 
 /// A query about the part of a buffer that one session group has.

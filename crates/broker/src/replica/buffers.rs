@@ -21,7 +21,7 @@ use super::records::{
 };
 use super::request::{BufferRequest, Extension};
 use super::sessions::buffers::Lease;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::routing::groups::stable_hash;
 use crate::timing::replica::{NEWS_MS, POLL_MS};

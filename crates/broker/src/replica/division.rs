@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::NodeKey;
 use serde::{Deserialize, Serialize};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 
 /// A request in the Raft log of the whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,8 +12,8 @@ use super::admission::filter_weight;
 use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
+use crate::base::session_group::SessionGroup;
 use crate::collections::slots::Slots;
-use crate::common::session_group::SessionGroup;
 use crate::routing::routes::{GroupCount, Table, split_shared_filter};
 use crate::routing::subscription::Target;
 

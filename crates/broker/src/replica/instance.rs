@@ -27,8 +27,8 @@ use super::route_feed::{self, RouteFeed};
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
 use super::sweep::{QueueMetrics, Sweep, TopQueues};
+use crate::base::session_group::SessionGroup;
 use crate::collections::shrink::Shrink;
-use crate::common::session_group::SessionGroup;
 use crate::routing::routes::Change;
 use crate::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 

@@ -13,8 +13,8 @@ use super::id_filter::IdFilter;
 use super::item::{Delivery, QueueItem};
 use super::relay::{RelayEnds, RelayLimit, RelayNotice};
 use super::request::{AttachmentToken, ConnAddress, Subscription};
-use crate::common::session_group::SessionGroup;
-use crate::common::will_time::ConnectionEnd;
+use crate::base::session_group::SessionGroup;
+use crate::base::will_time::ConnectionEnd;
 use crate::routing::groups::PassStep;
 use crate::{ConnectionEndCause, DropReason, SessionChange};
 

@@ -7,8 +7,8 @@ use consensus::codec::{self, Raw};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::request::{CheckedMessageBytes, Request, SessionParameters, SessionRules, SessionUpdate};
-use crate::common::ending::NEVER;
-use crate::common::session_group::SessionGroup;
+use crate::base::ending::NEVER;
+use crate::base::session_group::SessionGroup;
 use crate::{DropReason, Options};
 
 /// Id prefixes of the two pseudo-sessions that store a sink buffer. They cannot collide with client ids, which have no

@@ -11,7 +11,7 @@ use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
 use super::item::{Delivery, QueueItem};
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::routing::groups::MemberSelector;
 
 /// A number for each session group, by [`SessionGroup::index`].

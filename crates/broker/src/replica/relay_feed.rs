@@ -8,7 +8,7 @@ use super::item::{Delivery, QueueItem};
 use super::notice::Notice;
 use super::relay::{OfferedItems, RelayNotice, RelayOffer, history_of};
 use super::sessions::Sessions;
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::timing::replica::{LAG_MS, RELAY_RETRY_MS};
 
 /// Maximum number of items in an offer, and the bytes at which an offer is full.

@@ -31,7 +31,7 @@ use super::instance::{Replica, ReplicaMetrics};
 use super::notice::{Notices, WantedEvents};
 use super::readers::ReadRuleSource;
 use super::request::RequestBatch;
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::routing::routes::Change;
 use dividing::LocalDivision;
 use growth::QueueGrowth;

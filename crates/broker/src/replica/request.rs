@@ -15,8 +15,8 @@ use super::division::{DivideStep, DivisionAck};
 use super::item::{BufferRecordId, JournalMessage};
 use super::relay::RelayRequest;
 use super::unreleased::Fingerprint;
-use crate::common::ownership::{OwnerIdentity, TakeoverRestriction};
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::ownership::{OwnerIdentity, TakeoverRestriction};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::delayed::Key;
 
 /// The first byte of an [`Extension`]. No message frame begins with this byte.
@@ -276,7 +276,7 @@ pub(crate) enum WillRequest<'a> {
     /// Another Raft history has treated `node` as lost for `for_ms` milliseconds. That history knew the sessions that were
     /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
-    /// The connection has ended at this [`crate::common::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
+    /// The connection has ended at this [`crate::base::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
     /// groups have the will. Only parts get this request.
     Ended { id: &'a str, stamp: u64, time: u64 },
 }

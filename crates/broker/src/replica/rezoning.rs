@@ -13,7 +13,7 @@ use super::readers::{ReadRuleSource, ReadRuleUpdater};
 use super::request::{ConnectionFacts, Extension, QueueRules};
 use super::session::Session;
 use crate::Gateway;
-use crate::common::ending::zone_expiry_secs;
+use crate::base::ending::zone_expiry_secs;
 use crate::replica::instance::{ProposalOrigin, Replica};
 
 /// Maximum number of session slots that one step examines. A step ends earlier when its requests reach `STEP_BYTES`, or when

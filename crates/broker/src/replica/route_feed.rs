@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::filters::{Demand, RouteChange};
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::routing::routes::{Change, Destination};
 
 /// Maximum number of routes in one batch. The control thread takes some milliseconds to apply them.

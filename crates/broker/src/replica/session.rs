@@ -13,8 +13,8 @@ use super::packed::SessionQueue;
 use super::queue::{Queue, QueueLimits};
 use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
 use super::unreleased::AwaitingRel;
-use crate::common::ending::NEVER;
-use crate::common::will_time::ConnectionEnd;
+use crate::base::ending::NEVER;
+use crate::base::will_time::ConnectionEnd;
 use crate::timing::replica::NODE_LOSS_SETTLE_MS;
 
 /// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.

@@ -8,7 +8,7 @@ use super::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimit
 use super::notice::Notice;
 use super::relief::{ReliefConditions, ShortageRelief};
 use super::sessions::ITEM_BYTES;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::timing::replica::WEIGHTS_PER_MS;
 

@@ -7,8 +7,8 @@ use foldhash::fast::FixedState;
 use mqtt::{Epoch, MessageRef, Now};
 
 use super::log_position::LogPosition;
-use crate::common::session_group::SessionGroups;
-use crate::common::will_time::client_hash;
+use crate::base::session_group::SessionGroups;
+use crate::base::will_time::client_hash;
 use crate::timing::replica::{LAG_MS, TRAIL_MS};
 
 /// The recent messages of one publisher in the Raft log, which its later QoS 0 messages must not overtake.

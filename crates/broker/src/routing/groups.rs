@@ -11,10 +11,10 @@ use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::base::session_group::SessionGroup;
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
 pub(crate) use crate::collections::stable_hash::stable_hash;
-use crate::common::session_group::SessionGroup;
 use crate::routing::routes::{Destination, GroupCount};
 use crate::routing::subscription::Target;
 use crate::settings::Settings;

@@ -5,10 +5,10 @@ use std::ops::Range;
 use mqtt::{Now, Reason};
 
 use crate::access::WillDropCause;
+use crate::base::ending::{ConnectionEndCause, SessionChange};
+use crate::base::info::{ClientIdentity, ConnId};
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
-use crate::common::ending::{ConnectionEndCause, SessionChange};
-use crate::common::info::{ClientIdentity, ConnId};
 use crate::effects::Effects;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;

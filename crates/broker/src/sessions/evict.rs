@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use mqtt::{Now, Reason};
 
+use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::State;
-use crate::common::ending::ConnectionEndCause;
 use crate::effects::Effects;
 use crate::replica::request::{Extension, WillRequest};
 use crate::shard::Shard;

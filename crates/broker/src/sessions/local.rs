@@ -7,9 +7,9 @@ use std::sync::Arc;
 use config::Zone;
 use mqtt::Now;
 
+use crate::base::ending::NEVER;
 use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
-use crate::common::ending::NEVER;
 use crate::effects::Effects;
 use crate::sessions::local::session_log::{LogEntry, StoredSession};
 use crate::shard::Shard;

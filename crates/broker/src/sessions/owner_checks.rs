@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use cluster::Stamp;
 use mqtt::Now;
 
+use crate::base::info::ConnId;
+use crate::base::ownership::TakeoverDecision;
 use crate::clients::pending_conn::WaitingConn;
-use crate::common::info::ConnId;
-use crate::common::ownership::TakeoverDecision;
 use crate::routing::routes::Destination;
 
 /// The connections that wait to learn the owner of their client id. They are not in the directory, so they block no other

@@ -10,10 +10,10 @@ use config::SessionOwner;
 use consensus::codec;
 use mqtt::{Now, Reason};
 
+use crate::base::ending::NEVER;
+use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use crate::clients::client::{Client, LoginAttributes, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::common::ending::NEVER;
-use crate::common::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use crate::effects::Effects;
 use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
 use crate::routing::routes::Destination;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
-use crate::common::info::ConnId;
 use crate::sessions::allowance::ShortageAllowance;
 use crate::shard::Shard;
 use crate::shard::deliver::OUTPUT_HIGH_BYTES;

@@ -6,9 +6,9 @@ use cluster::Stamp;
 use mqtt::Now;
 use mqtt::session::InflightState;
 
+use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::effects::Effects;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;

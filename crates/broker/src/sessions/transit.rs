@@ -6,10 +6,10 @@ use cluster::Stamp;
 use mqtt::Now;
 use mqtt::session::InflightState;
 
+use crate::base::ownership::TakeoverRestriction;
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::WaitingConn;
-use crate::common::ownership::TakeoverRestriction;
 use crate::replica::request::SessionProbe;
 use crate::routing::routes::Destination;
 

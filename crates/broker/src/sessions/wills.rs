@@ -8,9 +8,9 @@ use cluster::Stamp;
 use mqtt::{MessageRef, Now};
 
 use crate::access::WillDropCause;
+use crate::base::will_time::{ConnectionEnd, writer_node};
 use crate::clients::client::Client;
 use crate::clients::will::Will;
-use crate::common::will_time::{ConnectionEnd, writer_node};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::Profile;

@@ -8,8 +8,8 @@ use crate::access::{
     Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, WillDropCause,
     is_checked_at_subscribe,
 };
+use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
-use crate::common::info::ConnId;
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::Effects;

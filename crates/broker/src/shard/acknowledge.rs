@@ -4,9 +4,9 @@ use mqtt::Reason;
 use mqtt::session::AckTicket;
 
 use super::Shard;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::tickets::{DeferredAck, Tickets};
-use crate::common::info::ConnId;
 use crate::effects::{AllowedPackets, Effects, Ticket};
 
 impl Shard {

@@ -6,9 +6,9 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::access::CachedAnswer;
+use crate::base::ending::{ConnectionEndCause, SessionChange};
+use crate::base::info::{ClientIdentity, ClientInfo, ClientListFields, ConnId, SubscriptionInfo};
 use crate::clients::client::{Client, State};
-use crate::common::ending::{ConnectionEndCause, SessionChange};
-use crate::common::info::{ClientIdentity, ClientInfo, ClientListFields, ConnId, SubscriptionInfo};
 use crate::effects::Effects;
 use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use crate::routing::routes::{GroupCount, split_shared_filter};

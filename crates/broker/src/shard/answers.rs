@@ -4,9 +4,9 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::should_send_retained;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
-use crate::common::info::ConnId;
 use crate::effects::{AllowedPackets, Effects, Ticket};
 use crate::observers::event::SubscribeDetails;
 use crate::sessions::Changed;

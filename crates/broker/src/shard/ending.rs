@@ -5,9 +5,9 @@ use mqtt::session::CloseCause;
 use mqtt::{Now, Reason};
 
 use super::Shard;
+use crate::base::ending::ConnectionEndCause;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::common::ending::ConnectionEndCause;
-use crate::common::info::ConnId;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 

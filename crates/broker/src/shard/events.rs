@@ -7,10 +7,10 @@ use mqtt::{Epoch, MessageRef, QoS, Reason};
 
 use super::Shard;
 use super::deliver::to_delivery_options;
+use crate::base::ending::SessionChange;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::pending_conn::ConnInfo;
-use crate::common::ending::SessionChange;
-use crate::common::info::ConnId;
 use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
 use crate::observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields};

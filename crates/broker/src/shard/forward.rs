@@ -10,7 +10,7 @@ use super::Shard;
 use super::deliver::MessageOrigin;
 use super::retained_wills::is_outdated_will;
 use super::send_frames::RemotePicks;
-use crate::common::will_time::is_will_stamp;
+use crate::base::will_time::is_will_stamp;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
 use crate::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};

@@ -11,10 +11,10 @@ use mqtt::{MessageRef, Now, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
 use crate::access::{AllTopicsVerdicts, Operation, Verdict};
+use crate::base::ending::{ConnectionEndCause, zone_expiry_secs};
+use crate::base::info::ConnId;
 use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
-use crate::common::ending::{ConnectionEndCause, zone_expiry_secs};
-use crate::common::info::ConnId;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile};

@@ -4,8 +4,8 @@ use mqtt::packet::{Packet, Publish};
 use mqtt::{Epoch, Message, Now};
 
 use super::{PacketInput, Shard};
+use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::common::info::ConnId;
 use crate::effects::Effects;
 
 impl Shard {

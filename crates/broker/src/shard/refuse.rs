@@ -6,9 +6,9 @@ use mqtt::session::refuse_connect;
 
 use super::Shard;
 use super::events::report_connack;
+use crate::base::ending::ConnectionEndCause;
+use crate::base::info::ConnId;
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
-use crate::common::ending::ConnectionEndCause;
-use crate::common::info::ConnId;
 use crate::effects::Effects;
 
 impl Shard {

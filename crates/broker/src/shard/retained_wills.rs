@@ -3,7 +3,7 @@
 use cluster::Stamp;
 use mqtt::MessageRef;
 
-use crate::common::will_time::{ConnectionEnd, is_will_stamp};
+use crate::base::will_time::{ConnectionEnd, is_will_stamp};
 use crate::effects::Effects;
 use crate::retained::RetainedSearch;
 

@@ -5,9 +5,9 @@ use mqtt::MessageRef;
 use mqtt::session::AckTicket;
 
 use super::Shard;
+use crate::base::info::ConnId;
+use crate::base::will_time::ConnectionEnd;
 use crate::clients::client::State;
-use crate::common::info::ConnId;
-use crate::common::will_time::ConnectionEnd;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::profile::OwnedProfile;

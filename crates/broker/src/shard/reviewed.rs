@@ -5,8 +5,8 @@ use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::Shard;
 use super::dispatch::{DispatchMetadata, Recipients};
+use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::common::info::ConnId;
 use crate::drops::DropReason;
 use crate::effects::{AllowedPackets, Effects};
 use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult};

@@ -5,8 +5,8 @@ use mqtt::topic::{ParsedFilter, valid_name};
 use mqtt::{Message, MessageRef};
 
 use super::Shard;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::common::info::ConnId;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};

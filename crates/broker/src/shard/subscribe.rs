@@ -10,9 +10,9 @@ use mqtt::{Now, Properties, Reason, Version};
 
 use super::Shard;
 use crate::access::{Operation, Verdict, is_checked_at_subscribe};
+use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
-use crate::common::info::ConnId;
 use crate::effects::{AllowedPackets, Completion, Effects, Pressure, RouteSyncScope};
 use crate::observers::event::{Event, EventKind, Profile, SubscribeDetails};
 use crate::routing::groups::shared_key;

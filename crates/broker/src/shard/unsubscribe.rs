@@ -6,8 +6,8 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::filter_for_event;
+use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
-use crate::common::info::ConnId;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
 use crate::routing::routes::Member;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use config::Zone;
 
 use super::Shard;
+use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::common::info::ConnId;
 use crate::effects::Effects;
 use crate::sessions::Changed;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use consensus::{Blob, NodeKey};
 
 use super::{ImageRecord, SessionsImage};
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::delayed::group_of;
 use crate::replica::division::DivisionProgress;
 use crate::replica::packed::SessionQueue;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use consensus::NodeKey;
 use serde::{Deserialize, Serialize};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::queue::Queue;
 use crate::replica::session::Session;
 use crate::replica::sessions::Sessions;

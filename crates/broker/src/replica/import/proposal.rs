@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use consensus::codec::{self, Raw};
 use serde::{Deserialize, Serialize};
 
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::request::{CheckedMessageBytes, Extension, Publisher, Recipient, Request, WillRequest};
 use crate::routing::frame;
 

@@ -2,7 +2,7 @@
 
 use consensus::{Capacity, Effect, NodeKey, Now, codec};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::replica::notice::{Notice, ReplicaMode};
 use crate::replica::remote::wire::{GroupTotals, buffer_frame};

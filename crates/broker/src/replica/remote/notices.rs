@@ -7,7 +7,7 @@ use consensus::NodeKey;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
-use crate::common::will_time::ConnectionEnd;
+use crate::base::will_time::ConnectionEnd;
 use crate::replica::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use crate::replica::item::QueueItem;
 use crate::replica::notice::{

@@ -16,7 +16,7 @@ use super::job::DivisionJob;
 use super::operator::DivisionStage;
 use super::recoveries::Recoveries;
 use super::{LayoutChange, Replicas};
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::division::{DivideStep, DivisionAck, DivisionProgress};
 use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::ProposalOrigin;

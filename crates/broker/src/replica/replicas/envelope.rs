@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use consensus::codec::{self, Raw};
 use consensus::{Bytes, Effect, NodeKey};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 
 /// No frame of the whole begins with this byte.
 const FIRST_BYTE: u8 = 0xfd;
@@ -58,7 +58,7 @@ pub(super) fn open(envelope: &Bytes) -> impl Iterator<Item = (SessionGroup, Byte
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::session_group::SessionGroups;
+    use crate::base::session_group::SessionGroups;
 
     #[test]
     fn frames_keep_their_order_and_a_large_one_travels_alone() {

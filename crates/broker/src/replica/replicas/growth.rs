@@ -3,7 +3,7 @@
 
 use consensus::{Capacity, Machine, StateSize};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::instance::Replica;
 
 /// The queues may grow by these fractions (1/N) of the reserves before they are cut. That carries ordinary traffic through a

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::Replicas;
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::proposal::requests_by_group;
 
 /// The proposals of [`Replicas::import`] that are not applied yet, in their order. The importer limits their number.

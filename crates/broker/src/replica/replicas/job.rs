@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::{CheckpointStep, Division};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::image::part::FinalState;
 use crate::replica::sessions::Sessions;
 

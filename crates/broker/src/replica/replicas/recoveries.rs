@@ -3,7 +3,7 @@
 use consensus::{Effect, Fork, Machine, Now, Recovery, Setup};
 
 use super::{LayoutChange, Replicas, ReplicasOutput};
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::{Replica, ReplicaOutput};
 use crate::replica::notice::Notice;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replicas;
 use super::envelope::Envelopes;
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::known::{ImportScope, KnownQueue, QueueName, SurvivingQueues};
 use crate::replica::walk::QueueWalk;
 use crate::timing::replica::{SURVEY_IDLE_MS, SURVEY_RETRY_MS};

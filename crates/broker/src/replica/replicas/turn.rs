@@ -4,7 +4,7 @@ use consensus::{Bytes, Capacity, Effect, NodeKey, Now, Transfers};
 
 use super::envelope::{self, Envelopes};
 use super::{Replicas, ReplicasOutput, position};
-use crate::common::session_group::{SessionGroup, SessionGroups};
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::buffers::share_buffer_sizes;
 use crate::replica::instance::{Replica, ReplicaOutput};
 use crate::replica::shortage::SeatLoad;

@@ -7,7 +7,7 @@ use mqtt::message::EncodedMessage;
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::item::{ArrivingMessage, QueueItem};
 use crate::replica::queue::FlowControl;
 use crate::replica::records::RECORDS;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use consensus::NodeKey;
 
 use super::Sessions;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::division::{DivideStep, DivisionProgress};
 
 impl Sessions {

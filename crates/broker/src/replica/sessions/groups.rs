@@ -12,7 +12,7 @@ use super::Sessions;
 use super::messages::delivery_options;
 use super::queues::{QueueEditor, QueueFill};
 use crate::DropReason;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::backlog::Backlog;
 use crate::replica::item::{ArrivingMessage, Delivery, JournalMessage, QueueItem};
 use crate::replica::notice::{FetchPurpose, Notice};

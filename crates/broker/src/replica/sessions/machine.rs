@@ -8,7 +8,7 @@ use mqtt::Epoch;
 
 use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
 use crate::ConnectionEndCause;
-use crate::common::will_time::ConnectionEnd;
+use crate::base::will_time::ConnectionEnd;
 use crate::replica::image::{ImageLoader, SessionsImage};
 use crate::replica::notice::Notice;
 use crate::replica::queue::PACKET_IDS;

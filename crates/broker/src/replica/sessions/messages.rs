@@ -10,8 +10,8 @@ use smallvec::SmallVec;
 
 use super::{DueWill, FanOut, Sessions};
 use crate::Options;
-use crate::common::session_group::SessionGroup;
-use crate::common::will_time::{ConnectionEnd, client_hash};
+use crate::base::session_group::SessionGroup;
+use crate::base::will_time::{ConnectionEnd, client_hash};
 use crate::replica::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
 use crate::replica::notice::{LoggedWill, Notice, StoredProfile};
 use crate::replica::queue::Queue;

@@ -4,8 +4,8 @@ use consensus::{NodeKey, codec};
 use mqtt::Epoch;
 
 use super::Sessions;
-use crate::common::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
-use crate::common::will_time::ConnectionEnd;
+use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
+use crate::base::will_time::ConnectionEnd;
 use crate::replica::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, Notice};
 use crate::replica::pace::DeliveryRate;
 use crate::replica::request::{ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionParameters};

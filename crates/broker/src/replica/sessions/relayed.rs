@@ -10,7 +10,7 @@ use mqtt::message::EncodedMessage;
 use super::Sessions;
 use super::messages::MessageAge;
 use crate::Options;
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 use crate::replica::ended::EndedSubscription;
 use crate::replica::item::{ArrivingMessage, QueueItem};
 use crate::replica::records::{RECORDS, buffer_parameters};

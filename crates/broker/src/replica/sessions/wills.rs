@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RULES_3, Sessions};
 use crate::ConnectionEndCause;
-use crate::common::will_time::ConnectionEnd;
+use crate::base::will_time::ConnectionEnd;
 use crate::replica::id_filter::IdFilterWriter;
 use crate::replica::notice::Notice;
 use crate::replica::paged::{PagedKey, PagedMap};

@@ -11,7 +11,7 @@ pub use interest::{Change, DestinationInterest, GroupCount, Interest, RouteDeman
 pub use set::{Member, Set};
 pub use table::{FilterId, Table};
 
-use crate::common::session_group::SessionGroup;
+use crate::base::session_group::SessionGroup;
 
 /// A shard of this node, or a peer node. The numbers are only valid on the node that assigns them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

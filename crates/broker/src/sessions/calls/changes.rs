@@ -3,8 +3,8 @@
 use mqtt::Now;
 
 use crate::access::SessionRights;
+use crate::base::ending::{NEVER, zone_expiry_secs};
 use crate::clients::client::State;
-use crate::common::ending::{NEVER, zone_expiry_secs};
 use crate::effects::Effects;
 use crate::replica::request::{Extension, QueueRules, SessionUpdate};
 use crate::sessions::durability::Durability;

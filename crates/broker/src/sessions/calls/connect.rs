@@ -3,8 +3,8 @@
 use mqtt::packet::Connect;
 use mqtt::{Now, Reason};
 
+use crate::base::info::ConnId;
 use crate::clients::pending_conn::{ConnInfo, PendingConn};
-use crate::common::info::ConnId;
 use crate::effects::{Effects, Pressure};
 use crate::shard::Shard;
 

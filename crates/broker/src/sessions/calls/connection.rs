@@ -5,10 +5,10 @@ use std::sync::Arc;
 use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
 
+use crate::base::ending::{ConnectionEndCause, SessionChange};
+use crate::base::info::ConnId;
+use crate::base::will_time::ConnectionEnd;
 use crate::clients::client::{Client, DisconnectedSession, State};
-use crate::common::ending::{ConnectionEndCause, SessionChange};
-use crate::common::info::ConnId;
-use crate::common::will_time::ConnectionEnd;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
 use crate::sessions::calls::changes::Changed;

@@ -4,8 +4,8 @@ use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
+use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::common::info::ConnId;
 use crate::effects::{Effects, Ticket};
 use crate::replica::records::PublishOrigin;
 use crate::replica::trail::RecentPublishes;

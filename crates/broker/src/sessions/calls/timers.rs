@@ -2,8 +2,8 @@
 
 use mqtt::{Now, Reason};
 
+use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::State;
-use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::replica::request::SessionUpdate;

@@ -1,8 +1,8 @@
 //! Reports to [`crate::sessions::handoff::holders`] while a peer is unreachable: its clients that have connected here, and the bytes buffered
 //! for it.
 
+use crate::base::ownership::TakeoverRestriction;
 use crate::clients::client::Client;
-use crate::common::ownership::TakeoverRestriction;
 use crate::effects::Effects;
 use crate::sessions::handoff::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
 use crate::shard::Shard;

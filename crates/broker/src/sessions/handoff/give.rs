@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
+use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::common::ending::{ConnectionEndCause, SessionChange};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;

@@ -5,9 +5,9 @@
 use cluster::Stamp;
 use mqtt::Message;
 
+use crate::base::ownership::TakeoverDecision;
 use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
 use crate::collections::byte_chain::ByteChain;
-use crate::common::ownership::TakeoverDecision;
 use crate::effects::Effects;
 use crate::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
 use crate::routing::routes::Destination;
@@ -182,7 +182,7 @@ pub(crate) enum HandoffMessage<'a> {
         discard: bool,
         stamp: Stamp,
     },
-    /// Like `Ask`, with the identity of the client as an encoded [`crate::common::ownership::Claimant`]. Earlier releases
+    /// Like `Ask`, with the identity of the client as an encoded [`crate::base::ownership::Claimant`]. Earlier releases
     /// ignore the identity. If it is empty, the message is a plain `Ask`.
     AskAs {
         discard: bool,

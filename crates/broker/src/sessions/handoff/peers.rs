@@ -5,9 +5,9 @@ use std::sync::Arc;
 use cluster::Stamp;
 use mqtt::Now;
 
+use crate::base::ending::ConnectionEndCause;
+use crate::base::ownership::TakeoverDecision;
 use crate::clients::client::Client;
-use crate::common::ending::ConnectionEndCause;
-use crate::common::ownership::TakeoverDecision;
 use crate::effects::Effects;
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::HandoffMessage;

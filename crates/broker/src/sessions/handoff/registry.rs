@@ -40,7 +40,7 @@ pub struct ClaimRegistry {
     /// The peers in `masked` that are unreachable but may still run.
     out_of_reach: Vec<Destination>,
     /// Client ids whose last session has ended on this shard while an unreachable node has an older session. Each has the
-    /// claim of that last session and its encoded [`crate::common::ownership::Claimant`].
+    /// claim of that last session and its encoded [`crate::base::ownership::Claimant`].
     ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
     /// The time at which a node last became reachable again.
     reunited: Stamp,

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use mqtt::session::InflightEntry;
 use mqtt::{Now, Reason};
 
+use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::common::ending::ConnectionEndCause;
 use crate::effects::Effects;
 use crate::replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
 use crate::routing::subscription::Options;

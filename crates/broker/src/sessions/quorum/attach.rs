@@ -9,9 +9,9 @@ use std::sync::Arc;
 use consensus::codec::{self, Raw};
 use mqtt::{Now, Reason};
 
+use crate::base::info::ConnId;
 use crate::clients::client::Client;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::common::info::ConnId;
 use crate::effects::{Effects, Pressure};
 use crate::replica::SessionGroup;
 use crate::replica::request::{

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use mqtt::packet::Ack;
 use mqtt::{Now, Reason};
 
+use crate::base::ending::ConnectionEndCause;
 use crate::clients::tickets::DeferredAck;
-use crate::common::ending::ConnectionEndCause;
 use crate::drops::DropReason;
 use crate::effects::{Effects, RouteSyncScope};
 use crate::replica::notice::AttachAnswer;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use mqtt::{Now, Properties, Reason};
 
+use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::State;
-use crate::common::ending::ConnectionEndCause;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile, SubscribeDetails};

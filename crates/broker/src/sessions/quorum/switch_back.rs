@@ -19,8 +19,8 @@ use config::SessionDurability;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
 
+use crate::base::ending::ConnectionEndCause;
 use crate::clients::mailbox::QueuedMessage;
-use crate::common::ending::ConnectionEndCause;
 use crate::effects::{Effects, RouteSyncScope};
 use crate::replica::item::QueueItem;
 use crate::replica::request::Extension;

@@ -4,9 +4,9 @@ use config::SessionDurability;
 use mqtt::Now;
 
 use super::outbox::{RaftOutbox, WillCopyKey};
+use crate::base::will_time::ConnectionEnd;
 use crate::clients::client::Client;
 use crate::clients::will::WillPermission;
-use crate::common::will_time::ConnectionEnd;
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
 use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};

@@ -4,8 +4,8 @@ use mqtt::Now;
 
 use super::checks::{DueKey, DueWill};
 use crate::access::{AclAnswer, Verdict, WillQuery, WillQueryKind};
+use crate::base::info::ConnId;
 use crate::clients::will::WillPermission;
-use crate::common::info::ConnId;
 use crate::effects::Effects;
 use crate::shard::Shard;
 use crate::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};

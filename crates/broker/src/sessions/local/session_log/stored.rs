@@ -11,10 +11,10 @@ use mqtt::{Message, Version};
 
 use super::record::*;
 use crate::access::Grant;
+use crate::base::endpoint::Endpoint;
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
 use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
-use crate::common::endpoint::Endpoint;
 use crate::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
 use crate::routing::subscription::Options;
 use crate::sessions::handoff::migration::MovingSession;

@@ -4,7 +4,7 @@ use config::SessionOwner;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Grant;
-use crate::common::endpoint::{Endpoint, Gateway};
+use crate::base::endpoint::{Endpoint, Gateway};
 
 /// The listener, user name and mountpoint of a session's latest connection. All FlockMQ releases store these fields.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

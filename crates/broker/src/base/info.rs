@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::access::{Attributes, Grant};
-use crate::common::endpoint::Protocol;
+use crate::base::endpoint::Protocol;
 
 /// A client as it appears in client lists. Times are milliseconds since 1970. A maximum of 0 means no limit.
 #[derive(Clone, Debug, PartialEq)]
