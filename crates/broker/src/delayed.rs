@@ -28,7 +28,8 @@ pub fn stamp_in(group: SessionGroup, stamp: Stamp) -> Stamp {
 
 /// The session group that has the copy of a message. This function is part of the stored format.
 pub fn group_of(key: Key, is_divided: bool) -> SessionGroup {
-    let named = SessionGroup::from_index((key as u64 >> GROUP_SHIFT) as usize).filter(|it| is_divided && it.is_part());
+    let named =
+        SessionGroup::from_index((key as u64 >> GROUP_SHIFT) as usize).filter(|it| is_divided && it.is_subgroup());
     named.unwrap_or_else(|| SessionGroup::for_key(&key.to_be_bytes(), is_divided))
 }
 
@@ -71,12 +72,12 @@ mod tests {
     #[test]
     fn a_key_names_the_group_of_its_copy_and_keeps_its_order() {
         let stamp = |n: u64| Stamp { time: (1_700_000_000_000 << 16) + n, node: 1 };
-        assert_eq!(stamp_in(SessionGroup::WHOLE, stamp(0)), stamp(0));
+        assert_eq!(stamp_in(SessionGroup::UNDIVIDED, stamp(0)), stamp(0));
         let old = key(Epoch(5), stamp(0));
-        assert!(group_of(old, true).is_part());
-        for group in crate::base::session_group::SessionGroups::PARTS.iter() {
+        assert!(group_of(old, true).is_subgroup());
+        for group in crate::base::session_group::SessionGroups::SUBGROUPS.iter() {
             let [first, second] = [1, 2].map(|n| key(Epoch(5), stamp_in(group, stamp(n))));
-            assert_eq!([true, false].map(|is_divided| group_of(first, is_divided)), [group, SessionGroup::WHOLE]);
+            assert_eq!([true, false].map(|is_divided| group_of(first, is_divided)), [group, SessionGroup::UNDIVIDED]);
             assert!(old < first && first < second && second < key(Epoch(6), stamp(0)) && due_time(second) == Epoch(5));
         }
     }

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `replicas`, `replicas/` | all groups on one node: the interface of the drivers |
 //! | `division` | the steps from one group to twelve |
-//! | `remote`, `remote/` | guests, which have no replica of a group, and their servers |
+//! | `remote`, `remote/` | guests, which have no replica of a group, and their upstreams |
 //! | `relay`, `relay_feed` | messages that wait for another session group, and their way to a shard of the leader |
 //! | `ended` | subscriptions that have ended while a relayed message may be on its way to them |
 //! | `request`, `run`, `notice`, `log_position` | what shards and replica say to each other |
@@ -82,7 +82,7 @@ pub use patience::{long_wait_ms, short_wait_ms};
 pub use readers::ReadRuleSource;
 pub use records::{Buffer, PublishOrigin, RecordTrigger, Records};
 pub use replicas::{
-    DivisionJob, DivisionRefusal, DivisionStage, LayoutChange, Recoveries, Replicas, ReplicasOutput, SeatTurn,
+    DivisionJob, DivisionRefusal, DivisionStage, LayoutChange, ParticipantTurn, Recoveries, Replicas, ReplicasOutput,
 };
 pub use request::RequestBatch;
 pub use sessions::Sessions;

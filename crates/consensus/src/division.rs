@@ -1,4 +1,4 @@
-//! The checkpoints with which the parts of an ended log begin (ADR 0088). Each part continues the journal of that log.
+//! The checkpoints with which the subgroups of an ended log begin (ADR 0088). Each subgroup continues the journal of that log.
 
 use std::cmp::Reverse;
 
@@ -41,14 +41,14 @@ impl Division {
         &self.end
     }
 
-    /// The end of the journal. The journal of each part has to end at the same address.
+    /// The end of the journal. The journal of each subgroup has to end at the same address.
     pub fn address(&self) -> u64 {
         self.address
     }
 
-    /// The steps that write the first checkpoint of a part, whose state is `image`.
-    pub fn checkpoint<I: Image>(&self, part: usize, image: I) -> impl Iterator<Item = CheckpointStep> + use<I> {
-        debug_assert!(self.kept <= self.address, "a part keeps only records that the journal has");
+    /// The steps that write the first checkpoint of a subgroup, whose state is `image`.
+    pub fn checkpoint<I: Image>(&self, subgroup: usize, image: I) -> impl Iterator<Item = CheckpointStep> + use<I> {
+        debug_assert!(self.kept <= self.address, "a subgroup keeps only records that the journal has");
         let (mut image, mut live, before) = (Some(image), LiveBlobSet::default(), self.kept);
         let rest = std::iter::from_fn(move || {
             let piece = image.as_mut()?.next_piece(&mut live);
@@ -56,14 +56,14 @@ impl Division {
             let end = || CheckpointStep::End { before, live: merge_extents(live.extents()) };
             Some(piece.map_or_else(end, CheckpointStep::Piece))
         });
-        std::iter::once(CheckpointStep::Begin(self.header(part))).chain(rest)
+        std::iter::once(CheckpointStep::Begin(self.header(subgroup))).chain(rest)
     }
 
-    fn header(&self, part: usize) -> Vec<u8> {
-        let (LogPrefix(whole, (term, index)), voters) = (self.end.last, &self.replicas.voters);
-        // The founder is the first to ask for votes, so the parts get different leaders.
-        let founder = voters.get(part % voters.len().max(1)).map_or(whole.founder, |id| id.node());
-        let group = GroupId { founded_at: Reverse(self.ledger.time.unix), founder, ..whole };
+    fn header(&self, subgroup: usize) -> Vec<u8> {
+        let (LogPrefix(undivided, (term, index)), voters) = (self.end.last, &self.replicas.voters);
+        // The founder is the first to ask for votes, so the subgroups get different leaders.
+        let founder = voters.get(subgroup % voters.len().max(1)).map_or(undivided.founder, |id| id.node());
+        let group = GroupId { founded_at: Reverse(self.ledger.time.unix), founder, ..undivided };
         let head = SnapshotHead { group, index, term, replicas: self.replicas.clone(), ledger: self.ledger.clone() };
         let log = Log::empty_after(index, term, self.replicas.clone());
         let header = CheckpointHeader {

@@ -76,12 +76,12 @@ impl<M: Machine> EntryApplier<'_, M> {
             unix: ledger.time.unix,
             own: own.filter(|own| own.has_begun && !own.is_served).map(|own| own.node),
             is_author: own.is_some_and(|own| own.term == entry.term),
-            rules: proposals.peek().and_then(Proposal::rules_version).unwrap_or(0),
+            machine_version: proposals.peek().and_then(Proposal::machine_version).unwrap_or(0),
             new_blobs: journal.next_blob_address(),
             history: history.digest(),
         };
         let mut settled = proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
-        if position.rules < machine.applied_version() {
+        if position.machine_version < machine.applied_version() {
             log.archive.withheld = entry.index;
         }
         machine.begin(position);

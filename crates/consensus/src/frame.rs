@@ -37,7 +37,7 @@ pub(crate) enum Frame<'a> {
         blobs: Vec<Raw<'a>>,
     },
     /// The status in a placed group, with the replicas as of the sender's last applied entry.
-    Seated(Status, SeatStatus, Replicas, StatusTail),
+    PlacedStatus(Status, PlacedStatus, Replicas, StatusTail),
     Dismiss(Dismissal),
     /// The undivided log has ended with this committed entry.
     Ended(LogEnd),
@@ -61,7 +61,7 @@ pub(crate) struct Dismissal {
 
 /// The part of a status that only placed groups have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SeatStatus {
+pub(crate) struct PlacedStatus {
     /// True if another replica feeds the node. `follows` is then the history that the node has got last.
     pub is_served: bool,
     pub follows: Option<GroupId>,
@@ -132,8 +132,8 @@ pub(crate) struct Status {
     pub last: (u64, u64),
     /// Term and index of the node's last applied entry.
     pub applied: (u64, u64),
-    /// The latest state machine version that the node supports, see [`crate::Setup::rules`].
-    pub rules: u8,
+    /// The latest state machine version that the node supports, see [`crate::Setup::machine_version`].
+    pub machine_version: u8,
     /// True if the node is short of disk space, see [`crate::Shortage`].
     pub lacks_disk: bool,
     /// True if the node asks the leader to free memory, see [`crate::Group::overflow`].
@@ -165,9 +165,9 @@ pub(crate) struct Status {
     /// the node's first proposal is applied.
     #[serde(deserialize_with = "codec::or_default")]
     pub settled: Option<u64>,
-    /// [`Frame::Seated`] has this field beside the status, so that the status of an undivided log does not.
+    /// [`Frame::PlacedStatus`] has this field beside the status, so that the status of an undivided log does not.
     #[serde(skip)]
-    pub seat: SeatStatus,
+    pub placed: PlacedStatus,
     #[serde(skip)]
     pub tail: StatusTail,
 }
@@ -186,15 +186,15 @@ impl Status {
 
     /// The history to which the node's marks and proposals belong.
     pub fn followed_history(&self) -> Option<GroupId> {
-        if self.seat.is_served { self.seat.follows } else { self.group }
+        if self.placed.is_served { self.placed.follows } else { self.group }
     }
 
     /// True if the statuses differ only in figures that need not be told at once.
     pub fn is_like(&self, other: &Status) -> bool {
         let Status { last, applied, sync_ms, memory_free, settled, regard, .. } = *other;
-        let SeatStatus { received, is_sparse, size, .. } = other.seat;
-        let seat = SeatStatus { received, is_sparse, size, ..self.seat };
-        Status { last, applied, sync_ms, memory_free, settled, regard, seat, ..*self } == *other
+        let PlacedStatus { received, is_sparse, size, .. } = other.placed;
+        let placed = PlacedStatus { received, is_sparse, size, ..self.placed };
+        Status { last, applied, sync_ms, memory_free, settled, regard, placed, ..*self } == *other
     }
 }
 
@@ -345,7 +345,7 @@ mod tests {
         };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (2, 8)));
         let regard = ReceiverInfo { replica: ReplicaId(5), applied: 6, consent: StopConsent::Heard };
-        assert_eq!((status.rules, status.lacks_memory(), status.regard), (2, true, Some(regard)));
+        assert_eq!((status.machine_version, status.lacks_memory(), status.regard), (2, true, Some(regard)));
         assert_eq!((status.sync_ms, status.usage, status.settled), (None, Usage::Served, None));
     }
 }

@@ -39,8 +39,8 @@ use crate::ledger::{Proposal, ProposalLedger};
 use crate::lineage::{Lineage, LogEnd, Usage};
 use crate::notes::ReportedProgress;
 use crate::peers::Peers;
+use crate::placed::PlacedState;
 use crate::proposals::{ProposalTag, Proposals};
-use crate::seat::Seat;
 use crate::timing::{STATUS_MS, TICK_MS};
 use crate::{Effect, Event, Fork, Machine, MemberState, NodeKey, Now, Recovery, Uptime};
 use checkpoints::Checkpoints;
@@ -81,10 +81,10 @@ pub struct Setup {
     pub alone_after: Option<u64>,
     /// The latest state machine version that this node supports, counted from 0. Each Raft log entry names the latest
     /// version that all replicas support.
-    pub rules: u8,
+    pub machine_version: u8,
     /// The uptime of the host at the time 0 of [`Now::at`].
     pub uptime: Uptime,
-    /// True for a part of a divided log. Only the nodes that [`Placement`] chooses have a replica, and the others are guests.
+    /// True for a subgroup of a divided log. Only the nodes that [`Placement`] chooses have a replica, and the others are guests.
     pub is_placed: bool,
     /// The leader of a placed group begins at most one entry in each interval of this many milliseconds, unless an entry is
     /// full. 0 sets no limit.
@@ -146,7 +146,7 @@ pub struct Group<M: Machine, T> {
     lacked_disk: bool,
     marks: MarkedEntryProgress,
     is_stopping: bool,
-    seat: Seat,
+    placed: PlacedState,
     /// The end of the undivided log: as another node has told it, or the origin of this placed group.
     log_end: Option<LogEnd>,
     /// The time until which this replica waits for the entry that has ended its log.
@@ -163,7 +163,7 @@ impl<M: Machine, T> Group<M, T> {
     pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
         let Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out } = recovery;
         let mut dice = SeededRng(setup.seed);
-        // The parts of a log never continue alone, because they could choose different winners.
+        // The subgroups of a log never continue alone, because they could choose different winners.
         let setup = if setup.is_placed { Setup { alone_after: None, ..setup } } else { Setup { pace_ms: 0, ..setup } };
         let mut group = Group {
             setup,
@@ -198,7 +198,7 @@ impl<M: Machine, T> Group<M, T> {
             lacked_disk: false,
             marks: MarkedEntryProgress::default(),
             is_stopping: false,
-            seat: Seat { is_served: setup.is_placed && stored.is_none(), ..Seat::default() },
+            placed: PlacedState { is_served: setup.is_placed && stored.is_none(), ..PlacedState::default() },
             log_end: None,
             awaits_end_until: 0,
             has_missed_end: false,
@@ -322,8 +322,8 @@ impl<M: Machine, T> Group<M, T> {
             Frame::Status(status, tail) if status.replica.node() == from && !is_placed => {
                 self.receive_status(Status { tail, ..status }, now)
             }
-            Frame::Seated(status, seat, replicas, tail) if status.replica.node() == from && is_placed => {
-                self.receive_seated_status(Status { seat, tail, ..status }, replicas, now)
+            Frame::PlacedStatus(status, placed, replicas, tail) if status.replica.node() == from && is_placed => {
+                self.receive_placed_status(Status { placed, tail, ..status }, replicas, now)
             }
             Frame::Dismiss(dismissal) if is_placed => self.receive_dismissal(&dismissal, now),
             Frame::Ended(end) => self.learn_end(&end, now),
@@ -341,7 +341,7 @@ impl<M: Machine, T> Group<M, T> {
             Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
             Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
             Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
-            Frame::Status(..) | Frame::Seated(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
+            Frame::Status(..) | Frame::PlacedStatus(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
         }
     }
 
@@ -354,7 +354,7 @@ impl<M: Machine, T> Group<M, T> {
         if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
-        if self.seat.is_abandoned() && !message.entries.is_empty() {
+        if self.placed.is_abandoned() && !message.entries.is_empty() {
             return;
         }
         if self.setup.is_placed {
@@ -370,8 +370,8 @@ impl<M: Machine, T> Group<M, T> {
     /// Does everything that inputs have caused or that is due.
     pub fn turn(&mut self, now: Now) {
         debug_assert!(self.has_replica() || self.leadership.is_none(), "a leader has a replica");
-        debug_assert!(!self.is_guest() || self.seat.is_served, "a guest follows another replica");
-        debug_assert!(self.setup.is_placed || !self.seat.is_served, "only a placed group feeds other nodes");
+        debug_assert!(!self.is_guest() || self.placed.is_served, "a guest follows another replica");
+        debug_assert!(self.setup.is_placed || !self.placed.is_served, "only a placed group feeds other nodes");
         if !self.is_active(now) {
             return;
         }
@@ -431,8 +431,9 @@ impl<M: Machine, T> Group<M, T> {
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
-        let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.seat.is_abandoned())
-            || self.leadership.as_ref().is_some_and(is_sending);
+        let has_work =
+            (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.placed.is_abandoned())
+                || self.leadership.as_ref().is_some_and(is_sending);
         let paced = self.leadership.as_ref().and_then(|leadership| leadership.paced_until).unwrap_or(u64::MAX);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at.min(paced) })
     }
@@ -448,7 +449,7 @@ impl<M: Machine, T> Group<M, T> {
             engine.end_hand_over_if(|node| self.peers.status(node, now.at).is_none());
             engine.tick(sync_ms, &mut self.dice);
             let interval = now.at / STATUS_MS;
-            if self.setup.is_placed && std::mem::replace(&mut self.seat.heartbeat_interval, interval) != interval {
+            if self.setup.is_placed && std::mem::replace(&mut self.placed.heartbeat_interval, interval) != interval {
                 engine.align_heartbeat();
             }
         }

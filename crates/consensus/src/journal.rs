@@ -93,7 +93,7 @@ pub(crate) struct CheckpointHeader<'a> {
     pub locations: Vec<EntryLocation>,
     #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
-    /// The end of the log of which this group is a part.
+    /// The end of the log of which this group is a subgroup.
     #[serde(deserialize_with = "codec::or_default")]
     pub origin: Option<LogEnd>,
     #[serde(deserialize_with = "codec::or_default")]

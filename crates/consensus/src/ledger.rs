@@ -38,14 +38,14 @@ pub(crate) struct Proposal<B> {
 }
 
 impl<'a> Proposal<Raw<'a>> {
-    /// A pseudo-proposal that begins an entry and names its state machine version ([`crate::EntryInfo::rules`]). It has the
+    /// A pseudo-proposal that begins an entry and names its state machine version ([`crate::EntryInfo::machine_version`]). It has the
     /// number 0, so earlier releases skip it. `settled` has the encoded times that [`crate::Machine::apply_node_loss`] gets
     /// for the lost and the removed nodes.
-    pub fn version_marker(rules: u8, settled: &'a [u8]) -> Self {
-        Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: rules.into(), bytes: Raw(settled) }
+    pub fn version_marker(machine_version: u8, settled: &'a [u8]) -> Self {
+        Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: machine_version.into(), bytes: Raw(settled) }
     }
 
-    pub fn rules_version(&self) -> Option<u8> {
+    pub fn machine_version(&self) -> Option<u8> {
         self.seen.try_into().ok().filter(|_| self.number == 0)
     }
 }
@@ -98,7 +98,7 @@ impl ProposalLedger {
         earlier.origins.iter().all(includes)
     }
 
-    /// The ledger with which the parts of a divided log begin: each known process has made its empty first proposal.
+    /// The ledger with which the subgroups of a divided log begin: each known process has made its empty first proposal.
     pub fn with_first_proposals(&self) -> ProposalLedger {
         let first = |(node, last): (&NodeKey, &LastProposal)| (*node, LastProposal { number: 1, ..*last });
         ProposalLedger { time: self.time, origins: self.origins.iter().map(first).collect() }

@@ -30,11 +30,11 @@ mod log;
 mod machine;
 mod notes;
 mod peers;
+mod placed;
 mod placement;
 mod plan;
 mod proposals;
 mod recovery;
-mod seat;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -54,15 +54,15 @@ pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::{Fork, LogEnd};
 pub use machine::{EntryInfo, Image, Machine, StateSize, WorkSinceCheckpoint};
 pub use peers::MemberState;
+pub use placed::{Continuity, Position, Transfers};
 pub use proposals::ProposalTag;
 pub use recovery::Recovery;
-pub use seat::{Continuity, Position, Transfers};
 pub use timing::PACE_MS;
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;
-/// The version of [`Setup::rules`] in release 0.3. The entries of release 0.2, and those before the first rise, have version 0.
-pub const FORMAT_2_RULES: u8 = 2;
+/// The version of [`Setup::machine_version`] in release 0.3. The entries of release 0.2, and those before the first rise, have version 0.
+pub const MACHINE_VERSION_2: u8 = 2;
 
 /// The current time by both clocks of a node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]

@@ -127,8 +127,8 @@ impl Lineage {
     /// already has all entries that are `applied` here.
     pub fn find_fork(&self, applied: LogPrefix, group: GroupId, ancestors: &[LogPrefix]) -> Option<Fork> {
         let includes = |prefix: LogPrefix| prefix.is_in(ancestors);
-        if let Some(whole) = self.log_before_gap(applied.0) {
-            return (group != whole && !includes(LogPrefix(whole, applied.1))).then(Fork::default);
+        if let Some(original) = self.log_before_gap(applied.0) {
+            return (group != original && !includes(LogPrefix(original, applied.1))).then(Fork::default);
         }
         // In releases with storage format 1, only the node with the longest log creates a new generation.
         let is_of_format_1 = ancestors.is_empty() && group.generation > applied.0.generation;

@@ -18,8 +18,8 @@ pub struct EntryInfo {
     /// True if this process has written the entry as the leader. The value may affect output, but never the replicated
     /// state.
     pub is_author: bool,
-    /// The state machine version with which all replicas apply this entry, see [`crate::Setup::rules`].
-    pub rules: u8,
+    /// The state machine version with which all replicas apply this entry, see [`crate::Setup::machine_version`].
+    pub machine_version: u8,
     /// The journal address at which the bytes of [`Machine::take_blobs`] will be written.
     pub new_blobs: u64,
     /// Identifies the Raft history. An index may mean other entries in another history.
@@ -46,7 +46,7 @@ pub struct WorkSinceCheckpoint {
     /// The work that a restart would have to repeat, as an equivalent number of log bytes.
     pub effort: u64,
     /// True if the previous release would replay some of the entries since the last checkpoint differently.
-    pub has_new_rules: bool,
+    pub needs_new_version: bool,
 }
 
 impl std::ops::Add for WorkSinceCheckpoint {
@@ -56,7 +56,7 @@ impl std::ops::Add for WorkSinceCheckpoint {
         WorkSinceCheckpoint {
             freed: self.freed + other.freed,
             effort: self.effort + other.effort,
-            has_new_rules: self.has_new_rules || other.has_new_rules,
+            needs_new_version: self.needs_new_version || other.needs_new_version,
         }
     }
 }

@@ -37,8 +37,8 @@ pub(crate) struct ReplicaProgress {
     pub replica: ReplicaId,
     /// The highest entry that the replica has ever applied, and so must have had on its disk.
     pub applied: u64,
-    /// The latest state machine version that the replica supports, see [`crate::Setup::rules`].
-    pub rules: u8,
+    /// The latest state machine version that the replica supports, see [`crate::Setup::machine_version`].
+    pub machine_version: u8,
 }
 
 /// The value of [`ReplicaProgress::applied`] for a node that is written off. Release 0.4 discards the entry with those of all
@@ -46,8 +46,8 @@ pub(crate) struct ReplicaProgress {
 const WRITTEN_OFF: u64 = u64::MAX;
 
 impl ReportedProgress {
-    pub fn record_status(&mut self, &Status { group, replica, applied: (_, applied), rules, .. }: &Status) {
-        let new = ReplicaProgress { group, replica, applied, rules };
+    pub fn record_status(&mut self, &Status { group, replica, applied: (_, applied), machine_version, .. }: &Status) {
+        let new = ReplicaProgress { group, replica, applied, machine_version };
         match self.0.iter_mut().find(|old| old.replica.node() == replica.node()) {
             Some(old) if (old.group, old.replica) == (group, replica) => {
                 *old = ReplicaProgress { applied: applied.max(old.applied), ..new };
@@ -64,7 +64,12 @@ impl ReportedProgress {
     /// Notes that autoclean had removed the node of this id before the backup from which the journal was restored (ADR 0097).
     pub fn write_off(&mut self, replica: ReplicaId) {
         if !self.is_written_off(replica.node()) {
-            self.0.push(ReplicaProgress { group: None, replica, applied: WRITTEN_OFF, rules: crate::FORMAT_2_RULES });
+            self.0.push(ReplicaProgress {
+                group: None,
+                replica,
+                applied: WRITTEN_OFF,
+                machine_version: crate::MACHINE_VERSION_2,
+            });
         }
     }
 

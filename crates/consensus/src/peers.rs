@@ -155,6 +155,6 @@ impl Peer {
 
     fn recent_status(&self, now: u64) -> Option<&Status> {
         let status = self.status.as_ref().filter(|_| self.standing == MemberState::Running)?;
-        (now < self.heard_at + if status.seat.is_sparse { SPARSE_FRESH_MS } else { FRESH_MS }).then_some(status)
+        (now < self.heard_at + if status.placed.is_sparse { SPARSE_FRESH_MS } else { FRESH_MS }).then_some(status)
     }
 }

@@ -10,7 +10,7 @@ use crate::ledger::{LogTime, ProposalLedger};
 use crate::lineage::{Lineage, LogEnd, Usage};
 use crate::log::Log;
 use crate::notes::JournalNotes;
-use crate::{AddressMap, Effect, EntryInfo, FORMAT_2_RULES, Fork, JournaledBytes, Machine, codec};
+use crate::{AddressMap, Effect, EntryInfo, Fork, JournaledBytes, MACHINE_VERSION_2, Machine, codec};
 
 const SPAN_BYTES: u64 = 1 << 20;
 
@@ -65,12 +65,12 @@ impl<M: Machine> Recovery<M> {
         pieces.all(|piece| M::load_image_piece(&mut loader, &piece, &AddressMap::default())).then_some(())?;
         self.machine.install(loader);
         // Restore the time of the last entry: the image does not contain it, and there may be no further entry.
-        let (LogTime { time, unix }, rules) = (head.ledger.time, self.machine.applied_version());
+        let (LogTime { time, unix }, machine_version) = (head.ledger.time, self.machine.applied_version());
         self.machine.begin(EntryInfo {
             index: head.index,
             time,
             unix,
-            rules,
+            machine_version,
             history: head.group.digest(),
             ..EntryInfo::default()
         });
@@ -141,7 +141,7 @@ impl<M: Machine> Recovery<M> {
             // Apply the last entry before the damaged part first, because it may raise the state machine version.
             self.apply(last);
         }
-        if self.machine.applied_version() < FORMAT_2_RULES || self.machine.has_ended() {
+        if self.machine.applied_version() < MACHINE_VERSION_2 || self.machine.has_ended() {
             return false;
         }
         if is_behind_gap {

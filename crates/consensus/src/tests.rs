@@ -6,10 +6,10 @@ mod machine;
 
 use crate::id::SeededRng;
 use crate::{Ending, Event, MarkedEntryProgress, MemberState, Role};
-use cluster::{Cluster, PARTS, STEP_MS, key, number_of};
+use cluster::{Cluster, STEP_MS, SUBGROUPS, key, number_of};
 
 fn layout(cluster: &Cluster) -> Vec<Vec<usize>> {
-    (0..PARTS).map(|part| cluster.holders(part)).collect()
+    (0..SUBGROUPS).map(|subgroup| cluster.holders(subgroup)).collect()
 }
 
 fn copies(cluster: &Cluster) -> usize {
@@ -21,7 +21,7 @@ fn recoveries(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn a_division_sends_no_state_and_its_parts_have_leaders_at_once() {
+fn a_division_sends_no_state_and_its_subgroups_have_leaders_at_once() {
     let mut cluster = Cluster::undivided(6, 3);
     cluster.propose_everywhere();
     let before = copies(&cluster);
@@ -37,7 +37,7 @@ fn a_division_sends_no_state_and_its_parts_have_leaders_at_once() {
 }
 
 #[test]
-fn a_node_that_has_not_opened_its_parts_counts_as_lacking_all_marked_entries() {
+fn a_node_that_has_not_opened_its_subgroups_counts_as_lacking_all_marked_entries() {
     let mut cluster = Cluster::undivided(3, 0);
     cluster.nodes[2].is_slow = true;
     cluster.end_log();
@@ -60,8 +60,11 @@ fn no_entry_after_the_end_is_applied_or_confirmed_also_after_a_restart() {
     (0..3).for_each(|node| cluster.cut_power(node));
     cluster.start(1);
     cluster.run(100);
-    let whole = &cluster.nodes[1].groups[0];
-    assert_eq!((whole.ending(), whole.log_end(), &whole.machine().0[..]), (Ending::Reached, end, &[machine::END][..]));
+    let undivided = &cluster.nodes[1].groups[0];
+    assert_eq!(
+        (undivided.ending(), undivided.log_end(), &undivided.machine().0[..]),
+        (Ending::Reached, end, &[machine::END][..])
+    );
     assert_eq!(cluster.confirmed, []);
 }
 
@@ -80,7 +83,7 @@ fn a_voter_with_the_last_entry_divides_late_and_one_without_it_becomes_a_guest()
     cluster.settle();
     cluster.check();
     assert_eq!([1, 2].map(|node| cluster.nodes[node].events.contains(&Event::Removed)), [false, true]);
-    assert_eq!((recoveries(&cluster), layout(&cluster)), (0, vec![vec![0, 1, 2]; PARTS]));
+    assert_eq!((recoveries(&cluster), layout(&cluster)), (0, vec![vec![0, 1, 2]; SUBGROUPS]));
 }
 
 #[test]
@@ -91,13 +94,13 @@ fn the_groups_follow_a_cluster_from_one_node_to_six_and_back() {
         cluster.settle();
         cluster.check();
     }
-    assert_eq!(copies(&cluster), 2 * PARTS + 3 * PARTS / 2);
+    assert_eq!(copies(&cluster), 2 * SUBGROUPS + 3 * SUBGROUPS / 2);
     for leaving in [&[0, 1][..], &[2], &[3], &[4]] {
         cluster.propose_everywhere();
         cluster.stop(leaving, true);
         cluster.check();
     }
-    assert_eq!((recoveries(&cluster), layout(&cluster)), (0, vec![vec![5]; PARTS]));
+    assert_eq!((recoveries(&cluster), layout(&cluster)), (0, vec![vec![5]; SUBGROUPS]));
 }
 
 #[test]
@@ -126,7 +129,7 @@ fn the_nodes_that_remain_after_any_graceful_stops_have_all_groups() {
         order.concat().into_iter().for_each(|node| cluster.start(node));
         cluster.settle();
         cluster.check();
-        assert_eq!((recoveries(&cluster), layout(&cluster).concat().len()), (0, 3 * PARTS));
+        assert_eq!((recoveries(&cluster), layout(&cluster).concat().len()), (0, 3 * SUBGROUPS));
     }
 }
 
@@ -151,7 +154,7 @@ fn an_absent_node_is_replaced_and_clears_its_journals_or_uses_them_when_it_retur
     cluster.start(0);
     cluster.settle();
     cluster.check();
-    assert_eq!(layout(&cluster).concat().len(), 3 * PARTS);
+    assert_eq!(layout(&cluster).concat().len(), 3 * SUBGROUPS);
 }
 
 #[test]
@@ -257,6 +260,6 @@ fn nothing_confirmed_is_lost_or_repeated_under_power_cuts_and_splits_during_move
         cluster.nodes.iter_mut().for_each(|node| node.is_cut_off = false);
         cluster.settle();
         cluster.check();
-        assert_eq!(layout(&cluster).concat().len(), 3 * PARTS, "seed {seed}");
+        assert_eq!(layout(&cluster).concat().len(), 3 * SUBGROUPS, "seed {seed}");
     }
 }

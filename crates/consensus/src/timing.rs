@@ -16,7 +16,7 @@ pub(crate) const SILENT_TICKS: u64 = FRESH_MS / TICK_MS;
 pub(crate) const SUCCESSOR_MS: u64 = 1_000;
 /// Election timeouts of the other voters during a hand-over.
 pub(crate) const ELECTOR_MS: Range<u64> = 1_200..1_500;
-/// Time for which the voters of a new part leave the election to its founder, so that the votes do not split.
+/// Time for which the voters of a new subgroup leave the election to its founder, so that the votes do not split.
 pub(crate) const FOUNDER_MS: u64 = 300;
 /// Duration of a conflict with a leader's log that proves a divergence. A deposed leader steps down within two checks of its
 /// quorum.

@@ -160,7 +160,7 @@ impl Selection {
 }
 
 impl Replicas {
-    /// Sets which events the present seats report to observers. A driver calls it before each turn.
+    /// Sets which events the present participants report to observers. A driver calls it before each turn.
     pub fn set_event_selection(&mut self, selection: &Selection) {
         self.set_wanted_events(WantedEvents {
             sessions: selection.wants_event_kind(EventKind::Session),

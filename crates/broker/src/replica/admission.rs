@@ -17,7 +17,7 @@ use crate::routing::routes::{Member, Table};
 const WEIGHT_MIN: u64 = 16;
 const WILDCARDS_FEW: usize = 2;
 /// Replaces [`WEIGHT_MIN`] in a divided cluster, where the subscriptions of a filter are spread over twelve subgroups.
-const WEIGHT_MIN_OF_PART: u64 = 4;
+const WEIGHT_MIN_OF_SUBGROUP: u64 = 4;
 /// Limits for the queue insertions that a shard's uncommitted messages will cause, in work slices of the replica. Publishers
 /// are slowed at `SLICES_MANY`, and refused at `SLICES_MAX`.
 const SLICES_MANY: u64 = 32;
@@ -25,7 +25,7 @@ const SLICES_MAX: u64 = 512;
 
 /// The admission cost of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
 pub(super) fn filter_weight(filter: &str, subscriptions: u64, group: SessionGroup) -> u32 {
-    let least = if group.is_part() { WEIGHT_MIN_OF_PART } else { WEIGHT_MIN };
+    let least = if group.is_subgroup() { WEIGHT_MIN_OF_SUBGROUP } else { WEIGHT_MIN };
     let has_few_wildcards = || filter.matches(['+', '#']).count() <= WILDCARDS_FEW;
     if subscriptions == 0 || (subscriptions < least && has_few_wildcards()) {
         0

@@ -32,7 +32,7 @@ const RECORD_BYTES: u64 = 256;
 const LETTERS_MAX: usize = 1_000;
 /// Maximum number of records that [`BufferOperation::Survey`] lists in the undivided group, and in one subgroup.
 const SURVEY_MAX: usize = 20_000;
-const SURVEY_OF_PART_MAX: usize = 4_000;
+const SURVEY_OF_SUBGROUP_MAX: usize = 4_000;
 /// Minimum number of bytes by which dead letters may exceed their limit before the buffer refuses all records.
 const EXCESS_BYTES_MIN: u64 = 64 << 20;
 
@@ -58,7 +58,7 @@ pub(super) struct BufferConsumers {
     full_in_sum: BTreeSet<Arc<str>>,
     /// The id hashes of the buffers for which the first subgroup still has records from before the division; `None` if unknown.
     inherited_in_first: Option<Vec<u64>>,
-    /// The queries that this guest has sent to its server, by their numbers in the frames.
+    /// The queries that this guest has sent to its upstream, by their numbers in the frames.
     forwarded: BTreeMap<u64, ForwardedQuery>,
     last_forwarded: u64,
     read_for_guests: Vec<(Asker, BufferReadResult)>,
@@ -104,13 +104,13 @@ impl BufferConsumers {
         }
     }
 
-    /// Takes the sizes that the server of a guest has sent, or that a replica has computed.
+    /// Takes the sizes that the upstream of a guest has sent, or that a replica has computed.
     pub fn set_sizes(&mut self, sizes: BufferSizes) {
         self.has_news |= self.sizes.as_ref() != Some(&sizes);
         self.sizes = Some(sizes);
     }
 
-    /// True if the first part is known to have no records of this buffer from before the division.
+    /// True if the first subgroup is known to have no records of this buffer from before the division.
     fn is_drained_in_first(&self, id: &str) -> bool {
         self.inherited_in_first.as_ref().is_some_and(|all| !all.contains(&stable_hash(id.as_bytes())))
     }
@@ -196,7 +196,7 @@ impl Replica {
     fn propose_buffer_change(&mut self, query: u64, count: u64, requests: Vec<u8>) {
         if requests.is_empty() {
             self.consumers.answers.push((query, BufferAnswer::Applied(0)));
-        } else if self.sessions().group.is_part() || self.sessions().supports_extensions() {
+        } else if self.sessions().group.is_subgroup() || self.sessions().supports_extensions() {
             self.group.propose(ProposalOrigin::Buffer { query, count }, requests);
         } else {
             self.consumers.answers.push((query, BufferAnswer::Unavailable));
@@ -237,7 +237,7 @@ impl Replica {
         let (mut reading, mut items) = (BufferReadResult { status, ..BufferReadResult::default() }, Vec::new());
         if let Some((slot, _)) = session {
             let queue = self.sessions().table[slot].queue();
-            let count = if self.sessions().group.is_part() { SURVEY_OF_PART_MAX } else { SURVEY_MAX };
+            let count = if self.sessions().group.is_subgroup() { SURVEY_OF_SUBGROUP_MAX } else { SURVEY_MAX };
             let first = || queue.iter(0).take(count);
             reading.marks = first().map(|item| item.record_id()).collect();
             items = take_within_bytes(first().filter(|item| item.position >= from), READ_BYTES);
@@ -315,7 +315,7 @@ impl Replica {
         let (mut all, mut full) = (std::mem::take(&mut self.consumers.all), BTreeSet::new());
         self.consumers.needs_turn = false;
         let group = self.sessions().group;
-        if group.is_part() {
+        if group.is_subgroup() {
             self.exchange_buffer_frames(now);
             if !self.is_guest() {
                 self.measure_buffers();
@@ -323,7 +323,7 @@ impl Replica {
         }
         for consumer in all.values_mut() {
             let (status, session) = self.inspect_buffer(&consumer.buffer);
-            if !group.is_part() {
+            if !group.is_subgroup() {
                 full.extend(consumer.full_ids(&status));
             }
             let session = session.filter(|_| self.sessions().supports_extensions());
@@ -338,7 +338,7 @@ impl Replica {
         self.consumers.all = all;
         if group == SessionGroup::FIRST {
             full.clone_from(&self.consumers.full_in_sum);
-        } else if group.is_part() {
+        } else if group.is_subgroup() {
             return;
         }
         if self.consumers.full.as_ref() != Some(&full) {
@@ -404,24 +404,28 @@ impl BufferConsumer {
 /// Adds up the size of each buffer over all subgroups, and compares the sum with the limit. A twelfth of the limit for each
 /// subgroup would refuse one busy key too early. Also tells the subgroups which buffers still have records from before the
 /// division.
-pub(super) fn share_buffer_sizes(seats: &mut [Box<Replica>]) {
-    debug_assert!(seats.len() == SessionGroup::PARTS, "a limit applies to the sum over all parts");
-    let news = seats.iter_mut().map(|seat| std::mem::take(&mut seat.consumers.has_news));
+pub(super) fn share_buffer_sizes(participants: &mut [Box<Replica>]) {
+    debug_assert!(participants.len() == SessionGroup::SUBGROUPS, "a limit applies to the sum over all subgroups");
+    let news = participants.iter_mut().map(|participant| std::mem::take(&mut participant.consumers.has_news));
     if news.filter(|has_news| *has_news).count() == 0 {
         return;
     }
-    let Some(first) = seats.first() else { return };
+    let Some(first) = participants.first() else { return };
     let mut full = BTreeSet::new();
     for consumer in first.consumers.all.values() {
-        let parts = seats.iter().filter_map(|seat| Some(seat.consumers.sizes.as_ref()?.status_of(&consumer.buffer)));
-        full.extend(consumer.full_ids(&parts.reduce(BufferStatus::merge).unwrap_or_default()));
+        let subgroups = participants
+            .iter()
+            .filter_map(|participant| Some(participant.consumers.sizes.as_ref()?.status_of(&consumer.buffer)));
+        full.extend(consumer.full_ids(&subgroups.reduce(BufferStatus::merge).unwrap_or_default()));
     }
     let inherited = first.consumers.sizes.as_ref().map(BufferSizes::inherited);
-    for seat in seats.iter_mut().filter(|seat| seat.consumers.inherited_in_first != inherited) {
-        seat.consumers.inherited_in_first.clone_from(&inherited);
-        seat.consumers.needs_turn = true;
+    for participant in
+        participants.iter_mut().filter(|participant| participant.consumers.inherited_in_first != inherited)
+    {
+        participant.consumers.inherited_in_first.clone_from(&inherited);
+        participant.consumers.needs_turn = true;
     }
-    let first = &mut seats[0].consumers;
+    let first = &mut participants[0].consumers;
     first.needs_turn |= first.full_in_sum != full;
     first.full_in_sum = full;
 }

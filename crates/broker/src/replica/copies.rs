@@ -149,7 +149,7 @@ impl Replica {
                 return self.start_copy_lookup(number, CopyLookup::Inherited(keys), now);
             }
             DelayedCopyQuery::Load(keys) if self.is_guest() => {
-                return self.call_server(Call::LoadCopies(keys), Caller::Copies(number), now);
+                return self.call_upstream(Call::LoadCopies(keys), Caller::Copies(number), now);
             }
             DelayedCopyQuery::Load(keys) => return self.load_copies(number, keys),
             DelayedCopyQuery::Barrier => None,
@@ -181,7 +181,7 @@ impl Replica {
         std::mem::take(&mut self.copying.answers)
     }
 
-    /// Answers all open queries about copies, because this seat ends.
+    /// Answers all open queries about copies, because this participant ends.
     pub(super) fn abandon_queries(&mut self) {
         self.copying.abandon_loads();
         for (tag, _) in self.group.unconfirmed_proposals() {
@@ -205,7 +205,7 @@ impl Replica {
                 Reply::Chores { overdue: Vec::new(), orphans: None }
             }
             (Some(flags), CopyLookup::Inherited(_)) if !flags.has_tombstones => Reply::Keys(Vec::new()),
-            (Some(_), _) => return self.call_server(Call::Copies(lookup), Caller::Copies(query), now),
+            (Some(_), _) => return self.call_upstream(Call::Copies(lookup), Caller::Copies(query), now),
         };
         self.finish_lookup(Caller::Copies(query), reply);
     }

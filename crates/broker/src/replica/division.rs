@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::session_group::SessionGroup;
 
-/// A request in the Raft log of the whole.
+/// A request in the Raft log of the undivided group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DivideStep {
     /// Makes all shards address their next requests to the subgroups. It cannot be undone.
     Begin,
-    /// The shards of the proposing node have no further requests for the whole.
+    /// The shards of the proposing node have no further requests for the undivided group.
     Closed,
-    /// The entry with this step is the last one that the whole applies.
+    /// The entry with this step is the last one that the undivided group applies.
     End,
 }
 
@@ -24,7 +24,7 @@ pub(crate) enum DivideStep {
 pub(crate) enum DivisionAck {
     #[default]
     None,
-    /// The shard has sent its last requests to the whole.
+    /// The shard has sent its last requests to the undivided group.
     Dividing,
     /// The shard knows that the undivided group has ended. If a connection has lost a request with that group, the shard has also
     /// withdrawn the connection's later requests, so that they do not overtake the lost one.
@@ -40,7 +40,7 @@ pub(super) enum DivisionProgress {
     Closing(BTreeSet<NodeKey>),
     Ended,
     /// This state belongs to the subgroup `group`. The attachments up to `last_attachment` were made before the division.
-    Part {
+    Subgroup {
         group: SessionGroup,
         last_attachment: u64,
     },
@@ -62,7 +62,7 @@ impl DivisionState {
     /// The number of the last attachment before the division; 0 in the undivided group.
     #[inline]
     pub fn last_inherited_attachment(&self) -> u64 {
-        if let DivisionProgress::Part { last_attachment, .. } = self.progress { last_attachment } else { 0 }
+        if let DivisionProgress::Subgroup { last_attachment, .. } = self.progress { last_attachment } else { 0 }
     }
 
     /// The new slot of a session that got this attachment before the division. `None` for any later attachment.

@@ -2,7 +2,7 @@
 //! messages.
 
 mod format_1;
-pub(super) mod part;
+pub(super) mod subgroup;
 
 use std::borrow::Cow;
 
@@ -49,7 +49,7 @@ enum ImageRecord<'a> {
     Delayed(DelayedRecord),
     /// This record follows the counters. It is omitted until a division begins, because release 0.3 refuses unknown records.
     Division(DivisionProgress),
-    /// Only a part has these records.
+    /// Only a subgroup has these records.
     Ended(EndedSubscription),
     /// See [`Counters::are_readers_suspended`].
     ReadersSuspended,
@@ -87,8 +87,8 @@ impl SessionsImage {
         let ended = sessions.ended.image_records().map(ImageRecord::Ended);
         let copies = Box::new(wills.map(ImageRecord::Will).chain(delayed.map(ImageRecord::Delayed)).chain(ended));
         let progress = match sessions.group {
-            group if group.is_part() => {
-                DivisionProgress::Part { group, last_attachment: sessions.division.last_inherited_attachment() }
+            group if group.is_subgroup() => {
+                DivisionProgress::Subgroup { group, last_attachment: sessions.division.last_inherited_attachment() }
             }
             _ => sessions.division.progress.clone(),
         };
@@ -193,8 +193,8 @@ impl ImageLoader {
                 ImageRecord::Counters(counters) => self.sessions.counters = counters,
                 ImageRecord::ReadersSuspended => self.sessions.counters.are_readers_suspended = true,
                 ImageRecord::Division(progress) => {
-                    if let DivisionProgress::Part { group, .. } = progress {
-                        group.is_part().then_some(())?;
+                    if let DivisionProgress::Subgroup { group, .. } = progress {
+                        group.is_subgroup().then_some(())?;
                         self.sessions.group = group;
                     }
                     self.sessions.division.progress = progress;

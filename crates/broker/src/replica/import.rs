@@ -1,6 +1,6 @@
 //! Imports the sessions of one Raft history into another history: after a join, a split of two nodes, or a fork (ADR 0034).
 //! The sessions go first. The messages follow in the order of the journal, each once for all its queues.
-//! Each of the two histories may be a whole or a part.
+//! Each of the two histories may be an undivided group or a subgroup.
 
 pub(super) mod known;
 pub(super) mod proposal;
@@ -66,8 +66,8 @@ pub struct Import {
 
 /// The messages of one queue that the other history lacks.
 struct QueueToImport {
-    /// The part that takes the messages in a divided cluster.
-    part: SessionGroup,
+    /// The subgroup that takes the messages in a divided cluster.
+    subgroup: SessionGroup,
     /// The client id of the session; empty for the work queue of a shared group.
     client: Arc<str>,
     /// The keys of the session's shared groups, by their tags.
@@ -78,7 +78,7 @@ struct QueueToImport {
 /// A queue item with its recipient: the key of its shared group, or else the client id.
 struct ItemWithRecipient {
     item: QueueItem,
-    part: SessionGroup,
+    subgroup: SessionGroup,
     name: Arc<str>,
     is_for_group: bool,
 }
@@ -106,7 +106,7 @@ impl Sessions {
                     encode_session_import(&mut requests, session, fork, self.at);
                 }
                 let source = QueueToImport {
-                    part: self.part_for_import(session),
+                    subgroup: self.subgroup_for_import(session),
                     client: Arc::from(&*session.id),
                     groups,
                     items,
@@ -116,18 +116,18 @@ impl Sessions {
         }
         for (key, queue) in &self.work_queues {
             let (groups, items) = ([(group_tag(key), key.clone())].into(), import_candidates(queue, fork));
-            let part = self.part_of_work_queue(key);
-            remainder.groups.push((key.clone(), QueueToImport { part, client: Arc::default(), groups, items }));
+            let subgroup = self.subgroup_of_work_queue(key);
+            remainder.groups.push((key.clone(), QueueToImport { subgroup, client: Arc::default(), groups, items }));
         }
         remainder
     }
 
     /// The subgroup that imports a session. A relay queue goes to its target, and a buffer stays in its subgroup.
-    fn part_for_import(&self, session: &Session) -> SessionGroup {
+    fn subgroup_for_import(&self, session: &Session) -> SessionGroup {
         match relay::target_of(&session.id) {
             Some(target) => target,
             None if session.is_buffer() => self.group.max(SessionGroup::FIRST),
-            None => SessionGroup::part_for(session.id.as_bytes()),
+            None => SessionGroup::subgroup_for(session.id.as_bytes()),
         }
     }
 
@@ -148,8 +148,8 @@ impl DivergedState {
     /// The names of the queues that this import may add to, for [`super::Replicas::surviving_queues`].
     pub fn scope(&self) -> ImportScope {
         let sessions =
-            self.sessions.iter().map(|it| (it.source.part, QueueName::Session(Box::from(&*it.source.client))));
-        let groups = self.groups.iter().map(|(key, source)| (source.part, QueueName::Work(Box::from(&**key))));
+            self.sessions.iter().map(|it| (it.source.subgroup, QueueName::Session(Box::from(&*it.source.client))));
+        let groups = self.groups.iter().map(|(key, source)| (source.subgroup, QueueName::Work(Box::from(&**key))));
         let mut names: Vec<_> = sessions.chain(groups).collect();
         names.sort_unstable();
         ImportScope(Arc::new(names))
@@ -161,7 +161,7 @@ impl DivergedState {
         let (mut import, mut pool) = (Import::default(), BlockPool::default());
         for DivergedSession { mut source, requests, is_needed, usage } in self.sessions {
             let is_relayed = relay::target_of(&source.client).is_some();
-            let other = known.session(source.part, &source.client).filter(|_| !is_relayed);
+            let other = known.session(source.subgroup, &source.client).filter(|_| !is_relayed);
             // True if the session has expired in the other Raft history while this history served its client. The other
             // history has then also lost the messages from before the fork.
             let has_ended_there = usage.is_some_and(|UseSinceFork { created_at, only_on }| {
@@ -180,13 +180,16 @@ impl DivergedState {
             source.items = missing_in_other_queue(source.items, other, fork);
             source.items.dedup_all_blocks(&mut pool);
             if source.items.len > 0 || is_needed {
-                codec::put(next_proposal(&mut import.sessions), &ImportRecord::Session(source.part, Raw(&requests)));
+                codec::put(
+                    next_proposal(&mut import.sessions),
+                    &ImportRecord::Session(source.subgroup, Raw(&requests)),
+                );
             }
             import.add(source);
         }
         for (key, source) in self.groups {
             import.add(QueueToImport {
-                items: missing_in_other_queue(source.items, known.work_queue(source.part, &key), self.fork),
+                items: missing_in_other_queue(source.items, known.work_queue(source.subgroup, &key), self.fork),
                 ..source
             });
         }
@@ -282,7 +285,7 @@ impl Import {
     /// Takes the item with the lowest address.
     fn pop(&mut self) -> Option<(Blob, ItemWithRecipient)> {
         let Reverse((_, n)) = self.next.pop()?;
-        let QueueToImport { part, client, groups, items } = &mut self.sources[n];
+        let QueueToImport { subgroup, client, groups, items } = &mut self.sources[n];
         let item = items.pop()?;
         self.next.extend(items.front().and_then(|next| next.stored).map(|next| Reverse((next.blob.address, n))));
         debug_assert!(self.done < self.total, "each queued message is imported once");
@@ -292,7 +295,7 @@ impl Import {
             item.stored?.blob,
             ItemWithRecipient {
                 item,
-                part: *part,
+                subgroup: *subgroup,
                 name: group.unwrap_or(client).clone(),
                 is_for_group: group.is_some(),
             },
@@ -333,10 +336,11 @@ impl Iterator for Import {
 fn encode_imported_messages(messages: &BlobContents, queues: &[Vec<ItemWithRecipient>]) -> Vec<u8> {
     let mut out = Vec::new();
     for (bytes, queues) in messages.iter().zip(queues) {
-        let recipients = queues.iter().map(|ItemWithRecipient { item, part, name, is_for_group }| match is_for_group {
-            true => (*part, Recipient::Group { key: name, affinity: item.affinity }),
-            false => (*part, Recipient::Session { id: name, options: item.options, group: item.group }),
-        });
+        let recipients =
+            queues.iter().map(|ItemWithRecipient { item, subgroup, name, is_for_group }| match is_for_group {
+                true => (*subgroup, Recipient::Group { key: name, affinity: item.affinity }),
+                false => (*subgroup, Recipient::Session { id: name, options: item.options, group: item.group }),
+            });
         if let Some(bytes) = bytes {
             let is_will = queues.iter().any(|ItemWithRecipient { item, .. }| (item.group, item.affinity) == (0, WILL));
             codec::put(

@@ -90,11 +90,11 @@ pub struct ReplicaMetrics {
     /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
     pub crowded: (usize, Vec<QueueMetrics>),
     /// True while the Raft log uses the state machine version of release 0.2, as some member has not reported a later one.
-    pub has_old_rules: bool,
+    pub has_old_version: bool,
     /// Messages that full queues have dropped while this node was the leader.
     pub dropped: u64,
     /// The replica that serves this node, if this node is a guest.
-    pub server: Option<NodeKey>,
+    pub upstream: Option<NodeKey>,
     /// False while a guest has no routes of the group, and so refuses every message of QoS 1 or 2.
     pub has_routes: bool,
     /// The nodes that this replica serves.
@@ -143,7 +143,7 @@ pub struct Replica {
     /// The quorum outlook that was last sent to the shards.
     outlook: Option<CommitOutlook>,
     /// Disk reads for the shards, by ticket: the shard, and the shard's own number for the read. A session group also
-    /// keeps the call that repeats the read at a server.
+    /// keeps the call that repeats the read at an upstream.
     fetches: BTreeMap<u64, (u16, u64, Option<Call>)>,
     /// True if a read has begun after the Raft group's last turn.
     has_new_fetches: bool,
@@ -159,8 +159,8 @@ pub struct Replica {
 impl Replica {
     /// [`Replica::set_nodes`] has to be called before the first turn.
     pub fn new(session_group: SessionGroup, setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
-        debug_assert!(setup.is_placed == session_group.is_part(), "exactly the parts are placed");
-        let mode = if setup.is_wanted || session_group.is_part() { ReplicaMode::Waiting } else { ReplicaMode::Off };
+        debug_assert!(setup.is_placed == session_group.is_subgroup(), "exactly the subgroups are placed");
+        let mode = if setup.is_wanted || session_group.is_subgroup() { ReplicaMode::Waiting } else { ReplicaMode::Off };
         let group = Group::new(setup, recovery, now);
         let mut replica = Replica {
             doubtful_subscription: group.last_unapplied_with(has_subscription).unwrap_or(0),
@@ -203,7 +203,7 @@ impl Replica {
     /// `import` selects the sessions that the node takes into the new cluster. A session group only withdraws its routes.
     pub fn wipe(self, import: Option<Fork>) -> (Recovery<Sessions>, ReplicaOutput) {
         let routes = match self.mode {
-            _ if self.session_group.is_part() => route_feed::forget_routes(self.session_group),
+            _ if self.session_group.is_subgroup() => route_feed::forget_routes(self.session_group),
             ReplicaMode::Off => Vec::new(),
             _ => vec![route_feed::catch_all_route(self.session_group)],
         };
@@ -266,7 +266,7 @@ impl Replica {
 
     /// Takes the frame of an [`Effect::Send`] of another node.
     pub fn receive(&mut self, from: NodeKey, frame: &Bytes, now: Now) {
-        if self.session_group.is_part() && frame.first() == Some(&wire::FIRST_BYTE) {
+        if self.session_group.is_subgroup() && frame.first() == Some(&wire::FIRST_BYTE) {
             self.receive_remote_frame(from, frame, now);
         } else {
             self.group.receive(from, frame, now);
@@ -307,7 +307,7 @@ impl Replica {
     /// Does all work that inputs have caused or that timers make due.
     pub fn turn(&mut self, now: Now) -> ReplicaOutput {
         let mut effects = self.group.take_effects();
-        let is_step = self.session_group.is_part() && self.begin_remote_step(now);
+        let is_step = self.session_group.is_subgroup() && self.begin_remote_step(now);
         self.become_guest_if_due(now);
         self.handle_replaced_state(&effects, now);
         self.choose_source(is_step, now);
@@ -336,7 +336,7 @@ impl Replica {
         self.notify_lack_of_routes(now);
         let imported = self.handle_applied_proposals(now);
         effects.append(&mut self.group.take_effects());
-        if self.session_group.is_part() {
+        if self.session_group.is_subgroup() {
             self.serve_guests(is_step, now);
             self.send_calls(is_step, now);
             effects.append(&mut self.remote.out);
@@ -397,9 +397,9 @@ impl Replica {
             queued_bytes: totals.queued_bytes,
             survey: self.sweep.survey.clone(),
             crowded: (sessions.crowded.len(), crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect()),
-            has_old_rules: !self.supports_extensions(),
+            has_old_version: !self.supports_extensions(),
             dropped: sessions.dropped,
-            server: self.server(),
+            upstream: self.upstream(),
             has_routes: self.remote.guest.as_ref().is_none_or(|guest| guest.routes.is_some()),
             guests: sessions.audience.guests.iter().filter(|it| it.has_state()).map(|it| it.node).collect(),
         };

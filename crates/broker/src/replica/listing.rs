@@ -66,14 +66,16 @@ impl<'a> ListedSession<'a> {
 
 /// These methods mirror the methods of [`crate::Shard`] for operators.
 impl Replicas {
-    fn all_seats(&self) -> impl Iterator<Item = &Replica> {
-        self.seats().map(|(_, seat)| seat)
+    fn all_participants(&self) -> impl Iterator<Item = &Replica> {
+        self.participants().map(|(_, participant)| participant)
     }
 
     /// Returns a value that changes whenever [`Replicas::filter_page`] does.
     pub fn filters_version(&self) -> [u64; 3] {
-        let mix = |all: [u64; 3], seat: [u64; 3]| [0, 1, 2].map(|n| all[n].wrapping_mul(31).wrapping_add(seat[n]));
-        self.all_seats().map(Replica::filters_version).fold([0; 3], mix)
+        let mix = |all: [u64; 3], participant: [u64; 3]| {
+            [0, 1, 2].map(|n| all[n].wrapping_mul(31).wrapping_add(participant[n]))
+        };
+        self.all_participants().map(Replica::filters_version).fold([0; 3], mix)
     }
 
     /// Returns one page of the filters of the sessions of which this node has a replica.
@@ -81,7 +83,7 @@ impl Replicas {
         let count = self.groups().iter().count();
         let ids = number * (PAGE_FILTERS / count)..(number + 1) * (PAGE_FILTERS / count);
         let mut all = FilterPage::default();
-        for page in self.all_seats().map(|seat| seat.filter_page(ids.clone())) {
+        for page in self.all_participants().map(|participant| participant.filter_page(ids.clone())) {
             all.filters.extend(page.filters);
             all.has_more |= page.has_more;
         }
@@ -90,11 +92,11 @@ impl Replicas {
 
     /// Adds the sessions that this node lists. It omits the routes of subgroups: they overlap, so the driver counts them.
     pub fn add_gauges(&self, gauges: &mut Gauges) {
-        self.all_seats().for_each(|seat| seat.add_gauges(gauges));
+        self.all_participants().for_each(|participant| participant.add_gauges(gauges));
     }
 
     pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
-        self.seat_for(id).index_entry(id)
+        self.participant_for(id).index_entry(id)
     }
 
     /// Examines `limit` slots, spread over all groups. Returns the matching sessions, and the next value of `from`.
@@ -106,9 +108,9 @@ impl Replicas {
     ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
         let (count, next) = (self.groups().iter().count() as u32, from.saturating_add(limit));
         let (mut found, mut has_more) = (Vec::new(), false);
-        for seat in self.all_seats() {
-            let end = seat.sessions().table.pages.slot_end();
-            let listed = (from / count..end.min(next / count)).filter_map(|slot| seat.listed_session_at(slot));
+        for participant in self.all_participants() {
+            let end = participant.sessions().table.pages.slot_end();
+            let listed = (from / count..end.min(next / count)).filter_map(|slot| participant.listed_session_at(slot));
             found.extend(listed.filter(|listed| matches(&listed.list_fields())).map(ListedSession::into_index_entry));
             has_more |= next / count < end;
         }
@@ -117,48 +119,52 @@ impl Replicas {
 
     /// Returns whether the session exists, whichever node lists it. A guest of its group only knows whether it may exist.
     pub fn knows_session(&self, id: &str) -> bool {
-        let seat = self.seat_for(id);
-        if seat.is_guest() { seat.may_have_session(id) } else { seat.sessions().table.find(id).is_some() }
+        let participant = self.participant_for(id);
+        if participant.is_guest() {
+            participant.may_have_session(id)
+        } else {
+            participant.sessions().table.find(id).is_some()
+        }
     }
 
     /// Returns whether a replica of this node has the session, and no longer waits for it to come from memory.
     pub fn is_adopted(&self, id: &str) -> bool {
-        let table = &self.seat_for(id).sessions().table;
+        let table = &self.participant_for(id).sessions().table;
         table.find(id).is_some_and(|slot| !table[slot].is_still_in_node_memory())
     }
 
     pub fn client(&self, id: &str) -> Option<ClientInfo> {
-        self.seat_for(id).client(id)
+        self.participant_for(id).client(id)
     }
 
     pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
-        self.seat_for(id).client_subscriptions(id)
+        self.participant_for(id).client_subscriptions(id)
     }
 
     /// The filters for which no shard has a route, each with the last node of its session. In a divided cluster they are those of
     /// the sessions that this node lists. The iterator may run on another thread.
     pub fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
-        self.all_seats().map(Replica::routes).collect::<Vec<_>>().into_iter().flatten()
+        self.all_participants().map(Replica::routes).collect::<Vec<_>>().into_iter().flatten()
     }
 
     /// The keys of the shared groups that have members in the replicas of this node. A key may occur several times.
     pub fn shared_groups(&self) -> Vec<Arc<str>> {
-        self.all_seats().flat_map(|seat| seat.sessions().filters.groups.keys().cloned()).collect()
+        self.all_participants().flat_map(|participant| participant.sessions().filters.groups.keys().cloned()).collect()
     }
 
     /// Lists the offline members of a shared group. The shards list the connected members.
     pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
-        self.all_seats().flat_map(|seat| seat.group_members(key, limit)).take(limit).collect()
+        self.all_participants().flat_map(|participant| participant.group_members(key, limit)).take(limit).collect()
     }
 
     pub fn kick(&mut self, id: &str) -> bool {
-        self.seat_for_mut(id).kick(id)
+        self.participant_for_mut(id).kick(id)
     }
 
     /// Proposes to end these offline sessions. Returns the ids of the sessions for which it has done so.
     pub fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
         let groups = self.groups().iter();
-        groups.filter_map(|group| Some(self.seat_mut(group)?.end_offline_sessions(ids))).flatten().collect()
+        groups.filter_map(|group| Some(self.participant_mut(group)?.end_offline_sessions(ids))).flatten().collect()
     }
 
     /// Proposes to remove the waiting wills of banned clients, which the end of their sessions would publish. Returns the wills.
@@ -168,21 +174,26 @@ impl Replicas {
         matches: impl Fn(&ClientIdentity<'_>) -> bool,
     ) -> Vec<mqtt::Message> {
         let groups = self.groups().iter();
-        groups.filter_map(|group| Some(self.seat_mut(group)?.withdraw_banned_wills(id, &matches))).flatten().collect()
+        groups
+            .filter_map(|group| Some(self.participant_mut(group)?.withdraw_banned_wills(id, &matches)))
+            .flatten()
+            .collect()
     }
 
     pub fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
         for group in self.groups().iter() {
-            self.seat_mut(group).into_iter().for_each(|seat| seat.end_banned_sessions(id, &matches));
+            self.participant_mut(group)
+                .into_iter()
+                .for_each(|participant| participant.end_banned_sessions(id, &matches));
         }
     }
 
     pub fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
-        self.seat_for_mut(id).subscribe_for(id, text, wanted)
+        self.participant_for_mut(id).subscribe_for(id, text, wanted)
     }
 
     pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
-        self.seat_for_mut(id).unsubscribe_for(id, text)
+        self.participant_for_mut(id).unsubscribe_for(id, text)
     }
 }
 
@@ -195,7 +206,7 @@ fn is_listed_by(own: NodeKey, node: NodeKey, mut others: impl Iterator<Item = No
 impl Replica {
     /// True if this node shows, in client lists, the offline sessions that were last connected to `node`.
     fn lists_sessions_of(&self, node: NodeKey) -> bool {
-        if self.session_group() == SessionGroup::WHOLE {
+        if self.session_group() == SessionGroup::UNDIVIDED {
             return is_listed_by(self.node, node, self.running.iter().copied());
         }
         self.is_voter() && is_listed_by(self.node, node, self.other_running_voters())
@@ -241,7 +252,7 @@ impl Replica {
     }
 
     fn add_gauges(&self, gauges: &mut Gauges) {
-        if !self.session_group().is_part() {
+        if !self.session_group().is_subgroup() {
             gauges.replicated_routes += self.sessions().filters.unrouted_filter_count() as u64;
         }
         for (_, (sessions, subscriptions)) in
@@ -307,11 +318,13 @@ impl Replica {
     }
 
     fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
-        let (pages, own, is_part) = (self.sessions().table.pages.clone(), self.node, self.session_group().is_part());
+        let (pages, own, is_subgroup) =
+            (self.sessions().table.pages.clone(), self.node, self.session_group().is_subgroup());
         let others: Vec<NodeKey> = self.other_running_voters().collect();
-        let end = if is_part && !self.is_voter() { 0 } else { pages.slot_end() };
+        let end = if is_subgroup && !self.is_voter() { 0 } else { pages.slot_end() };
         (0..end).flat_map(move |slot| {
-            let session = pages.get(slot).filter(|it| !is_part || is_listed_by(own, it.node, others.iter().copied()));
+            let session =
+                pages.get(slot).filter(|it| !is_subgroup || is_listed_by(own, it.node, others.iter().copied()));
             let Some(session) = session else { return Vec::new() };
             let unrouted = session
                 .subscriptions

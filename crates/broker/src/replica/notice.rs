@@ -55,7 +55,7 @@ pub(crate) enum Notice {
     Mode(ReplicaMode),
     /// Properties of the current Raft history. `is_alone` means that this node of a two-node cluster runs without its peer.
     History {
-        has_rules_3: bool,
+        has_version_3: bool,
         is_alone: bool,
     },
     Outlook(CommitOutlook),
@@ -68,11 +68,11 @@ pub(crate) enum Notice {
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),
     Allowance(WeightLimits),
-    /// True while another voter of a part lags, so that broadcasts have to wait for all nodes.
+    /// True while another voter of a subgroup lags, so that broadcasts have to wait for all nodes.
     LaggingVoter(bool),
     /// The shard has missed updates of the replica, or can get none. It must close its replicated sessions' connections.
     Reset,
-    /// The shard has missed updates, by a Raft snapshot or a change of server. The list has all connections that now have a
+    /// The shard has missed updates, by a Raft snapshot or a change of upstream. The list has all connections that now have a
     /// session.
     Resync(Vec<ResyncedSession>),
     /// The request batches up to this number are committed on a quorum of disks.

@@ -36,14 +36,14 @@ impl Buffer {
     }
 
     /// The session group that stores the records with this order key. This function is part of the stored format. It ends like
-    /// the hash of `SessionGroup::part_for`, so records with the default key are in the same group as their client.
+    /// the hash of `SessionGroup::subgroup_for`, so records with the default key are in the same group as their client.
     #[inline]
     pub fn group_for(key: u64, is_divided: bool) -> SessionGroup {
         if !is_divided {
-            return SessionGroup::WHOLE;
+            return SessionGroup::UNDIVIDED;
         }
         let hash = key.wrapping_mul(0xd6e8_feb8_6659_fd93);
-        let index = 1 + (hash ^ (hash >> 32)) % SessionGroup::PARTS as u64;
+        let index = 1 + (hash ^ (hash >> 32)) % SessionGroup::SUBGROUPS as u64;
         SessionGroup::from_index(index as usize).unwrap_or(SessionGroup::FIRST)
     }
 

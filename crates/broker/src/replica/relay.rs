@@ -15,7 +15,7 @@ use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::routing::groups::MemberSelector;
 
 /// A number for each session group, by [`SessionGroup::index`].
-pub(crate) type ByGroup = [u64; SessionGroup::PARTS + 1];
+pub(crate) type ByGroup = [u64; SessionGroup::SUBGROUPS + 1];
 
 /// A flag in an index of [`RelayRequest::Seen`]. The node was not following that group, so the index may be far too low.
 pub(super) const OUT_OF_TOUCH: u64 = 1 << 62;
@@ -30,11 +30,11 @@ macro_rules! for_each_group {
 }
 
 /// The ids of the pseudo-sessions that store the relay queues. Like those of buffers, they begin with U+0000.
-const IDS: [&str; SessionGroup::PARTS + 1] = for_each_group!("\0relay to group ");
+const IDS: [&str; SessionGroup::SUBGROUPS + 1] = for_each_group!("\0relay to group ");
 /// Pseudo-filters by which a group tells the shards that a relay queue is long or full. They travel as refused filters, and match
 /// no topic of a client.
-const LONG_FILTERS: [&str; SessionGroup::PARTS + 1] = for_each_group!("$\0long relay ");
-const FULL_FILTERS: [&str; SessionGroup::PARTS + 1] = for_each_group!("$\0full relay ");
+const LONG_FILTERS: [&str; SessionGroup::SUBGROUPS + 1] = for_each_group!("$\0long relay ");
+const FULL_FILTERS: [&str; SessionGroup::SUBGROUPS + 1] = for_each_group!("$\0full relay ");
 
 pub(crate) fn queue_id(target: SessionGroup) -> &'static str {
     IDS[target.index()]
@@ -42,7 +42,7 @@ pub(crate) fn queue_id(target: SessionGroup) -> &'static str {
 
 /// The group for which the session with this id is the relay queue. `None` for any other session.
 pub(crate) fn target_of(id: &str) -> Option<SessionGroup> {
-    id.starts_with('\0').then(|| SessionGroups::PARTS.iter().find(|target| queue_id(*target) == id))?
+    id.starts_with('\0').then(|| SessionGroups::SUBGROUPS.iter().find(|target| queue_id(*target) == id))?
 }
 
 /// The sizes at which a relay queue slows down or refuses its publishers.
@@ -294,7 +294,7 @@ pub(super) struct RelayProgress {
     pub fences: VecDeque<RelayFence>,
     pub waiters: VecDeque<RelayWaiter>,
     /// The last offer for each target, while this node is the leader.
-    pub offers: [Option<OfferedItems>; SessionGroup::PARTS + 1],
+    pub offers: [Option<OfferedItems>; SessionGroup::SUBGROUPS + 1],
     /// Queued messages by journal address, so that the leader need not read them. `recent_bytes` is their size.
     pub recent: BTreeMap<u64, Message>,
     pub recent_bytes: usize,
@@ -379,7 +379,7 @@ mod tests {
 
     #[test]
     fn only_the_id_of_a_relay_queue_names_a_target() {
-        assert!(SessionGroups::PARTS.iter().all(|target| target_of(queue_id(target)) == Some(target)));
+        assert!(SessionGroups::SUBGROUPS.iter().all(|target| target_of(queue_id(target)) == Some(target)));
         assert_eq!([target_of("relay to group 1"), target_of("\0buffer 1")], [None, None]);
     }
 }

@@ -18,14 +18,15 @@ const OFFER_BYTES: u64 = 512 << 10;
 impl Replica {
     pub(super) fn feed_relays(&mut self, now: Now) {
         let relays = &self.sessions().relays;
-        if !self.sessions().group.is_part() || (relays.idle == SessionGroups::PARTS && relays.fences.is_empty()) {
+        if !self.sessions().group.is_subgroup() || (relays.idle == SessionGroups::SUBGROUPS && relays.fences.is_empty())
+        {
             return;
         }
         let is_in_charge = self.is_in_charge_of_queues(now);
         let sessions = self.group.machine_mut();
         sessions.relays.fences.retain_mut(|fence| now.at < *fence.until.get_or_insert(now.at + LAG_MS));
         let mut lowest = u64::MAX;
-        for target in SessionGroups::PARTS.without(sessions.relays.idle).iter() {
+        for target in SessionGroups::SUBGROUPS.without(sessions.relays.idle).iter() {
             let queue = sessions.relay_queue(target);
             let (count, bytes, first) =
                 queue.map_or((0, 0, None), |(_, queue)| (queue.len(), queue.bytes(), queue.backlog.front()));

@@ -50,8 +50,9 @@ impl RequestBatch {
 
     /// Records the last entry that this node has applied in each group, for the messages that will be relayed.
     pub(super) fn prepend_seen(&mut self, seen_in: impl Fn(SessionGroup) -> u64) {
-        let (mut seen, mut requests) = ([0; SessionGroup::PARTS + 1], Vec::with_capacity(128 + self.requests.len()));
-        SessionGroups::PARTS.iter().for_each(|group| seen[group.index()] = seen_in(group));
+        let (mut seen, mut requests) =
+            ([0; SessionGroup::SUBGROUPS + 1], Vec::with_capacity(128 + self.requests.len()));
+        SessionGroups::SUBGROUPS.iter().for_each(|group| seen[group.index()] = seen_in(group));
         Extension::Relay(RelayRequest::Seen(seen)).encode_into(&mut requests);
         requests.extend_from_slice(&self.requests);
         (self.requests, self.has_relays) = (requests, false);
@@ -157,7 +158,7 @@ pub(crate) enum Extension<'a> {
     Barrier,
     /// The checksum that identifies the preceding QoS 2 message of [`Publisher::Once`]. Needs state machine version 3.
     Fingerprint(AttachmentToken, Fingerprint),
-    /// Only the parts of a divided cluster have these requests.
+    /// Only the subgroups of a divided cluster have these requests.
     Relay(#[serde(borrow)] RelayRequest<'a>),
     Divide(DivideStep),
     /// Sets [`ConnectionFacts::read_rules`] of an absent session, unless a connection has attached after the entry
@@ -277,7 +278,7 @@ pub(crate) enum WillRequest<'a> {
     /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
     /// The connection has ended at this [`crate::base::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
-    /// groups have the will. Only parts get this request.
+    /// groups have the will. Only subgroups get this request.
     Ended { id: &'a str, stamp: u64, time: u64 },
 }
 
@@ -520,8 +521,8 @@ pub(crate) struct CheckedMessageBytes<'a>(pub &'a [u8]);
 
 impl CheckedMessageBytes<'_> {
     /// Describes this message as stored in the journal. The bytes must lie within `proposal`.
-    pub fn to_journal_message(self, whole: JournaledBytes<'_>) -> Option<JournalMessage> {
-        Some(JournalMessage::new(Blob::new(whole.address_of(self.0), self.0), &mqtt::message::decode(self.0).ok()?))
+    pub fn to_journal_message(self, proposal: JournaledBytes<'_>) -> Option<JournalMessage> {
+        Some(JournalMessage::new(Blob::new(proposal.address_of(self.0), self.0), &mqtt::message::decode(self.0).ok()?))
     }
 }
 

@@ -1,5 +1,5 @@
 //! Updates offline sessions to the current limits and expiry of their zones (ADR 0061). Nodes may have different settings,
-//! so the node of the last connection decides. The server of a guest applies the guest's zones. The leader decides for a
+//! so the node of the last connection decides. The upstream of a guest applies the guest's zones. The leader decides for a
 //! node that is no longer a member. In the same pass the leader updates the read rules of all offline sessions.
 
 use std::collections::BTreeMap;
@@ -83,7 +83,7 @@ impl Replica {
         self.rezoning.needs_turn = false;
         if self.mode != ReplicaMode::Ready
             || self.is_guest()
-            || !self.sessions().has_rules_3()
+            || !self.sessions().has_version_3()
             || self.rezoning.zones.is_empty()
         {
             return self.rezoning.restart();

@@ -83,7 +83,7 @@ impl RouteFeed {
         }
         // After a change of the upstream, replace all routes in one step. Between two steps the catch-all route would have to
         // stand in, and it misses QoS 0 and shared groups.
-        let step = if is_anew && group.is_part() && self.was_complete { usize::MAX } else { STEP };
+        let step = if is_anew && group.is_subgroup() && self.was_complete { usize::MAX } else { STEP };
         let is_complete = routes.is_some_and(|routes| {
             routes.drain(..routes.len().min(step)).for_each(|route| push_interest_changes(group, route, &mut changes));
             if routes.is_empty() {

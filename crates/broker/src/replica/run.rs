@@ -31,25 +31,25 @@ pub(crate) fn encode_publish_series<'a>(
 
 /// Reads the requests of a proposal.
 pub(super) struct RequestReader<'a> {
-    pub whole: JournaledBytes<'a>,
+    pub proposal: JournaledBytes<'a>,
     /// The encoding of the last request. `rest` has the bytes after that request and the similar requests read with it.
     last: &'a [u8],
     rest: &'a [u8],
 }
 
 impl<'a> RequestReader<'a> {
-    pub fn new(whole: JournaledBytes<'a>) -> RequestReader<'a> {
-        RequestReader { whole, last: &[], rest: whole.bytes }
+    pub fn new(proposal: JournaledBytes<'a>) -> RequestReader<'a> {
+        RequestReader { proposal, last: &[], rest: proposal.bytes }
     }
 
     /// Creates a reader that starts at this byte offset of the proposal.
-    pub fn starting_at(whole: JournaledBytes<'a>, offset: usize) -> RequestReader<'a> {
-        RequestReader { rest: &whole.bytes[offset..], ..RequestReader::new(whole) }
+    pub fn starting_at(proposal: JournaledBytes<'a>, offset: usize) -> RequestReader<'a> {
+        RequestReader { rest: &proposal.bytes[offset..], ..RequestReader::new(proposal) }
     }
 
     /// The number of bytes that have been read.
     pub fn offset(&self) -> usize {
-        self.whole.bytes.len() - self.rest.len()
+        self.proposal.bytes.len() - self.rest.len()
     }
 
     /// Decodes the next request. A malformed request ends the proposal.
@@ -74,7 +74,7 @@ impl<'a> RequestReader<'a> {
     /// Takes the next request if it differs from the last request only in the field `message`, and `read` accepts the new
     /// message.
     pub fn next_message_in_series<R>(&mut self, message: &[u8], read: impl FnOnce(&'a [u8]) -> Option<R>) -> Option<R> {
-        let offset = (self.whole.address_of(message) - self.whole.address_of(self.last)) as usize;
+        let offset = (self.proposal.address_of(message) - self.proposal.address_of(self.last)) as usize;
         let (start, end) = (&self.last[..offset - varint_len(message.len())], &self.last[offset + message.len()..]);
         let mut rest = self.rest.strip_prefix(start).filter(|_| start.last() < Some(&0x80))?;
         let next = codec::take(&mut rest)?;

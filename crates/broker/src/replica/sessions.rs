@@ -1,5 +1,5 @@
 //! The replicated state machine. Its state depends only on the Raft log: not on settings, clocks or the order of a hash table. A
-//! change in the effect of a request needs a new [`Sessions::RULES`].
+//! change in the effect of a request needs a new [`Sessions::MACHINE_VERSION`].
 
 mod adoption;
 mod audience;
@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::once;
 use std::sync::Arc;
 
-use consensus::{EntryInfo, FORMAT_2_RULES, JournaledBytes, NodeKey, WorkSinceCheckpoint};
+use consensus::{EntryInfo, JournaledBytes, MACHINE_VERSION_2, NodeKey, WorkSinceCheckpoint};
 use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +50,7 @@ use queues::{PinnedAddresses, QueueFill};
 use readers::AbsentReader;
 
 /// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
-const RULES_3: u8 = 3;
+const MACHINE_VERSION_3: u8 = 3;
 /// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
@@ -69,7 +69,7 @@ pub(super) struct Counters {
     /// The index of the last Raft log entry with a new subscription or a barrier.
     pub subscribed_in: u64,
     /// The state machine version that the last applied Raft log entry has named.
-    pub rules: u8,
+    pub machine_version: u8,
     /// Until this Raft log index, another node may have served the same sessions in a separate Raft history.
     pub forked_until: u64,
     /// True while the read rules of absent sessions may be out of date, and so deny nothing. It has its own image record.
@@ -178,8 +178,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// The latest version of this state machine's behaviour, for [`consensus::Setup::rules`].
-    pub const RULES: u8 = RULES_3;
+    /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`].
+    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_3;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
     pub const SLICE: u64 = 8_192;
@@ -188,7 +188,7 @@ impl Sessions {
     pub fn new(shards: usize, seed: u64) -> Sessions {
         Sessions {
             seed,
-            group: SessionGroup::WHOLE,
+            group: SessionGroup::UNDIVIDED,
             division: DivisionState::default(),
             relays: RelayProgress::default(),
             ended: EndedSubscriptions::default(),
@@ -242,12 +242,12 @@ impl Sessions {
         self.group
     }
 
-    pub(super) fn has_rules_3(&self) -> bool {
-        self.counters.rules >= RULES_3
+    pub(super) fn has_version_3(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_3
     }
 
     pub fn supports_extensions(&self) -> bool {
-        self.counters.rules >= FORMAT_2_RULES
+        self.counters.machine_version >= MACHINE_VERSION_2
     }
 
     pub fn len(&self) -> usize {
@@ -296,7 +296,7 @@ impl Sessions {
                 let old = self.set_subscription(slot, filter, None);
                 old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
                 self.return_to_groups(slot, old.is_none().then_some(filter));
-                if let Some(old) = old.filter(|_| self.group.is_part()) {
+                if let Some(old) = old.filter(|_| self.group.is_subgroup()) {
                     self.keep_ended_subscription(slot, old);
                 }
             }
@@ -315,7 +315,7 @@ impl Sessions {
 
     fn subscribe(&mut self, slot: u32, mut new: Subscription) {
         self.filters.intern(&mut new.filter);
-        if self.group.is_part()
+        if self.group.is_subgroup()
             && split_shared_filter(&new.filter).is_some()
             && !self.filters.groups.contains_key(&new.filter)
         {

@@ -25,13 +25,13 @@ pub(super) struct ShortageState {
     cut_index: u64,
     /// The large backlogs that the last round through the queues has found during this shortage.
     backlogs: Option<Arc<StalledBacklogs>>,
-    /// The load of all seats of this node; empty with one group.
-    node_load: SeatLoad,
+    /// The load of all participants of this node; empty with one group.
+    node_load: ParticipantLoad,
 }
 
-/// The queued messages of one seat, or of several seats of a node.
+/// The queued messages of one participant, or of several participants of a node.
 #[derive(Clone, Copy, Default)]
-pub(super) struct SeatLoad {
+pub(super) struct ParticipantLoad {
     memory: SumAndMax,
     disk: SumAndMax,
     largest_queue_bytes: u64,
@@ -57,11 +57,11 @@ impl SumAndMax {
     }
 }
 
-impl std::ops::Add for SeatLoad {
-    type Output = SeatLoad;
+impl std::ops::Add for ParticipantLoad {
+    type Output = ParticipantLoad;
 
-    fn add(self, other: SeatLoad) -> SeatLoad {
-        SeatLoad {
+    fn add(self, other: ParticipantLoad) -> ParticipantLoad {
+        ParticipantLoad {
             memory: self.memory.add(other.memory),
             disk: self.disk.add(other.disk),
             largest_queue_bytes: self.largest_queue_bytes.max(other.largest_queue_bytes),
@@ -90,17 +90,23 @@ impl ShortageState {
 }
 
 impl Replica {
-    pub(super) fn load(&self) -> SeatLoad {
+    pub(super) fn load(&self) -> ParticipantLoad {
         let size = self.sessions().size();
         let [memory, disk] = [size.backlog, size.blobs].map(|own| SumAndMax { sum: own, max: own });
         let largest_queue_bytes = self.largest_queue_bytes().min(size.blobs);
         let delayed_memory = self.sessions().delayed.add_to_size(StateSize::default()).backlog;
-        SeatLoad { memory, disk, largest_queue_bytes, delayed_memory, kept_items: self.shortages.relief.kept_items }
+        ParticipantLoad {
+            memory,
+            disk,
+            largest_queue_bytes,
+            delayed_memory,
+            kept_items: self.shortages.relief.kept_items,
+        }
     }
 
     /// Gives a subgroup its share of the node's capacity. `all` is the load of all subgroups, to which the limits for queued
     /// messages apply. Only the largest subgroups have to shrink. The others stop growing when the memory is used up.
-    pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: SeatLoad) {
+    pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: ParticipantLoad) {
         let size = self.sessions().size();
         let others = all.memory.sum.saturating_sub(size.backlog);
         capacity.is_crowded_out =
@@ -118,7 +124,7 @@ impl Replica {
     }
 
     pub(super) fn relieve_shortage(&mut self, now: Now) {
-        let excess = self.group.backlog_shortage(now).filter(|_| self.sessions().has_rules_3());
+        let excess = self.group.backlog_shortage(now).filter(|_| self.sessions().has_version_3());
         // Limit `cut_index` to the applied index, as a new generation of the Raft log may have fewer entries.
         let overflow =
             excess.and_then(|_| self.group.overflow(self.shortages.cut_index.min(self.group.applied_index()), now));
@@ -187,7 +193,7 @@ impl Replica {
         }
         let shards = (1 + self.running.len()) * self.sessions().notices.len();
         // A broadcast fills all replicas of a node at once.
-        let replicas = if self.session_group.is_part() { self.parts_per_node() } else { 1 };
+        let replicas = if self.session_group.is_subgroup() { self.subgroups_per_node() } else { 1 };
         let items = self.sessions().items_fitting_in(self.group.memory_free(now) / replicas);
         let allowance = WeightLimits::new(items, shards as u64, self.group.work_per_turn(), replicas);
         if self.shortages.allowance.replace(allowance) != Some(allowance) {
@@ -196,15 +202,15 @@ impl Replica {
     }
 
     /// The number of replicas that a node has once the twelve groups are placed.
-    fn parts_per_node(&self) -> u64 {
+    fn subgroups_per_node(&self) -> u64 {
         let (nodes, voters) = (1 + self.copying.members.len(), self.group.voter_nodes().count().max(1));
-        (SessionGroup::PARTS * voters).div_ceil(nodes.max(voters)) as u64
+        (SessionGroup::SUBGROUPS * voters).div_ceil(nodes.max(voters)) as u64
     }
 
     /// True if the disk is too small for the division. Each subgroup will store its own copy of a message for many subscribers.
-    pub(super) fn lacks_disk_for_parts(&self) -> bool {
-        let (parts, stored) = (SessionGroup::PARTS as u64, self.group.live_bytes_max());
-        let in_all_parts = self.sessions().size().blobs.min(parts * stored);
-        !self.group.fits_more_blobs((in_all_parts / parts * self.parts_per_node()).saturating_sub(stored))
+    pub(super) fn lacks_disk_for_subgroups(&self) -> bool {
+        let (subgroups, stored) = (SessionGroup::SUBGROUPS as u64, self.group.live_bytes_max());
+        let in_all_subgroups = self.sessions().size().blobs.min(subgroups * stored);
+        !self.group.fits_more_blobs((in_all_subgroups / subgroups * self.subgroups_per_node()).saturating_sub(stored))
     }
 }

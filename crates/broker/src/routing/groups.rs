@@ -150,7 +150,7 @@ impl PassStep {
     /// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
     pub(crate) const TRIES_MAX: u32 = 32;
     /// From this step on, each session group has [`PassStep::TRIES_MAX`] steps in which it chooses the members itself.
-    pub(crate) const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::PARTS as u32 + 1) * Self::TRIES_MAX;
+    pub(crate) const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::SUBGROUPS as u32 + 1) * Self::TRIES_MAX;
 
     /// The first step in which a session group chooses, if that is not before this step. Otherwise this step, if it is one of
     /// that group.

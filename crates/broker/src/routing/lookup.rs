@@ -71,8 +71,8 @@ impl Subscriptions {
         if found.candidates.iter().any(|c| !c.is_absent) {
             found.candidates.retain(|c| !c.is_absent);
         }
-        // During the division a member may have a route in the whole and in its part.
-        if found.candidates.iter().any(|c| c.destination.session_group().is_some_and(|group| group.is_part())) {
+        // During the division a member may have a route in the undivided group and in its subgroup.
+        if found.candidates.iter().any(|c| c.destination.session_group().is_some_and(|group| group.is_subgroup())) {
             found.candidates.retain(|c| c.destination != Destination::LOG);
         }
         found.candidates.sort_by_key(|c| (c.node_key, c.destination));

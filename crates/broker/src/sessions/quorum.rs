@@ -5,7 +5,7 @@
 //! | `outbox`, `group_outbox` | the state of the shard, and its outbox for each session group |
 //! | `staged`, `staging`, `batches` | messages and other requests enter the batches of their groups |
 //! | `replicate`, `wait`, `commits` | the answers that wait for a commit |
-//! | `notices`, `division` | the input from the replicas; the change from the whole to the twelve groups |
+//! | `notices`, `division` | the input from the replicas; the change from the undivided group to the twelve groups |
 //! | `attach`, `open`, `attachment` | a connection gets its session, and hands it back |
 //! | `publish`, `order`, `records`, `admission`, `will_copies` | messages, records and wills on their way into the Raft log |
 //! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |

@@ -63,9 +63,9 @@ const _: () = {
     );
 };
 
-// Guests and their servers.
+// Guests and their upstreams.
 
-/// Interval of the periodic work of guests and servers. It equals the interval of the statuses in `consensus`.
+/// Interval of the periodic work of guests and upstreams. It equals the interval of the statuses in `consensus`.
 pub(crate) const FEED_STEP_MS: u64 = 200;
 /// Interval between two frames of each side while nothing happens.
 pub(crate) const HEARTBEAT_MS: u64 = 2 * FEED_STEP_MS;
@@ -73,45 +73,45 @@ pub(crate) const HEARTBEAT_MS: u64 = 2 * FEED_STEP_MS;
 pub(crate) const FIRST_FRAME_MS: u64 = HEARTBEAT_MS;
 /// Minimum pause between two subscriptions, so that refusals cause no busy loop.
 pub(crate) const RESUBSCRIBE_MS: u64 = 50;
-/// Silence after which a guest leaves its server.
-pub(crate) const SERVER_SILENCE_MS: u64 = 1_500;
-/// Time after which a guest leaves an unhealthy server. A single bad status does not suffice.
-pub(crate) const SERVER_UNFIT_MS: u64 = 2 * FEED_STEP_MS;
-/// Time after which a guest leaves a server that lags behind another replica.
-pub(crate) const SERVER_LAG_MS: u64 = 2_000;
-/// Time that a guest waits without a server for its own replica to catch up.
+/// Silence after which a guest leaves its upstream.
+pub(crate) const UPSTREAM_SILENCE_MS: u64 = 1_500;
+/// Time after which a guest leaves an unhealthy upstream. A single bad status does not suffice.
+pub(crate) const UPSTREAM_UNFIT_MS: u64 = 2 * FEED_STEP_MS;
+/// Time after which a guest leaves an upstream that lags behind another replica.
+pub(crate) const UPSTREAM_LAG_MS: u64 = 2_000;
+/// Time that a guest waits without an upstream for its own replica to catch up.
 pub(crate) const SWITCH_MS: u64 = 1_000;
 /// Silence after which a guest loses its subscription, which frees the memory of its feed.
 pub(crate) const GUEST_SILENCE_MS: u64 = 5_000;
-/// Time without a server after which a guest is no longer ready.
+/// Time without an upstream after which a guest is no longer ready.
 pub(crate) const UNSERVED_MS: u64 = 1_500;
-/// Time without a server after which a guest counts as unable to follow the leader.
+/// Time without an upstream after which a guest counts as unable to follow the leader.
 pub(crate) const ABANDONED_MS: u64 = 10_000;
-/// Time for which a replica keeps wills and errands for guests that change their server.
+/// Time for which a replica keeps wills and errands for guests that change their upstream.
 pub(crate) const RECENT_MS: u64 = ABANDONED_MS;
 /// Minimum time for which shards can still read a message from the journal after it has left its queue.
 pub(crate) const LOAN_MS: u64 = 30_000;
-/// Time after which a CONNECT asks the Raft log instead of the server.
+/// Time after which a CONNECT asks the Raft log instead of the upstream.
 pub(crate) const PROBE_MS: u64 = 600;
 /// Time that a guest waits for the answer to a query about delayed messages or buffers. Its caller then tries again.
 pub(crate) const QUERY_MS: u64 = 2_000;
 /// Time after which a guest forgets a look-up of a session's owner.
 pub(crate) const OWNER_MS: u64 = 20_000;
-/// Pause before an import asks a server again for the checksums of its queues, as frames may be lost.
+/// Pause before an import asks an upstream again for the checksums of its queues, as frames may be lost.
 pub(crate) const SURVEY_RETRY_MS: u64 = 500;
 /// Time after which those checksums are dropped if the importer does not ask for them.
 pub(crate) const SURVEY_IDLE_MS: u64 = 5_000;
 
 const _: () = {
     assert!(
-        2 * HEARTBEAT_MS < SERVER_SILENCE_MS && SERVER_SILENCE_MS < GUEST_SILENCE_MS,
+        2 * HEARTBEAT_MS < UPSTREAM_SILENCE_MS && UPSTREAM_SILENCE_MS < GUEST_SILENCE_MS,
         "a late heartbeat ends no subscription"
     );
     assert!(
         SWITCH_MS < UNSERVED_MS && UNSERVED_MS < ABANDONED_MS,
         "a guest stays ready while it changes to its own replica"
     );
-    assert!(SERVER_LAG_MS < LAG_MS, "a guest leaves a lagging server before the others stop waiting");
+    assert!(UPSTREAM_LAG_MS < LAG_MS, "a guest leaves a lagging upstream before the others stop waiting");
     assert!(RECENT_MS <= LOAN_MS, "the message of a repeated errand is still readable");
 };
 
@@ -123,10 +123,10 @@ pub(crate) const CLOSE_MS: u64 = LAG_MS;
 /// Time after `Begin` for which an only voter waits for a second one, while clients wait too. A node that misses `End` drops
 /// its copy of the messages, which may be the only intact one.
 pub(crate) const SECOND_VOTER_MS: u64 = LONG_WAIT_MS;
-/// Time after which the routes of the whole are removed although a part has none yet. That part then gets all QoS 1 and 2
-/// messages.
+/// Time after which the routes of the undivided group are removed although a subgroup has none yet. That subgroup then gets all
+/// QoS 1 and 2 messages.
 pub(crate) const OLD_ROUTES_MS: u64 = 10_000;
-/// Time by which a node may open the parts later than another node. It then sends them all QoS 1 and 2 messages, as it lacks
+/// Time by which a node may open the subgroups later than another node. It then sends them all QoS 1 and 2 messages, as it lacks
 /// their new subscriptions.
 pub(crate) const LATE_OPENING_MS: u64 = BEHIND_MS;
 /// Minimum pause between two frames that tell a node of the division, as each of its frames asks for one.

@@ -26,7 +26,7 @@ impl<M: Machine, T> Group<M, T> {
             return false;
         };
         let has_worked = engine.process_ready(&mut self.journal, now.at, &mut self.out);
-        if self.seat.is_abandoned() {
+        if self.placed.is_abandoned() {
             return has_worked;
         }
         if self.progress.is_some() && self.machine.has_budget() {
@@ -92,7 +92,7 @@ impl<M: Machine, T> Group<M, T> {
         let notes = self.journal_notes(now);
         let Some(engine) = &mut self.engine else { return };
         self.journal.append_notes(engine.record_commit_index(), &notes, &mut self.out);
-        (self.seat.membership_address, self.told) = (self.journal.sync(now.at, &mut self.out), None);
+        (self.placed.membership_address, self.told) = (self.journal.sync(now.at, &mut self.out), None);
     }
 
     /// Begins or continues to apply an entry. Returns false if the entry is not finished.
@@ -103,7 +103,7 @@ impl<M: Machine, T> Group<M, T> {
             node,
             run,
             has_begun: self.proposals.is_first_proposal_applied(),
-            is_served: self.seat.is_served,
+            is_served: self.placed.is_served,
             term: self.own_term,
         });
         let (machine, ledger, journal, out) = (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);

@@ -81,7 +81,7 @@ impl<I> Checkpoints<I> {
     /// Makes a stop wait for a new checkpoint if the entries after the last checkpoint use new state machine behaviour,
     /// because an earlier release would replay them differently.
     pub fn prepare_stop(&mut self, end: u64) {
-        if self.work.has_new_rules || self.writing.as_ref().is_some_and(|writing| writing.work.has_new_rules) {
+        if self.work.needs_new_version || self.writing.as_ref().is_some_and(|writing| writing.work.needs_new_version) {
             self.awaited = Some(end);
         }
     }

@@ -59,15 +59,15 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn discard_state(&mut self, why: Event) {
         debug_assert!(self.progress.is_none(), "the state is dropped between two entries");
         if self.setup.is_placed {
-            if self.seat.is_served && self.followed_history() == self.latest_history() {
+            if self.placed.is_served && self.followed_history() == self.latest_history() {
                 self.proposals.append_salvaged();
             }
             let own = self.own_position(self.setup.node);
             let followed =
-                if self.seat.is_served { self.seat.followed } else { own.filter(|_| why != Event::Diverged) };
-            (self.seat.is_served, self.seat.followed) = (true, followed);
+                if self.placed.is_served { self.placed.followed } else { own.filter(|_| why != Event::Diverged) };
+            (self.placed.is_served, self.placed.followed) = (true, followed);
             let returns = !matches!(why, Event::Removed | Event::Outgrown);
-            self.seat.former_memory = returns.then(|| self.machine.size().memory);
+            self.placed.former_memory = returns.then(|| self.machine.size().memory);
         }
         self.setup.is_wanted |= !self.setup.is_placed;
         self.machine.install(self.machine.loader());

@@ -23,7 +23,7 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// The facts from which the checkpoints of the parts are made, once the end is [`Ending::Reached`].
+    /// The facts from which the checkpoints of the subgroups are made, once the end is [`Ending::Reached`].
     pub fn division(&self, now: Now) -> Option<Division> {
         let engine = self.engine.as_ref().filter(|_| self.ending() == Ending::Reached)?;
         let address = self.journal.end;

@@ -1,4 +1,4 @@
-//! A node without a replica of a placed group proposes to the leader, and follows the output of one replica, its server. The
+//! A node without a replica of a placed group proposes to the leader, and follows the output of one replica, its upstream. The
 //! user of the group carries that output. This file keeps the position that the node has reached, and confirms its proposals.
 
 use super::Group;
@@ -6,7 +6,7 @@ use crate::frame::Status;
 use crate::id::GroupId;
 use crate::{Continuity, Machine, NodeKey, Now, Position};
 
-/// A replica on another node, as a possible server.
+/// A replica on another node, as a possible upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaView {
     pub node: NodeKey,
@@ -35,20 +35,20 @@ impl<M: Machine, T> Group<M, T> {
 
     /// The last position of which this node has got the output.
     pub fn followed(&self) -> Option<Position> {
-        if self.seat.is_served { self.seat.followed } else { self.own_position(self.setup.node) }
+        if self.placed.is_served { self.placed.followed } else { self.own_position(self.setup.node) }
     }
 
-    /// Reports that this node has got the output of its server up to a position, and confirms the proposals before it.
+    /// Reports that this node has got the output of its upstream up to a position, and confirms the proposals before it.
     pub fn follow(&mut self, position: Position, now: Now) -> Continuity {
-        let earlier = self.seat.followed;
-        let is_valid = self.seat.is_served
+        let earlier = self.placed.followed;
+        let is_valid = self.placed.is_served
             && Some(position.history) == self.latest_history()
             && position.index.max(position.admitted) < u64::MAX / 2
             && earlier.is_none_or(|earlier| !position.is_before(&earlier));
         if !is_valid {
             return Continuity::Refused;
         }
-        self.seat.followed = Some(position);
+        self.placed.followed = Some(position);
         self.proposals.confirm(if position.run == self.setup.run { position.admitted } else { 0 }, now.at);
         if earlier.is_some_and(|earlier| earlier.has_same_history(&position)) {
             self.proposals.append_salvaged();
@@ -64,7 +64,7 @@ impl<M: Machine, T> Group<M, T> {
         let continuity =
             self.position_of(self.setup.node, now).map_or(Continuity::Refused, |own| self.follow(own, now));
         if continuity != Continuity::Refused {
-            (self.seat.is_served, self.seat.followed) = (false, None);
+            (self.placed.is_served, self.placed.followed) = (false, None);
         }
         continuity
     }
@@ -72,9 +72,9 @@ impl<M: Machine, T> Group<M, T> {
     /// Lets another replica feed this node, while its own one lags. Returns false in the middle of an entry.
     pub fn leave_own_replica(&mut self) -> bool {
         if self.setup.is_placed && self.progress.is_none() {
-            (self.seat.followed, self.seat.is_served) = (self.followed(), true);
+            (self.placed.followed, self.placed.is_served) = (self.followed(), true);
         }
-        self.seat.is_served
+        self.placed.is_served
     }
 
     /// The replicas of the current history on the other nodes that answer.
@@ -83,14 +83,14 @@ impl<M: Machine, T> Group<M, T> {
         let view = move |status: &Status| {
             let node = status.replica.node();
             let is_voter = replicas.is_some_and(|replicas| replicas.voters.contains(&status.replica));
-            let stays = !status.is_stopping && (is_voter || self.seat.target.nodes.contains(&node));
+            let stays = !status.is_stopping && (is_voter || self.placed.target.nodes.contains(&node));
             ReplicaView {
                 node,
                 applied: status.applied.1,
                 is_in_own_rack: status.rack.is_some() && status.rack == self.setup.rack,
                 is_leader: leader == Some(node),
                 is_voter,
-                is_healthy: stays && status.has_leader && !status.is_stuck && !status.seat.is_leaving,
+                is_healthy: stays && status.has_leader && !status.is_stuck && !status.placed.is_leaving,
             }
         };
         self.peers.recent_statuses(now.at).filter(move |it| it.group.is_some() && it.group == latest).map(view)
@@ -99,12 +99,12 @@ impl<M: Machine, T> Group<M, T> {
     /// The number of waiting proposals that may be sent to the leader of a history.
     pub(super) fn sendable_proposals(&self, history: GroupId) -> usize {
         let has_begun = self.proposals.is_first_proposal_applied();
-        match self.seat.followed {
-            _ if !self.seat.is_served => usize::MAX,
+        match self.placed.followed {
+            _ if !self.placed.is_served => usize::MAX,
             // The numbers of the proposals are valid in one history.
             Some(followed) if followed.history != history => 0,
             Some(_) if has_begun => usize::MAX,
-            // A server has output for a process only once its first proposal is applied.
+            // An upstream has output for a process only once its first proposal is applied.
             Some(_) => 1,
             None => usize::from(!has_begun && self.proposals.salvaged.is_empty()),
         }

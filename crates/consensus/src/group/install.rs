@@ -88,14 +88,14 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn gets_further_replica(&self) -> bool {
-        self.is_guest() && self.seat.former_memory.is_none()
+        self.is_guest() && self.placed.former_memory.is_none()
     }
 
     /// True if a further replica with the state of `leader` would bring this node close to a shortage of memory. The backlog
     /// counts twice, because its limit falls as the memory fills. A replica that returns needs room only for its growth.
     fn lacks_memory_for_state_of(&self, leader: NodeKey) -> bool {
-        let (memory, backlog) = self.peers.last_status(leader).map_or((0, 0), |status| status.seat.size);
-        if let Some(former) = self.seat.former_memory.filter(|_| self.is_guest()) {
+        let (memory, backlog) = self.peers.last_status(leader).map_or((0, 0), |status| status.placed.size);
+        if let Some(former) = self.placed.former_memory.filter(|_| self.is_guest()) {
             return !self.capacity.allows_growth(former, memory);
         }
         let reserve = self.capacity.memory_reserve;
@@ -113,7 +113,7 @@ impl<M: Machine, T> Group<M, T> {
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
         let stays = Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
-        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state || self.seat.others.is_receiving {
+        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state || self.placed.others.is_receiving {
             return None;
         }
         if self.engine.is_none() && self.journal.is_used {
@@ -133,14 +133,14 @@ impl<M: Machine, T> Group<M, T> {
                 unused.into_iter().for_each(|fork| self.preserve_for_merge(fork));
                 self.discard_state(Event::Discarded);
             } else {
-                self.seat.declines_until = now.at + DECLINE_MS;
+                self.placed.declines_until = now.at + DECLINE_MS;
             }
             self.unfit_snapshot = Some(total);
             return None;
         }
-        (self.unfit_snapshot, self.seat.declines_until) = (None, 0);
+        (self.unfit_snapshot, self.placed.declines_until) = (None, 0);
         // Only the leader of a placed group tells its size.
-        let memory = self.peers.last_status(from).map_or(0, |status| status.seat.size.0);
+        let memory = self.peers.last_status(from).map_or(0, |status| status.placed.size.0);
         let is_outgrown = is_obsolete && !self.capacity.allows_growth(self.machine.size().memory, memory);
         if is_outgrown && self.may_give_up_vote(&head, now) {
             self.loads.abandon();
@@ -263,7 +263,7 @@ impl<M: Machine, T> Group<M, T> {
         self.machine.install(loader);
         self.clock = LogClock::new(head.index, head.ledger.time.time, now);
         self.ledger = head.ledger;
-        if !self.seat.is_served {
+        if !self.placed.is_served {
             self.proposals.confirm(self.ledger.admitted_count(self.setup.node, self.setup.run), now.at);
             self.proposals.push_salvaged();
         }

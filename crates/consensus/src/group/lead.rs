@@ -36,7 +36,7 @@ pub(super) struct Leadership<I> {
     /// The ledger of applied proposals as it will be once all appended entries are applied.
     ahead: Option<ProposalLedger>,
     /// The state machine version that will be in force once all appended entries are applied.
-    rules: Option<u8>,
+    machine_version: Option<u8>,
     /// True if the last membership plan found something to change, so that the next plan does not wait for a tick.
     is_changing: bool,
     /// The time since which the announced stops of nodes would break the quorum.
@@ -71,12 +71,12 @@ impl<M: Machine, T> Group<M, T> {
             Some(term) if term == self.own_term => {}
             Some(term) => {
                 debug_assert!(term > self.own_term, "the terms of a history only rise");
-                let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans) = Default::default();
+                let (queue, queue_bytes, ahead, machine_version, stops_since, snapshots, spans) = Default::default();
                 self.leadership = Some(Leadership {
                     queue,
                     queue_bytes,
                     ahead,
-                    rules,
+                    machine_version,
                     is_changing: true,
                     stops_since,
                     snapshots,
@@ -87,7 +87,7 @@ impl<M: Machine, T> Group<M, T> {
                     last_interval: None,
                     paced_until: None,
                 });
-                self.seat.unsettle(now);
+                self.placed.unsettle(now);
                 self.own_term = term;
                 self.out.push(Effect::Event(Event::Elected { term }));
             }
@@ -141,13 +141,13 @@ impl<M: Machine, T> Group<M, T> {
         let is_due = under_way == 0 && self.machine.due_at().is_some_and(|at| at <= time.time);
         // Raise the state machine version when all nodes are known to support it. Lower it only if a node is known not to
         // support it.
-        let last = leadership.rules.unwrap_or(self.machine.applied_version());
+        let last = leadership.machine_version.unwrap_or(self.machine.applied_version());
         let members = self.peers.members().map(|node| self.heard.progress_of(node));
         let replicas = engine.log().replicas.all().filter(|id| *id != self.replica);
         let replicas = replicas.map(|id| self.heard.progress_of(id.node()).filter(|heard| heard.replica == id));
-        let known = members.chain(replicas).map(|heard| heard.map_or(last, |heard| heard.rules));
-        let rules = *leadership.rules.insert(known.fold(self.setup.rules, u8::min));
-        let mut is_needed = is_due || rules != last || !head.lost.is_empty() || !head.forgotten.is_empty();
+        let known = members.chain(replicas).map(|heard| heard.map_or(last, |heard| heard.machine_version));
+        let machine_version = *leadership.machine_version.insert(known.fold(self.setup.machine_version, u8::min));
+        let mut is_needed = is_due || machine_version != last || !head.lost.is_empty() || !head.forgotten.is_empty();
         if !is_needed && leadership.queue.is_empty() {
             return;
         }
@@ -159,7 +159,7 @@ impl<M: Machine, T> Group<M, T> {
         for node in head.lost.iter().chain(&head.forgotten) {
             codec::put(&mut settled, &self.peers.proposals_applied_until(*node));
         }
-        codec::put(&mut entry, &(&head, Proposal::version_marker(rules, &settled)));
+        codec::put(&mut entry, &(&head, Proposal::version_marker(machine_version, &settled)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {
@@ -211,9 +211,15 @@ impl<M: Machine, T> Group<M, T> {
             _ => Health::Fit,
         };
         // Add only a replica that supports the current state machine version, or it could not apply the entries.
-        let rules = self.machine.applied_version().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
-        let mut heard =
-            self.peers.recent_statuses(now.at).filter(|status| status.rules >= rules).map(|status| status.replica);
+        let machine_version = self
+            .machine
+            .applied_version()
+            .max(self.leadership.as_ref().and_then(|own| own.machine_version).unwrap_or(0));
+        let mut heard = self
+            .peers
+            .recent_statuses(now.at)
+            .filter(|status| status.machine_version >= machine_version)
+            .map(|status| status.replica);
         let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);

@@ -20,7 +20,7 @@ impl<M: Machine, T> Group<M, T> {
     /// Sets the union of [`Group::transfers`] of all groups of this node. The group begins no second snapshot beside them.
     pub fn set_node_transfers(&mut self, all: Transfers) {
         let own = self.transfers();
-        self.seat.others = Transfers {
+        self.placed.others = Transfers {
             is_sending: all.is_sending && !own.is_sending,
             is_receiving: all.is_receiving && !own.is_receiving,
         };
@@ -33,19 +33,21 @@ impl<M: Machine, T> Group<M, T> {
         self.dismiss_replicas(now);
         let step = survey.next_placed_step(&goal);
         if matches!(step, Some(PlanStep::HandOver(_))) {
-            self.seat.calm_at = now.at + HAND_OVER_MS;
+            self.placed.calm_at = now.at + HAND_OVER_MS;
         }
         step
     }
 
     /// The target with the nodes that can help to reach it. `None` while there is no target.
     pub(super) fn goal(&self, now: Now) -> Option<Goal> {
-        let target = &self.seat.target;
+        let target = &self.placed.target;
         let replicas = &self.engine.as_ref().filter(|_| !target.nodes.is_empty())?.log().replicas;
         let statuses = || self.peers.recent_statuses(now.at);
         let is_free = |status: &&Status| {
-            let stays = !status.is_stopping && !status.seat.is_leaving && !status.is_stuck;
-            stays && status.rules >= self.machine.applied_version() && !replicas.has_node(status.replica.node())
+            let stays = !status.is_stopping && !status.placed.is_leaving && !status.is_stuck;
+            stays
+                && status.machine_version >= self.machine.applied_version()
+                && !replicas.has_node(status.replica.node())
         };
         let has_running_voter = |status: &Status| {
             let mut voters = statuses().filter(|it| replicas.voters.contains(&it.replica) && !it.is_stopping);
@@ -54,7 +56,7 @@ impl<M: Machine, T> Group<M, T> {
         // The low bits of a replica id are random, so the groups choose different spares.
         let spare = statuses().filter(is_free).min_by_key(|it| (has_running_voter(it), it.replica.0 as u16));
         let may_lead = |status: &&Status| {
-            let is_current = !status.seat.is_served && status.applied.1 + SUCCESSOR_LAG >= self.applied_index();
+            let is_current = !status.placed.is_served && status.applied.1 + SUCCESSOR_LAG >= self.applied_index();
             is_current && status.sync_ms.is_none_or(|ms| ms < SLOW_SYNC_MS)
         };
         let leader = target.leader.and_then(|node| self.peers.status(node, now.at)).filter(may_lead);
@@ -66,8 +68,8 @@ impl<M: Machine, T> Group<M, T> {
             leader: leader.map(|status| status.replica),
             joiner: statuses().filter(is_free).map(|it| it.replica).find(|id| target.nodes.contains(&id.node())),
             spare: spare.map(|status| status.replica),
-            leaving: statuses().filter(|status| status.seat.is_leaving).map(|status| status.replica).collect(),
-            is_calm: now.at >= self.seat.calm_at,
+            leaving: statuses().filter(|status| status.placed.is_leaving).map(|status| status.replica).collect(),
+            is_calm: now.at >= self.placed.calm_at,
             is_provisional: target.is_provisional,
             is_stop_overdue: stops_since.is_some_and(|since| now.at >= since + STOP_COPY_MS),
         })
@@ -76,7 +78,7 @@ impl<M: Machine, T> Group<M, T> {
     fn dismiss_replicas(&mut self, now: Now) {
         let Some(engine) = &self.engine else { return };
         debug_assert!(!engine.has_pending_conf_change(), "a journal is cleared only after its removal is committed");
-        let (replicas, wanted) = (&engine.log().replicas, &self.seat.target.nodes);
+        let (replicas, wanted) = (&engine.log().replicas, &self.placed.target.nodes);
         for status in self.peers.recent_statuses(now.at).filter(|status| status.group.is_some()) {
             let node = status.replica.node();
             // The state of a replaced history stays until this history has all its copies.

@@ -4,12 +4,12 @@
 
 use super::Group;
 use crate::frame::Status;
-use crate::seat::CatchUp;
+use crate::placed::CatchUp;
 use crate::{Event, Machine, Now};
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn drop_replica_if_outgrown(&mut self, now: Now) {
-        let (Some(CatchUp { index, memory_when_full, .. }), Some(engine)) = (self.seat.catch_up.take(), &self.engine)
+        let (Some(CatchUp { index, memory_when_full, .. }), Some(engine)) = (self.placed.catch_up.take(), &self.engine)
         else {
             return;
         };
@@ -19,7 +19,7 @@ impl<M: Machine, T> Group<M, T> {
         let own = self.machine.size().memory;
         let memory_when_full = memory_when_full.or(Some(own)).filter(|_| self.capacity.memory_for_copies() == 0);
         // The replica will reach the size of the leader, perhaps through a peak that the leader has left behind.
-        let expected = self.peers.recent_statuses(now.at).map(|status| status.seat.size.0).fold(own, u64::max);
+        let expected = self.peers.recent_statuses(now.at).map(|status| status.placed.size.0).fold(own, u64::max);
         let is_outgrown = memory_when_full.is_some_and(|full| !self.capacity.allows_growth(full, expected));
         // A quorum is never ahead of so many replicas that their loss would break it.
         let is_abandoned = is_outgrown && self.is_quorum_of_others(|it| it.applied > engine.last_applied(), now);
@@ -29,7 +29,7 @@ impl<M: Machine, T> Group<M, T> {
             self.loads.abandon();
             self.discard_state(Event::Outgrown);
         } else {
-            self.seat.catch_up = Some(CatchUp { index, memory_when_full, is_abandoned });
+            self.placed.catch_up = Some(CatchUp { index, memory_when_full, is_abandoned });
         }
     }
 

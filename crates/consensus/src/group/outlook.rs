@@ -20,7 +20,7 @@ pub enum CommitOutlook {
 
 impl<M: Machine, T> Group<M, T> {
     pub fn commit_outlook(&self, now: Now) -> CommitOutlook {
-        if !self.seat.is_served && (!self.capacity.is_writable || self.unfit_snapshot.is_some()) {
+        if !self.placed.is_served && (!self.capacity.is_writable || self.unfit_snapshot.is_some()) {
             CommitOutlook::NoQuorum
         } else if self.countdown.is_some() && !self.is_disk_stuck(now) {
             CommitOutlook::GoingAlone
@@ -37,7 +37,7 @@ impl<M: Machine, T> Group<M, T> {
     /// follows.
     pub fn is_catching_up(&self, now: Now) -> bool {
         let is_busy = self.is_disk_stuck(now) || self.incoming.is_some() || self.checkpoints.is_required();
-        is_busy && self.capacity.is_writable && !self.seat.is_served && !self.is_superseded(now)
+        is_busy && self.capacity.is_writable && !self.placed.is_served && !self.is_superseded(now)
     }
 
     fn reaches_quorum(&self, now: Now) -> bool {

@@ -26,18 +26,18 @@ impl Placement {
         debug_assert!(first.setup.is_placed, "every node keeps its replica of a group that is not placed");
         let heard = first.peers.members().filter_map(|node| first.peers.last_status(node));
         let layout = Layout {
-            copies: heard.map(|status| status.seat.copies.into()).fold(first.setup.voters, usize::max),
+            copies: heard.map(|status| status.placed.copies.into()).fold(first.setup.voters, usize::max),
             nodes: first.candidates(now),
             groups: groups.iter().map(|group| group.view(now)).collect(),
         };
         if layout != self.layout {
             (self.targets, self.layout) = (layout.targets(), layout);
         }
-        for (group, target) in groups.into_iter().zip(&self.targets).filter(|(group, it)| group.seat.target != **it) {
-            if group.seat.target.nodes != target.nodes || group.seat.target.leader != target.leader {
-                group.seat.unsettle(now);
+        for (group, target) in groups.into_iter().zip(&self.targets).filter(|(group, it)| group.placed.target != **it) {
+            if group.placed.target.nodes != target.nodes || group.placed.target.leader != target.leader {
+                group.placed.unsettle(now);
             }
-            group.seat.target.clone_from(target);
+            group.placed.target.clone_from(target);
         }
     }
 }
@@ -47,7 +47,7 @@ impl<M: Machine, T> Group<M, T> {
     fn candidates(&self, now: Now) -> Vec<Candidate> {
         let other = |node| match self.peers.last_status(node) {
             None => Some(Candidate { node, rack: None, state: NodeState::Unheard }),
-            Some(status) if status.seat.is_leaving => None,
+            Some(status) if status.placed.is_leaving => None,
             Some(status) => {
                 let is_available = self.is_running(node, now) && !status.is_stopping;
                 let state = if is_available { NodeState::Available } else { NodeState::Away };
@@ -55,7 +55,8 @@ impl<M: Machine, T> Group<M, T> {
             }
         };
         let state = if self.is_stopping { NodeState::Away } else { NodeState::Available };
-        let own = (!self.seat.is_leaving).then_some(Candidate { node: self.setup.node, rack: self.setup.rack, state });
+        let own =
+            (!self.placed.is_leaving).then_some(Candidate { node: self.setup.node, rack: self.setup.rack, state });
         let mut all: Vec<Candidate> = self.peers.members().filter_map(other).chain(own).collect();
         all.sort_unstable_by_key(|candidate| candidate.node);
         all

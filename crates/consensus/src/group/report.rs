@@ -134,7 +134,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if the placement wants this node as a voter, and it is none yet.
     pub fn is_next_voter(&self) -> bool {
-        self.seat.target.nodes.contains(&self.setup.node)
+        self.placed.target.nodes.contains(&self.setup.node)
             && self.known_replicas().is_none_or(|replicas| !replicas.voters.contains(&self.replica))
     }
 
@@ -166,7 +166,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if other nodes have a leader that this node cannot follow.
     pub fn cannot_follow_leader(&self, now: Now) -> bool {
-        let is_following = self.leader(now).is_some() && (self.seat.is_served || !self.journal.is_stuck(now.at));
+        let is_following = self.leader(now).is_some() && (self.placed.is_served || !self.journal.is_stuck(now.at));
         !is_following
             && self.peers.recent_statuses(now.at).any(|status| status.has_leader && status.group.is_some())
             && self.less_used_peer_generation(now).is_none()
@@ -178,7 +178,7 @@ impl<M: Machine, T> Group<M, T> {
         let marks = move |status: &Status| {
             if status.followed_history() < own { MarkedEntryProgress::default() } else { status.marks }
         };
-        // A node that has not opened its parts yet still serves its clients, by the routes of the undivided log.
+        // A node that has not opened its subgroups yet still serves its clients, by the routes of the undivided log.
         let has_late_node =
             self.setup.is_placed && self.peers.running().any(|node| self.peers.last_status(node).is_none());
         self.peers.statuses_of_running().map(marks).chain(has_late_node.then(MarkedEntryProgress::default))
@@ -239,7 +239,7 @@ impl<M: Machine, T> Group<M, T> {
             role: roles.into_iter().find(|(is, _)| *is).map_or(Role::Waiting, |(_, role)| role),
             leader: leader.map(|(.., node)| node),
             learners: replicas.learners.iter().map(|id| id.node()).collect(),
-            wanted: self.seat.target.nodes.clone(),
+            wanted: self.placed.target.nodes.clone(),
             moves: self.report_moves(replicas, now),
             voters: replicas.voters.iter().map(|id| id.node()).collect(),
             generation: group.generation,
@@ -251,11 +251,11 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn report_moves(&self, replicas: &Replicas, now: Now) -> Vec<MoveReport> {
-        let (wanted, voters) = (&self.seat.target.nodes, || replicas.voters.iter().map(|id| id.node()));
+        let (wanted, voters) = (&self.placed.target.nodes, || replicas.voters.iter().map(|id| id.node()));
         let mut replaced = voters().filter(|node| !wanted.contains(node));
         let report = |&to: &NodeKey| {
             let (received, lacks_room, history) = match self.peers.status(to, now.at) {
-                Some(status) => (status.seat.received, status.seat.lacks_room, status.group),
+                Some(status) => (status.placed.received, status.placed.lacks_room, status.group),
                 None if to == self.setup.node => {
                     (self.incoming.as_ref().map(|it| (it.bytes, it.total)), self.lacks_room_for_snapshot(), self.id())
                 }

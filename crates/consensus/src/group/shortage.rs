@@ -86,7 +86,7 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the state grows only by new proposals, and not by a journal, a snapshot or entries that this node has missed.
     pub fn is_up_to_date(&self) -> bool {
         let applied = self.engine.as_ref().filter(|_| self.incoming.is_none()).map(|engine| engine.applied);
-        self.has_caught_up_since_start() && applied >= Some(self.seat.catch_up.map_or(0, |it| it.index))
+        self.has_caught_up_since_start() && applied >= Some(self.placed.catch_up.map_or(0, |it| it.index))
     }
 
     pub fn is_disk_nearly_full(&self) -> bool {
@@ -141,7 +141,7 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn lacks_memory(&self) -> bool {
         self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max)
             && !self.is_guest()
-            && !self.seat.is_abandoned()
+            && !self.placed.is_abandoned()
     }
 
     pub(super) fn checkpoint_fits(&self) -> bool {

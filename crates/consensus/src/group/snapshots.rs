@@ -113,7 +113,7 @@ impl<M: Machine, T> Group<M, T> {
                 leadership.snapshots_from = now.at + (SNAPSHOT_PAUSE_MS << leadership.snapshot_failures);
                 leadership.snapshot_failures = DOUBLINGS_MAX.min(leadership.snapshot_failures + 1);
             }
-            let is_occupied = || self.peers.status(*node, now.at).is_some_and(|status| status.seat.is_occupied);
+            let is_occupied = || self.peers.status(*node, now.at).is_some_and(|status| status.placed.is_occupied);
             let is_declined = outgoing.received == 0 && is_occupied();
             // The receiver has installed this snapshot, and has fallen behind the log again before it could catch up.
             let is_outdated =
@@ -123,14 +123,14 @@ impl<M: Machine, T> Group<M, T> {
         for status in self.peers.recent_statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
             let is_unverified = status.group < Some(engine.group) && engine.match_index(replica) == 0;
-            let is_needed =
-                (is_unverified || engine.needs_snapshot(replica)) && status.rules >= self.machine.applied_version();
+            let is_needed = (is_unverified || engine.needs_snapshot(replica))
+                && status.machine_version >= self.machine.applied_version();
             if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
                 continue;
             }
             // A node sends one snapshot at a time, and receives one.
-            let is_sending = self.seat.others.is_sending || !leadership.snapshots.values().all(|one| one.is_sent());
-            if self.setup.is_placed && (is_sending || status.seat.is_occupied || now.at < leadership.snapshots_from) {
+            let is_sending = self.placed.others.is_sending || !leadership.snapshots.values().all(|one| one.is_sent());
+            if self.setup.is_placed && (is_sending || status.placed.is_occupied || now.at < leadership.snapshots_from) {
                 continue;
             }
             leadership.snapshots.entry(node).or_insert_with(|| {

@@ -2,10 +2,10 @@
 
 use super::Group;
 use crate::engine::RaftEngine;
-use crate::frame::{Frame, ReceiverInfo, SeatStatus, Status, StatusTail};
+use crate::frame::{Frame, PlacedStatus, ReceiverInfo, Status, StatusTail};
 use crate::id::ReplicaId;
 use crate::log::Replicas;
-use crate::seat::Roster;
+use crate::placed::Roster;
 use crate::timing::{SPARSE_MS, STATUS_MS, TICK_MS};
 use crate::{Effect, Machine, MemberState, NodeKey, Now, codec};
 
@@ -16,13 +16,13 @@ impl<M: Machine, T> Group<M, T> {
     /// Handles a frame, and returns true, if it is a status that needs no turn before the next tick. Any other frame is left
     /// to [`Group::receive`]. No earlier frame of that node may be waiting.
     pub fn receive_if_routine(&mut self, from: NodeKey, bytes: &[u8], now: Now) -> bool {
-        let Some(Frame::Seated(status, seat, replicas, tail)) = codec::decode(bytes) else { return false };
-        let status = Status { seat, tail, ..status };
+        let Some(Frame::PlacedStatus(status, placed, replicas, tail)) = codec::decode(bytes) else { return false };
+        let status = Status { placed, tail, ..status };
         let is_routine = self.peers.status(from, now.at).is_some_and(|earlier| earlier.is_like(&status))
             && self.setup.is_placed
-            && !(self.is_stopping || status.is_stopping || seat.lacks_origin);
+            && !(self.is_stopping || status.is_stopping || placed.lacks_origin);
         if is_routine {
-            self.receive_seated_status(status, replicas, now);
+            self.receive_placed_status(status, replicas, now);
         }
         is_routine
     }
@@ -41,7 +41,8 @@ impl<M: Machine, T> Group<M, T> {
         if self.peers.record_status(from, status, now.at) && self.peers.member_state(from) == MemberState::Running {
             self.told = None;
         }
-        let is_downgraded = self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
+        let is_downgraded =
+            self.heard.progress_of(from).is_some_and(|heard| heard.machine_version > status.machine_version);
         if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
             // Drop the archived entries, so that the node gets a snapshot instead of entries whose state machine version it
             // does not know.
@@ -58,31 +59,31 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    pub(super) fn receive_seated_status(&mut self, status: Status, replicas: Replicas, now: Now) {
+    pub(super) fn receive_placed_status(&mut self, status: Status, replicas: Replicas, now: Now) {
         let from = status.replica.node();
         if !self.is_running(from, now) {
-            self.seat.unsettle(now);
-            // The voters open a new part at different times, and its founder has asked this one in vain.
+            self.placed.unsettle(now);
+            // The voters open a new subgroup at different times, and its founder has asked this one in vain.
             let is_founder = |engine: &&mut RaftEngine| engine.group.founder == self.setup.node;
             if let Some(engine) = self.engine.as_mut().filter(is_founder).filter(|engine| engine.leader().is_none()) {
                 engine.set_patience(0);
             }
         }
         // The first statuses after a silence may be old ones, and the group goes on while this replica catches up.
-        let may_lag = now.at < self.seat.calm_at || self.is_disk_stuck(now) || self.seat.catch_up.is_some();
+        let may_lag = now.at < self.placed.calm_at || self.is_disk_stuck(now) || self.placed.catch_up.is_some();
         if may_lag && self.has_replica() && status.group == self.id() {
-            let catch_up = self.seat.catch_up.get_or_insert_default();
+            let catch_up = self.placed.catch_up.get_or_insert_default();
             catch_up.index = catch_up.index.max(status.applied.1);
         }
         // A busy node has few ticks, and would take long to notice that its leader has stepped down.
         if let Some(engine) = &mut self.engine
             && engine.leader() == Some(status.replica)
-            && status.seat.leads == 0
+            && status.placed.leads == 0
         {
             engine.forget_leader();
         }
         if let Some(group) =
-            status.group.filter(|_| !status.seat.is_tentative && replicas.all().count() <= REPLICAS_MAX)
+            status.group.filter(|_| !status.placed.is_tentative && replicas.all().count() <= REPLICAS_MAX)
         {
             // A node never returns to a replaced history while a replica of the later one may exist: its proposals have
             // other numbers there, and could be confirmed in error.
@@ -92,13 +93,13 @@ impl<M: Machine, T> Group<M, T> {
                 roster.replicas.all().all(|id| self.peers.is_gone(id, now.at) || lacks_it(id.node()))
             };
             let is_later = |roster: &Roster| {
-                (group, status.applied) > roster.applied || (status.seat.leads > 0 && is_gone(roster))
+                (group, status.applied) > roster.applied || (status.placed.leads > 0 && is_gone(roster))
             };
-            if self.seat.roster.as_ref().is_none_or(is_later) {
-                self.seat.roster = Some(Roster { applied: (group, status.applied), replicas });
+            if self.placed.roster.as_ref().is_none_or(is_later) {
+                self.placed.roster = Some(Roster { applied: (group, status.applied), replicas });
             }
         }
-        if status.seat.lacks_origin {
+        if status.placed.lacks_origin {
             self.out.extend(self.end_frame().map(|frame| Effect::Send(from, frame)));
         }
         self.receive_status(status, now);
@@ -126,8 +127,8 @@ impl<M: Machine, T> Group<M, T> {
             }
             let status = Status { regard: (!self.is_guest()).then(|| self.receiver_info(node, now)), ..status };
             let frame = if self.setup.is_placed {
-                let seat = SeatStatus { is_sparse, ..status.seat };
-                Frame::Seated(status, seat, replicas.cloned().unwrap_or_default(), status.tail)
+                let placed = PlacedStatus { is_sparse, ..status.placed };
+                Frame::PlacedStatus(status, placed, replicas.cloned().unwrap_or_default(), status.tail)
             } else {
                 Frame::Status(status, status.tail)
             };
@@ -147,7 +148,7 @@ impl<M: Machine, T> Group<M, T> {
             marks: self.marks,
             last: self.engine.as_ref().map_or((0, 0), RaftEngine::last_entry_id),
             applied: self.engine.as_ref().map_or((0, 0), RaftEngine::last_applied),
-            rules: self.setup.rules,
+            machine_version: self.setup.machine_version,
             lacks_disk: self.lacks_disk(),
             overflows_memory: self.overflows_memory(),
             regard: None,
@@ -160,21 +161,21 @@ impl<M: Machine, T> Group<M, T> {
             parent: self.lineage.parent_if_unused(),
             is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
             settled: Some(self.proposals.settled_time(now.unix)),
-            seat: if self.setup.is_placed { self.seat_status(now) } else { SeatStatus::default() },
+            placed: if self.setup.is_placed { self.placed_status(now) } else { PlacedStatus::default() },
             tail: StatusTail { lacks_memory: self.lacks_memory() },
         }
     }
 
-    fn seat_status(&self, now: Now) -> SeatStatus {
+    fn placed_status(&self, now: Now) -> PlacedStatus {
         let leading = self.engine.as_ref().filter(|engine| engine.is_leader());
         let size = leading.map(|_| self.machine.size()).unwrap_or_default();
-        SeatStatus {
-            is_served: self.seat.is_served,
-            follows: self.followed_history().filter(|_| self.seat.is_served),
+        PlacedStatus {
+            is_served: self.placed.is_served,
+            follows: self.followed_history().filter(|_| self.placed.is_served),
             leads: leading.map_or(0, RaftEngine::term),
-            is_leaving: self.seat.is_leaving,
+            is_leaving: self.placed.is_leaving,
             copies: self.setup.voters.try_into().unwrap_or(u8::MAX),
-            is_occupied: (self.seat.others.is_receiving || now.at < self.seat.declines_until) && self.is_listed(),
+            is_occupied: (self.placed.others.is_receiving || now.at < self.placed.declines_until) && self.is_listed(),
             size: (size.memory, size.backlog),
             received: self.incoming.as_ref().map(|incoming| (incoming.bytes, incoming.total)),
             is_tentative: self.checkpoints.is_required(),

@@ -20,7 +20,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Sets whether this node is about to leave its cluster. Its replica of a placed group then moves to another node.
     pub fn set_leaving(&mut self, is_leaving: bool) {
-        self.seat.is_leaving = is_leaving && self.setup.is_placed;
+        self.placed.is_leaving = is_leaving && self.setup.is_placed;
     }
 
     /// True if this node may stop now: the other nodes are as well prepared to continue without it as they can be.
@@ -53,7 +53,7 @@ impl<M: Machine, T> Group<M, T> {
             return true;
         }
         let stays =
-            |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.seat.is_leaving);
+            |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.placed.is_leaving);
         let has_successor = self.peers.running().any(stays);
         let gives = |node, needed| {
             let status = self.peers.status(node, now.at);
@@ -65,7 +65,7 @@ impl<M: Machine, T> Group<M, T> {
             self.leader(now).is_some_and(|leader| gives(leader, StopConsent::Granted) && !is_leader_mistaken)
                 && running.clone().all(|node| gives(node, StopConsent::Heard))
         };
-        self.proposals.waiting.is_empty() && (!has_successor || (!self.seat.is_leaving && is_released()))
+        self.proposals.waiting.is_empty() && (!has_successor || (!self.placed.is_leaving && is_released()))
     }
 
     /// The answer of this node to the announced stop of another node.
@@ -73,7 +73,7 @@ impl<M: Machine, T> Group<M, T> {
         let is_prepared = |engine: &RaftEngine| {
             let survey = self.survey_replicas(engine, now);
             if self.setup.is_placed {
-                let is_stored = self.journal.is_synced(self.seat.membership_address);
+                let is_stored = self.journal.is_synced(self.placed.membership_address);
                 let goal = self.goal(now).filter(|_| is_stored);
                 return !engine.has_pending_conf_change() && goal.is_some_and(|goal| survey.allows_stops(&goal));
             }

@@ -25,7 +25,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True while another replica feeds this node: on a guest, and on a new replica until [`Group::follow_own_replica`].
     pub fn is_served(&self) -> bool {
-        self.seat.is_served
+        self.placed.is_served
     }
 
     /// The last entry that the replica of this node has applied.
@@ -35,7 +35,11 @@ impl<M: Machine, T> Group<M, T> {
 
     /// The last entry of which this node has got the output, from its own replica or from another one.
     pub fn seen_index(&self) -> u64 {
-        if self.seat.is_served { self.seat.followed.map_or(0, |position| position.index) } else { self.applied_index() }
+        if self.placed.is_served {
+            self.placed.followed.map_or(0, |position| position.index)
+        } else {
+            self.applied_index()
+        }
     }
 
     pub fn leader(&self, now: Now) -> Option<NodeKey> {
@@ -56,27 +60,28 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn leader_in_term(&self, now: Now) -> Option<(GroupId, u64, NodeKey)> {
         let own = self.engine.as_ref().and_then(|engine| Some((engine.group, engine.term(), engine.leader()?.node())));
         let heard = || {
-            let latest = self.latest_history().filter(|_| self.seat.is_served)?;
-            let leaders = self.peers.recent_statuses(now.at).filter(|it| it.seat.leads > 0 && it.group == Some(latest));
-            leaders.map(|status| (latest, status.seat.leads, status.replica.node())).max()
+            let latest = self.latest_history().filter(|_| self.placed.is_served)?;
+            let leaders =
+                self.peers.recent_statuses(now.at).filter(|it| it.placed.leads > 0 && it.group == Some(latest));
+            leaders.map(|status| (latest, status.placed.leads, status.replica.node())).max()
         };
         own.filter(|_| !self.is_superseded(now)).or_else(heard)
     }
 
     /// The greatest history that this node has, or has heard of in a placed group.
     pub(super) fn latest_history(&self) -> Option<GroupId> {
-        self.id().max(self.seat.roster.as_ref().map(|roster| roster.applied.0))
+        self.id().max(self.placed.roster.as_ref().map(|roster| roster.applied.0))
     }
 
     /// The history to which this node's marks and proposals belong.
     pub(super) fn followed_history(&self) -> Option<GroupId> {
-        if self.seat.is_served { self.seat.followed.map(|position| position.history) } else { self.id() }
+        if self.placed.is_served { self.placed.followed.map(|position| position.history) } else { self.id() }
     }
 
     /// The latest membership that this node knows of.
     pub(super) fn known_replicas(&self) -> Option<&Replicas> {
         let own = self.engine.as_ref();
-        let heard = self.seat.roster.as_ref().filter(|roster| {
+        let heard = self.placed.roster.as_ref().filter(|roster| {
             own.is_none_or(|engine| (roster.applied.0, roster.applied.1) > (engine.group, engine.last_applied()))
         });
         heard.map(|roster| &roster.replicas).or(own.map(|engine| &engine.log().replicas))
@@ -89,7 +94,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if the last snapshot did not fit. A node that receives one of another group may have found room since.
     pub(super) fn lacks_room_for_snapshot(&self) -> bool {
-        self.unfit_snapshot.is_some() && self.is_listed() && !self.seat.others.is_receiving
+        self.unfit_snapshot.is_some() && self.is_listed() && !self.placed.others.is_receiving
     }
 
     /// True if the replica has applied the last entry of its log, see [`Machine::has_ended`].
@@ -104,7 +109,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if the other nodes have to do without this one soon. A node that leaves stays until its replica has moved.
     pub(super) fn announces_stop(&self) -> bool {
-        self.is_stopping && !self.seat.is_leaving
+        self.is_stopping && !self.placed.is_leaving
     }
 
     /// The position of the own replica, with the proposals of `node`. The replica must be between two entries.

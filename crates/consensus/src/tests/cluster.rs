@@ -1,4 +1,4 @@
-//! Nodes with disks and a network in memory. Each has the undivided log, or all its parts.
+//! Nodes with disks and a network in memory. Each has the undivided log, or all its subgroups.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::{
     RECORD_HEADER_BYTES, Rack, Recovery, Setup, Transfers, Uptime, codec,
 };
 
-pub const PARTS: usize = 4;
+pub const SUBGROUPS: usize = 4;
 /// Milliseconds that a frame or a disk takes.
 pub const STEP_MS: u64 = 10;
 
@@ -52,7 +52,7 @@ pub struct Node {
     /// The state of a node that is no longer a member.
     removed: Option<MemberState>,
     pub is_cut_off: bool,
-    /// True if the node does not open its parts yet.
+    /// True if the node does not open its subgroups yet.
     pub is_slow: bool,
     /// True if the disk completes no checkpoint.
     pub drops_checkpoints: bool,
@@ -65,11 +65,11 @@ pub struct Cluster {
     pub now: Now,
     pub racks: usize,
     pub pace_ms: u64,
-    /// The sender, the receiver, the part (`None` for the undivided log) and the bytes.
+    /// The sender, the receiver, the subgroup (`None` for the undivided log) and the bytes.
     frames: Vec<(usize, usize, Option<usize>, Bytes)>,
     pub frames_sent: usize,
     proposed: u64,
-    /// The numbers that were confirmed, with their parts.
+    /// The numbers that were confirmed, with their subgroups.
     pub confirmed: Vec<(Option<usize>, u64)>,
 }
 
@@ -115,11 +115,11 @@ impl Cluster {
 
     fn open(&mut self, node: usize) {
         let own = &mut self.nodes[node];
-        let open = |(part, disk): (usize, &Disk)| {
+        let open = |(subgroup, disk): (usize, &Disk)| {
             let setup = Setup {
                 node: key(node),
                 run: own.run,
-                seed: xxhash_rust::xxh3::xxh3_64(format!("{node} {part} {} {}", own.run, self.now.at).as_bytes()),
+                seed: xxhash_rust::xxh3::xxh3_64(format!("{node} {subgroup} {} {}", own.run, self.now.at).as_bytes()),
                 is_wanted: true,
                 voters: 3,
                 rack: node.checked_rem(self.racks).map(|rack| Rack::from_name(&rack.to_string())),
@@ -127,7 +127,7 @@ impl Cluster {
                 slice: u64::MAX,
                 move_rate: None,
                 alone_after: None,
-                rules: 0,
+                machine_version: 0,
                 uptime: Uptime::default(),
                 is_placed: own.disks.len() > 1,
                 pace_ms: self.pace_ms,
@@ -179,16 +179,19 @@ impl Cluster {
         }
     }
 
-    pub fn propose(&mut self, node: usize, part: usize) {
+    pub fn propose(&mut self, node: usize, subgroup: usize) {
         self.proposed += 1;
-        self.nodes[node].groups[part].propose(self.proposed, encode(self.proposed));
+        self.nodes[node].groups[subgroup].propose(self.proposed, encode(self.proposed));
     }
 
     /// Makes a proposal in each group of each running node, and returns their number.
     pub fn propose_everywhere(&mut self) -> usize {
-        let seats =
-            self.nodes.iter().enumerate().flat_map(|(node, it)| (0..it.groups.len()).map(move |part| (node, part)));
-        seats.collect::<Vec<_>>().into_iter().map(|(node, part)| self.propose(node, part)).count()
+        let participants = self
+            .nodes
+            .iter()
+            .enumerate()
+            .flat_map(|(node, it)| (0..it.groups.len()).map(move |subgroup| (node, subgroup)));
+        participants.collect::<Vec<_>>().into_iter().map(|(node, subgroup)| self.propose(node, subgroup)).count()
     }
 
     pub fn run(&mut self, ms: u64) {
@@ -209,7 +212,7 @@ impl Cluster {
         groups.map(|(node, group)| format!("{:?} {:?}\n", key(node), group.report(self.now))).collect()
     }
 
-    /// Runs until all running nodes have their parts, and no replica or leader has moved for a while.
+    /// Runs until all running nodes have their subgroups, and no replica or leader has moved for a while.
     pub fn settle(&mut self) {
         let mut last = (Vec::new(), 0);
         self.run_until("the placement", |cluster| {
@@ -229,23 +232,23 @@ impl Cluster {
 
     pub fn step(&mut self) {
         self.now = Now { at: self.now.at + STEP_MS, unix: self.now.unix + STEP_MS };
-        for (from, to, part, bytes) in std::mem::take(&mut self.frames) {
+        for (from, to, subgroup, bytes) in std::mem::take(&mut self.frames) {
             if self.nodes[from].is_cut_off || self.nodes[to].is_cut_off {
                 continue;
             }
             let groups = &mut self.nodes[to].groups;
-            if groups.len() == part.map_or(1, |_| PARTS) {
+            if groups.len() == subgroup.map_or(1, |_| SUBGROUPS) {
                 let transfers = transfers(groups);
-                groups[part.unwrap_or(0)].set_node_transfers(transfers);
-                groups[part.unwrap_or(0)].receive(key(from), &bytes, self.now);
-            } else if part.is_none() {
+                groups[subgroup.unwrap_or(0)].set_node_transfers(transfers);
+                groups[subgroup.unwrap_or(0)].receive(key(from), &bytes, self.now);
+            } else if subgroup.is_none() {
                 self.frames.extend(groups.iter().find_map(Group::end_frame).map(|end| (to, from, None, end.into())));
             }
         }
         for node in 0..self.nodes.len() {
             let Node { groups, placement, .. } = &mut self.nodes[node];
             placement.update(groups.iter_mut().filter(|group| group.is_placed()), self.now);
-            (0..groups.len()).for_each(|part| self.turn(node, part));
+            (0..groups.len()).for_each(|subgroup| self.turn(node, subgroup));
             self.divide_if_due(node);
             let busy =
                 |is: fn(Transfers) -> bool| self.nodes[node].groups.iter().filter(|it| is(it.transfers())).count();
@@ -255,12 +258,12 @@ impl Cluster {
         }
     }
 
-    fn turn(&mut self, node: usize, part: usize) {
-        self.follow_server(node, part);
+    fn turn(&mut self, node: usize, subgroup: usize) {
+        self.follow_upstream(node, subgroup);
         let Node { groups, disks, events, drops_checkpoints, .. } = &mut self.nodes[node];
         let transfers = transfers(groups);
-        let (group, disk) = (&mut groups[part], &mut disks[part]);
-        let name = group.is_placed().then_some(part);
+        let (group, disk) = (&mut groups[subgroup], &mut disks[subgroup]);
+        let name = group.is_placed().then_some(subgroup);
         group.set_node_transfers(transfers);
         group.turn(self.now);
         self.confirmed.extend(group.take_confirmed().into_iter().filter(|it| *it != END).map(|number| (name, number)));
@@ -290,41 +293,43 @@ impl Cluster {
         }
     }
 
-    /// Stands in for the stream from a server to its guest.
-    fn follow_server(&mut self, node: usize, part: usize) {
-        let group = &mut self.nodes[node].groups[part];
+    /// Stands in for the stream from an upstream to its guest.
+    fn follow_upstream(&mut self, node: usize, subgroup: usize) {
+        let group = &mut self.nodes[node].groups[subgroup];
         if !group.is_served() || group.follow_own_replica(self.now) != Continuity::Refused {
             return;
         }
-        let group = &self.nodes[node].groups[part];
-        let servers = group.replica_views(self.now).map(|view| &self.nodes[number_of(view.node)]);
-        let servers = servers.filter(|server| !server.is_cut_off && !self.nodes[node].is_cut_off);
-        let position =
-            servers.filter_map(|it| it.groups.get(part)?.position_of(key(node), self.now)).max_by_key(|it| it.index);
-        position.into_iter().for_each(|position| _ = self.nodes[node].groups[part].follow(position, self.now));
+        let group = &self.nodes[node].groups[subgroup];
+        let upstreams = group.replica_views(self.now).map(|view| &self.nodes[number_of(view.node)]);
+        let upstreams = upstreams.filter(|upstream| !upstream.is_cut_off && !self.nodes[node].is_cut_off);
+        let position = upstreams
+            .filter_map(|it| it.groups.get(subgroup)?.position_of(key(node), self.now))
+            .max_by_key(|it| it.index);
+        position.into_iter().for_each(|position| _ = self.nodes[node].groups[subgroup].follow(position, self.now));
     }
 
     fn divide_if_due(&mut self, node: usize) {
         let Node { groups, disks, is_slow: false, .. } = &mut self.nodes[node] else { return };
-        let [whole] = &groups[..] else { return };
-        let Some(end) = whole.log_end().filter(|_| matches!(whole.ending(), Ending::Reached | Ending::Missed)) else {
+        let [undivided] = &groups[..] else { return };
+        let Some(end) = undivided.log_end().filter(|_| matches!(undivided.ending(), Ending::Reached | Ending::Missed))
+        else {
             return;
         };
-        *disks = vec![disks[0].clone(); PARTS];
-        if let Some(division) = whole.division(self.now) {
-            let image = Numbers(whole.machine().0.iter().copied().filter(|number| *number != END).collect());
-            for (part, disk) in disks.iter_mut().enumerate() {
-                division.checkpoint(part, image.clone()).for_each(|step| disk.write(step));
+        *disks = vec![disks[0].clone(); SUBGROUPS];
+        if let Some(division) = undivided.division(self.now) {
+            let image = Numbers(undivided.machine().0.iter().copied().filter(|number| *number != END).collect());
+            for (subgroup, disk) in disks.iter_mut().enumerate() {
+                division.checkpoint(subgroup, image.clone()).for_each(|step| disk.write(step));
             }
         }
         self.open(node);
-        self.nodes[node].groups.iter_mut().for_each(|part| part.learn_end(&end, self.now));
+        self.nodes[node].groups.iter_mut().for_each(|subgroup| subgroup.learn_end(&end, self.now));
     }
 
-    /// The running nodes that have a replica of a part.
-    pub fn holders(&self, part: usize) -> Vec<usize> {
+    /// The running nodes that have a replica of a subgroup.
+    pub fn holders(&self, subgroup: usize) -> Vec<usize> {
         (0..self.nodes.len())
-            .filter(|node| self.nodes[*node].groups.get(part).is_some_and(Group::has_replica))
+            .filter(|node| self.nodes[*node].groups.get(subgroup).is_some_and(Group::has_replica))
             .collect()
     }
 
@@ -332,18 +337,22 @@ impl Cluster {
         self.nodes.iter().flat_map(|node| &node.events).filter(|event| is_it(event)).count()
     }
 
-    /// Checks that all running nodes can commit in all parts, and that each confirmed number is in its part exactly once.
+    /// Checks that all running nodes can commit in all subgroups, and that each confirmed number is in its subgroup exactly once.
     pub fn check(&mut self) {
         let first = self.proposed;
         let count = self.propose_everywhere();
         self.run_until("a commit", |it| it.confirmed.iter().filter(|(_, number)| *number > first).count() == count);
         self.run(500);
-        for part in 0..PARTS {
+        for subgroup in 0..SUBGROUPS {
             let states: Vec<_> =
-                self.holders(part).iter().map(|node| self.nodes[*node].groups[part].machine()).collect();
+                self.holders(subgroup).iter().map(|node| self.nodes[*node].groups[subgroup].machine()).collect();
             assert!(states.iter().all(|state| *state == states[0]), "{}", self.describe());
-            for (_, number) in self.confirmed.iter().filter(|(of, _)| of.is_none_or(|of| of == part)) {
-                assert_eq!(states[0].0.iter().filter(|it| *it == number).count(), 1, "number {number} in part {part}");
+            for (_, number) in self.confirmed.iter().filter(|(of, _)| of.is_none_or(|of| of == subgroup)) {
+                assert_eq!(
+                    states[0].0.iter().filter(|it| *it == number).count(),
+                    1,
+                    "number {number} in subgroup {subgroup}"
+                );
             }
         }
     }

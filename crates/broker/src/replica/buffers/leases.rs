@@ -96,7 +96,7 @@ impl Replica {
         let rank = |node: &NodeKey| {
             let mut bytes = Vec::new();
             codec::put(&mut bytes, &(id, node));
-            if self.sessions().group.is_part() {
+            if self.sessions().group.is_subgroup() {
                 codec::put(&mut bytes, &self.sessions().group);
             }
             Blob::new(0, &bytes).sum
@@ -108,6 +108,6 @@ impl Replica {
     /// True if a node runs and has a replica with the records. In the undivided group every node has a replica.
     fn can_send(&self, node: NodeKey) -> bool {
         (node == self.node || self.running.contains(&node))
-            && (!self.sessions().group.is_part() || self.group.voter_nodes().any(|voter| voter == node))
+            && (!self.sessions().group.is_subgroup() || self.group.voter_nodes().any(|voter| voter == node))
     }
 }

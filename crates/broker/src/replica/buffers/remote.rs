@@ -1,4 +1,4 @@
-//! Queries about buffers that a guest forwards to its server, which reads the records for it (ADR 0087).
+//! Queries about buffers that a guest forwards to its upstream, which reads the records for it (ADR 0087).
 
 use consensus::codec::{self, Raw};
 use consensus::{Bytes, NodeKey, Now};
@@ -13,7 +13,7 @@ use crate::replica::notice::ReplicaMode;
 use crate::replica::records::Buffer;
 use crate::timing::replica::QUERY_MS;
 
-/// Maximum number of unanswered queries of a guest, and of the disk reads at which a server ignores further queries.
+/// Maximum number of unanswered queries of a guest, and of the disk reads at which an upstream ignores further queries.
 const OPEN_MAX: usize = 4_096;
 /// A guest only needs the order key of a dead letter, which is within this many bytes at its start.
 const KEY_BYTES: usize = 32;
@@ -64,18 +64,18 @@ impl Replica {
             // Only nodes with a replica report dead letters. If no replica is reachable, an empty answer would wrongly say that
             // there are none.
             _ => {
-                let is_reported = self.server().is_some() || (is_known && status.dead_letters == 0);
+                let is_reported = self.upstream().is_some() || (is_known && status.dead_letters == 0);
                 let answer = if is_reported { BufferAnswer::Applied(0) } else { BufferAnswer::Unavailable };
                 return self.consumers.answers.push((query, answer));
             }
         };
-        let Some(server) = self.server().filter(|_| self.consumers.forwarded.len() < OPEN_MAX) else {
+        let Some(upstream) = self.upstream().filter(|_| self.consumers.forwarded.len() < OPEN_MAX) else {
             return self.consumers.answers.push((query, BufferAnswer::Unavailable));
         };
         let (number, until) = (self.consumers.last_forwarded.wrapping_add(1), now.at + QUERY_MS);
         self.consumers.last_forwarded = number;
         self.consumers.forwarded.insert(number, ForwardedQuery { query, until, status, is_wanted });
-        self.send_numbered_frame(server, number, &frame);
+        self.send_numbered_frame(upstream, number, &frame);
     }
 
     /// Takes a frame that another node of this group has sent by [`Replica::send_buffer_frame`].

@@ -81,19 +81,19 @@ impl<'a> KnownQueues<'a> {
         KnownQueues { all, sessions: wanted.map(|(group, session)| ((group, &*session.id), session)).collect() }
     }
 
-    pub fn session(&self, part: SessionGroup, id: &str) -> Option<KnownQueue> {
-        let local = self.sessions.get(&(self.group_of(part), id));
+    pub fn session(&self, subgroup: SessionGroup, id: &str) -> Option<KnownQueue> {
+        let local = self.sessions.get(&(self.group_of(subgroup), id));
         let local = local.map(|session| KnownQueue::new(Some(session), &session.queue(), 0, usize::MAX));
-        local.or_else(|| self.all.remote.get(&(part, QueueName::Session(id.into()))).cloned())
+        local.or_else(|| self.all.remote.get(&(subgroup, QueueName::Session(id.into()))).cloned())
     }
 
-    pub fn work_queue(&self, part: SessionGroup, key: &str) -> Option<KnownQueue> {
-        let local = self.all.local.get(&self.group_of(part)).and_then(|walk| walk.groups.get(key));
+    pub fn work_queue(&self, subgroup: SessionGroup, key: &str) -> Option<KnownQueue> {
+        let local = self.all.local.get(&self.group_of(subgroup)).and_then(|walk| walk.groups.get(key));
         let local = local.map(|queue| KnownQueue::new(None, queue, 0, usize::MAX));
-        local.or_else(|| self.all.remote.get(&(part, QueueName::Work(key.into()))).cloned())
+        local.or_else(|| self.all.remote.get(&(subgroup, QueueName::Work(key.into()))).cloned())
     }
 
-    fn group_of(&self, part: SessionGroup) -> SessionGroup {
-        if self.all.is_divided { part } else { SessionGroup::WHOLE }
+    fn group_of(&self, subgroup: SessionGroup) -> SessionGroup {
+        if self.all.is_divided { subgroup } else { SessionGroup::UNDIVIDED }
     }
 }

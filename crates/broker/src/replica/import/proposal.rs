@@ -24,13 +24,17 @@ pub(super) enum ImportRecord<'a> {
 /// Returns the requests of a proposal of an [`super::Import`] for each group.
 pub(in crate::replica) fn requests_by_group(mut proposal: &[u8], is_divided: bool) -> BTreeMap<SessionGroup, Vec<u8>> {
     let mut all: BTreeMap<SessionGroup, Vec<u8>> = BTreeMap::new();
-    let group_of = |part| if is_divided { part } else { SessionGroup::WHOLE };
+    let group_of = |subgroup| if is_divided { subgroup } else { SessionGroup::UNDIVIDED };
     while let Some(record) = codec::take(&mut proposal) {
         match record {
-            ImportRecord::Session(part, Raw(requests)) => all.entry(group_of(part)).or_default().extend(requests),
+            ImportRecord::Session(subgroup, Raw(requests)) => {
+                all.entry(group_of(subgroup)).or_default().extend(requests)
+            }
             ImportRecord::Message { bytes: Raw(bytes), recipients, is_will } => {
                 let mut by_group: BTreeMap<SessionGroup, Vec<Recipient<'_>>> = BTreeMap::new();
-                recipients.into_iter().for_each(|(part, it)| by_group.entry(group_of(part)).or_default().push(it));
+                recipients
+                    .into_iter()
+                    .for_each(|(subgroup, it)| by_group.entry(group_of(subgroup)).or_default().push(it));
                 for (group, recipients) in by_group {
                     Extension::Imported(CheckedMessageBytes(bytes), recipients, is_will)
                         .encode_into(all.entry(group).or_default());
@@ -45,38 +49,40 @@ pub(in crate::replica) fn requests_by_group(mut proposal: &[u8], is_divided: boo
 /// other messages, which their clients repeat. It also drops maintenance and buffers, which each subgroup creates anew.
 pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<SessionGroup, Vec<u8>> {
     let mut all: BTreeMap<SessionGroup, Vec<u8>> = BTreeMap::new();
-    let part_of = |id: &str| match id.starts_with('\0') {
+    let subgroup_of = |id: &str| match id.starts_with('\0') {
         true => SessionGroups::NONE,
-        false => SessionGroup::part_for(id.as_bytes()).into(),
+        false => SessionGroup::subgroup_for(id.as_bytes()).into(),
     };
     let mut unsorted = requests;
     while let Some(request) = codec::take::<Request<'_>>(&mut requests) {
-        let parts = match request {
+        let subgroups = match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
                 // An `Import` goes to the same subgroup as the `Adopt` that follows it.
                 Some(Extension::Import { .. }) => continue,
-                Some(Extension::Will(WillRequest::Published(..) | WillRequest::Lost { .. })) => SessionGroups::PARTS,
-                Some(Extension::Will(WillRequest::Remove { id, .. })) => part_of(id),
+                Some(Extension::Will(WillRequest::Published(..) | WillRequest::Lost { .. })) => {
+                    SessionGroups::SUBGROUPS
+                }
+                Some(Extension::Will(WillRequest::Remove { id, .. })) => subgroup_of(id),
                 None if matches!(by, Publisher::Any) => {
                     add_if_will(frame.0, &mut all);
                     SessionGroups::NONE
                 }
                 _ => SessionGroups::NONE,
             },
-            Request::Adopt(adopted) => part_of(adopted.terms.id),
-            Request::Absent(id, _) => part_of(id),
-            Request::Reset => SessionGroups::PARTS,
+            Request::Adopt(adopted) => subgroup_of(adopted.terms.id),
+            Request::Absent(id, _) => subgroup_of(id),
+            Request::Reset => SessionGroups::SUBGROUPS,
             _ => SessionGroups::NONE,
         };
         let bytes = &unsorted[..unsorted.len() - requests.len()];
-        parts.iter().for_each(|part| all.entry(part).or_default().extend_from_slice(bytes));
+        subgroups.iter().for_each(|subgroup| all.entry(subgroup).or_default().extend_from_slice(bytes));
         unsorted = requests;
     }
     all
 }
 
-/// Gives a will to the plain subscribers of all parts. Only the first part gets its shared groups, and passes the will on to
-/// their members.
+/// Gives a will to the plain subscribers of all subgroups. Only the first subgroup gets its shared groups, and passes the will on
+/// to their members.
 fn add_if_will(bytes: &[u8], all: &mut BTreeMap<SessionGroup, Vec<u8>>) {
     // Skip a will of QoS 0, which must not come twice. The undivided group may have committed it without this node's knowledge.
     let is_acknowledged = |message| mqtt::message::decode(message).is_ok_and(|it| it.qos > mqtt::QoS::AtMostOnce);
@@ -84,8 +90,8 @@ fn add_if_will(bytes: &[u8], all: &mut BTreeMap<SessionGroup, Vec<u8>>) {
     let mut plain = Vec::new();
     frame::write_header(&mut plain, will.head);
     plain.extend_from_slice(will.message);
-    for part in SessionGroups::PARTS.iter() {
-        let frame = Raw(if part == SessionGroup::FIRST { bytes } else { &plain });
-        codec::put(all.entry(part).or_default(), &Request::Publish { by: Publisher::Any, frame });
+    for subgroup in SessionGroups::SUBGROUPS.iter() {
+        let frame = Raw(if subgroup == SessionGroup::FIRST { bytes } else { &plain });
+        codec::put(all.entry(subgroup).or_default(), &Request::Publish { by: Publisher::Any, frame });
     }
 }

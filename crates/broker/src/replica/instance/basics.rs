@@ -19,12 +19,12 @@ impl Replica {
     }
 
     /// True from state machine version 3 on. Every subgroup has that version, although the empty state of a guest says 0.
-    pub(in crate::replica) fn has_rules_3(&self) -> bool {
-        self.session_group.is_part() || self.sessions().has_rules_3()
+    pub(in crate::replica) fn has_version_3(&self) -> bool {
+        self.session_group.is_subgroup() || self.sessions().has_version_3()
     }
 
     pub(in crate::replica) fn supports_extensions(&self) -> bool {
-        self.session_group.is_part() || self.sessions().supports_extensions()
+        self.session_group.is_subgroup() || self.sessions().supports_extensions()
     }
 
     /// True if the Raft log takes the proposals of an [`crate::replica::Import`] now.
@@ -65,8 +65,8 @@ impl Replica {
     }
 
     /// The node that serves this guest.
-    pub fn server(&self) -> Option<NodeKey> {
-        self.remote.guest.as_ref()?.link.as_ref().filter(|link| link.has_state()).map(|link| link.server)
+    pub fn upstream(&self) -> Option<NodeKey> {
+        self.remote.guest.as_ref()?.link.as_ref().filter(|link| link.has_state()).map(|link| link.upstream)
     }
 
     /// Returns whether this node is the Raft leader; `None` if there is no leader.

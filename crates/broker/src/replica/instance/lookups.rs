@@ -1,4 +1,4 @@
-//! Reads and look-ups that need no Raft log entry. The node's own replica answers them, or else its server.
+//! Reads and look-ups that need no Raft log entry. The node's own replica answers them, or else its upstream.
 
 use std::sync::Arc;
 
@@ -32,9 +32,9 @@ impl Replica {
     pub(super) fn start_fetch(&mut self, (shard, number): (u16, u64), hint: Option<u32>, blobs: Vec<Blob>, now: Now) {
         let call = || Call::Read(hint, blobs.iter().map(|blob| (*blob).into()).collect());
         if self.remote.guest.is_some() {
-            return self.call_server(call(), Caller::Fetch(shard, number), now);
+            return self.call_upstream(call(), Caller::Fetch(shard, number), now);
         }
-        let call = self.session_group.is_part().then(call);
+        let call = self.session_group.is_subgroup().then(call);
         self.has_new_fetches |= call.is_some();
         self.fetches.insert(self.group.load_blobs(hint, blobs), (shard, number, call));
     }
@@ -48,7 +48,7 @@ impl Replica {
                 if self.is_incomplete(now)
                     || ((guest.ids.is_some() || guest.had_replica) && self.may_have_session(id)) =>
             {
-                return self.call_server(Call::Probe(id.to_string(), probe), caller, now);
+                return self.call_upstream(Call::Probe(id.to_string(), probe), caller, now);
             }
             // The id has no session, or the guest has never got the ids. Clean sessions are then admitted, as by an empty
             // replica.
@@ -81,21 +81,21 @@ impl Replica {
         Reply::MayExist(is_it || self.is_incomplete(now))
     }
 
-    pub(in crate::replica) fn call_server(&mut self, call: Call, caller: Caller, now: Now) {
+    pub(in crate::replica) fn call_upstream(&mut self, call: Call, caller: Caller, now: Now) {
         if let Some(guest) = &mut self.remote.guest {
             guest.calls.unsent.push_back(PendingCall { call, caller, since: now.at });
         }
     }
 
-    /// Repeats the running reads at the server, because the journal of this node may be gone.
-    pub(in crate::replica) fn move_reads_to_server(&mut self, now: Now) {
+    /// Repeats the running reads at the upstream, because the journal of this node may be gone.
+    pub(in crate::replica) fn move_reads_to_upstream(&mut self, now: Now) {
         for (shard, number, call) in std::mem::take(&mut self.fetches).into_values() {
-            call.into_iter().for_each(|call| self.call_server(call, Caller::Fetch(shard, number), now));
+            call.into_iter().for_each(|call| self.call_upstream(call, Caller::Fetch(shard, number), now));
         }
         self.copying.abandon_loads();
     }
 
-    /// Answers a call that no server has answered, now that the node has its own replica.
+    /// Answers a call that no upstream has answered, now that the node has its own replica.
     pub(in crate::replica) fn answer_call_locally(&mut self, PendingCall { call, caller, .. }: PendingCall, now: Now) {
         match (call, caller) {
             (Call::Read(hint, blobs), Caller::Fetch(shard, number)) => {

@@ -30,7 +30,7 @@ impl Replica {
         guest.map_or(0, |guest| now.at.saturating_sub(guest.served_at))
     }
 
-    /// True while the state is being read, from the Raft log, a snapshot or a server.
+    /// True while the state is being read, from the Raft log, a snapshot or an upstream.
     fn is_loading(&self) -> bool {
         match &self.remote.guest {
             Some(guest) => guest.link.as_ref().is_some_and(|link| link.is_receiving_state()),
@@ -67,10 +67,10 @@ impl Replica {
         if std::mem::replace(&mut self.mode, mode) != mode {
             self.group.machine_mut().notify_all_shards(|| Notice::Mode(mode));
         }
-        let has_rules_3 = self.has_rules_3();
+        let has_version_3 = self.has_version_3();
         let is_alone = self.group.machine().counters.forked_until == u64::MAX;
-        if self.history.replace((has_rules_3, is_alone)) != Some((has_rules_3, is_alone)) {
-            self.group.machine_mut().notify_all_shards(|| Notice::History { has_rules_3, is_alone });
+        if self.history.replace((has_version_3, is_alone)) != Some((has_version_3, is_alone)) {
+            self.group.machine_mut().notify_all_shards(|| Notice::History { has_version_3, is_alone });
         }
         let outlook = self.group.commit_outlook(now);
         if self.outlook.replace(outlook) != Some(outlook) {

@@ -56,7 +56,7 @@ impl Replica {
     /// shards need the backlogs first.
     pub(super) fn notify_switch_back(&mut self, now: Now) {
         let is_unwanted =
-            self.group.is_disabled_on_all_nodes(now) && self.mode == ReplicaMode::Ready && self.has_rules_3();
+            self.group.is_disabled_on_all_nodes(now) && self.mode == ReplicaMode::Ready && self.has_version_3();
         if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
             self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
         }

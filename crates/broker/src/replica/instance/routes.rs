@@ -1,4 +1,4 @@
-//! Gives the routes of a seat to `Interest`, and tells the shards when all nodes have the routes of their requests.
+//! Gives the routes of a participant to `Interest`, and tells the shards when all nodes have the routes of their requests.
 
 use consensus::{MarkedEntryProgress, Now};
 
@@ -26,7 +26,7 @@ impl Replica {
 
     /// True while a starting node waits for the routes of a subgroup, and its shards do not refuse messages yet.
     pub(super) fn awaits_first_routes(&self, now: Now) -> bool {
-        let is_open = self.session_group.is_part() && !self.feed.was_complete && !self.feed.is_lacking;
+        let is_open = self.session_group.is_subgroup() && !self.feed.was_complete && !self.feed.is_lacking;
         is_open && (now.at < self.starts_until || self.is_guest_without_routes())
     }
 

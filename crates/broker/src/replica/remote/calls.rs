@@ -53,7 +53,7 @@ impl Replica {
                     Frame::Calls { id: link.id, received: link.received, earlier: link.call_frames, settings, calls };
                 (link.call_frames, link.unconfirmed_bytes, link.sent_at) =
                     (link.call_frames + u64::from(has_news), 0, now.at);
-                self.remote.send(link.server, &frame);
+                self.remote.send(link.upstream, &frame);
             }
         }
         self.remote.guest = Some(guest);
@@ -72,7 +72,7 @@ impl Replica {
     }
 }
 
-/// The side of the server.
+/// The side of the upstream.
 impl Replica {
     /// Answers the look-ups of the guests, and starts their reads. Call it before the turn of the Raft group.
     pub(in crate::replica) fn begin_calls_of_guests(&mut self, now: Now) {

@@ -1,4 +1,4 @@
-//! The stream of numbered frames from a server to one guest. If the guest falls behind, it first gets addresses instead of
+//! The stream of numbered frames from an upstream to one guest. If the guest falls behind, it first gets addresses instead of
 //! messages, and then has to subscribe anew.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -154,7 +154,7 @@ impl Feed {
         Some(self.number_frame(id, reach.unwrap_or_default(), &items))
     }
 
-    /// Returns a frame without items. It shows the guest that the server is alive, and whether frames were lost.
+    /// Returns a frame without items. It shows the guest that the upstream is alive, and whether frames were lost.
     pub(super) fn heartbeat(&mut self, id: u32) -> Vec<u8> {
         self.number_frame(id, 0, &[])
     }

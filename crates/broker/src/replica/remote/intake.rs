@@ -1,4 +1,4 @@
-//! Receives the frames between guests and servers, and turns the items of a feed into notices and routes.
+//! Receives the frames between guests and upstreams, and turns the items of a feed into notices and routes.
 
 use std::sync::Arc;
 
@@ -42,10 +42,10 @@ impl Replica {
         }
     }
 
-    fn take_guest_of(&mut self, server: NodeKey, id: u32) -> Option<Box<GuestState>> {
+    fn take_guest_of(&mut self, upstream: NodeKey, id: u32) -> Option<Box<GuestState>> {
         self.remote
             .guest
-            .take_if(|guest| guest.link.as_ref().is_some_and(|link| (link.server, link.id) == (server, id)))
+            .take_if(|guest| guest.link.as_ref().is_some_and(|link| (link.upstream, link.id) == (upstream, id)))
     }
 
     /// Returns `None` if the subscription cannot go on.
@@ -118,15 +118,15 @@ impl Replica {
             }
             FeedItem::Resynced(session) => guest.link.as_mut()?.resynced.push(session),
             FeedItem::Opened(position, subscribed_in) => {
-                self.follow_server(guest, position, now)?;
+                self.follow_upstream(guest, position, now)?;
                 let (link, sessions) = (guest.link.as_mut()?, self.group.machine_mut());
                 (link.is_open, guest.served_at, guest.subscribed_in) = (true, now.at, subscribed_in);
                 sessions.resync_shards(std::mem::take(&mut link.resynced));
-                // The Raft log may have counted this node as lost while it had no server.
+                // The Raft log may have counted this node as lost while it had no upstream.
                 sessions.notify_all_shards(|| Notice::RenewWills);
             }
             FeedItem::Progress { position, subscribed_in } => {
-                self.follow_server(guest, position, now)?;
+                self.follow_upstream(guest, position, now)?;
                 guest.subscribed_in = subscribed_in;
             }
             FeedItem::Copies(flags) => guest.copies = flags,
@@ -137,7 +137,7 @@ impl Replica {
         Some(())
     }
 
-    fn follow_server(&mut self, guest: &mut GuestState, position: Position, now: Now) -> Option<()> {
+    fn follow_upstream(&mut self, guest: &mut GuestState, position: Position, now: Now) -> Option<()> {
         match self.group.follow(position, now) {
             Continuity::Refused => return None,
             Continuity::Continued => {}
@@ -184,7 +184,7 @@ impl Replica {
     }
 }
 
-/// The routes of a new server replace the old ones only when they are complete.
+/// The routes of a new upstream replace the old ones only when they are complete.
 fn add_route(guest: &mut GuestState, route: RouteChange) -> Option<()> {
     let incoming = guest.link.as_mut()?.incoming.as_mut().map(|incoming| &mut incoming.routes);
     incoming.or(guest.routes.as_mut())?.push_back(route);

@@ -1,4 +1,4 @@
-//! The notices that a server sends to a guest, in their form on the wire. The guest makes all other notices itself.
+//! The notices that an upstream sends to a guest, in their form on the wire. The guest makes all other notices itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,12 +6,12 @@ use std::cmp::Reverse;
 use consensus::{Continuity, Now, Position, ReplicaView};
 
 use super::audience::RecentNotice;
-use super::state::{GuestState, ServerLink};
+use super::state::{GuestState, UpstreamLink};
 use super::wire::{Frame, GuestSettings, RecentKey, Subscribe};
 use crate::replica::instance::Replica;
 use crate::replica::notice::{LoggedWill, Notice};
 use crate::timing::replica::{
-    FEED_STEP_MS, FIRST_FRAME_MS, RESUBSCRIBE_MS, SERVER_LAG_MS, SERVER_SILENCE_MS, SERVER_UNFIT_MS, SWITCH_MS,
+    FEED_STEP_MS, FIRST_FRAME_MS, RESUBSCRIBE_MS, SWITCH_MS, UPSTREAM_LAG_MS, UPSTREAM_SILENCE_MS, UPSTREAM_UNFIT_MS,
 };
 
 impl Replica {
@@ -20,10 +20,10 @@ impl Replica {
         std::mem::replace(&mut self.remote.stepped_at, now.at) / FEED_STEP_MS != now.at / FEED_STEP_MS
     }
 
-    /// Makes this seat a guest if its replica is gone, or needs a snapshot. The shards keep the last routes. Returns true
+    /// Makes this participant a guest if its replica is gone, or needs a snapshot. The shards keep the last routes. Returns true
     /// if it has done so.
     pub(in crate::replica) fn become_guest_if_due(&mut self, now: Now) -> bool {
-        if !self.session_group.is_part() || self.remote.guest.is_some() {
+        if !self.session_group.is_subgroup() || self.remote.guest.is_some() {
             return false;
         }
         if self.group.is_receiving_snapshot() && self.group.has_replica() {
@@ -47,7 +47,7 @@ impl Replica {
         self.consumers.invalidate_cursors();
         self.remote.loads.clear();
         self.scrubbing = None;
-        self.move_reads_to_server(now);
+        self.move_reads_to_upstream(now);
         true
     }
 
@@ -64,7 +64,7 @@ impl Replica {
         if is_step {
             guest.earlier_reach = guest.reach;
         }
-        if !self.is_server_fit(&mut guest, now) {
+        if !self.is_upstream_fit(&mut guest, now) {
             self.unsubscribe(&mut guest);
         }
         if guest.link.is_none() && now.at >= guest.subscribe_at {
@@ -145,11 +145,11 @@ impl Replica {
         sessions.audience = audience;
     }
 
-    fn is_server_fit(&self, guest: &mut GuestState, now: Now) -> bool {
+    fn is_upstream_fit(&self, guest: &mut GuestState, now: Now) -> bool {
         let Some(link) = &mut guest.link else { return true };
         let (mut own, mut best) = (None, None);
         for view in self.group.replica_views(now) {
-            if view.node == link.server {
+            if view.node == link.upstream {
                 own = Some(view);
             } else if view.is_healthy {
                 best = best.max(Some(view.applied));
@@ -163,22 +163,22 @@ impl Replica {
         let patience = if link.received == 0 {
             FIRST_FRAME_MS << guest.attempts.clamp(1, 4).saturating_sub(1)
         } else {
-            SERVER_SILENCE_MS
+            UPSTREAM_SILENCE_MS
         };
         now.at < link.heard_at + patience
-            && link.unfit_since.is_none_or(|since| now.at < since + SERVER_UNFIT_MS)
-            && link.behind.is_none_or(|(_, since)| now.at < since + SERVER_LAG_MS)
+            && link.unfit_since.is_none_or(|since| now.at < since + UPSTREAM_UNFIT_MS)
+            && link.behind.is_none_or(|(_, since)| now.at < since + UPSTREAM_LAG_MS)
     }
 
     pub(super) fn unsubscribe(&mut self, guest: &mut GuestState) {
         if let Some(link) = guest.take_link() {
-            self.remote.send(link.server, &Frame::Unsubscribe { id: link.id });
+            self.remote.send(link.upstream, &Frame::Unsubscribe { id: link.id });
         }
     }
 
     /// Subscribes at the best replica that has not been tried yet.
     fn subscribe(&mut self, guest: &mut GuestState, now: Now) {
-        debug_assert!(guest.link.is_none(), "a guest has one server at a time");
+        debug_assert!(guest.link.is_none(), "a guest has one upstream at a time");
         let rank = |view: &ReplicaView| {
             let is_new = !guest.tried.contains(&view.node);
             (
@@ -208,7 +208,7 @@ impl Replica {
             settings: settings.clone(),
         };
         self.remote.send(best.node, &Frame::Subscribe(subscription));
-        guest.link = Some(ServerLink::new(best.node, id, settings, now.at));
+        guest.link = Some(UpstreamLink::new(best.node, id, settings, now.at));
     }
 
     pub(super) fn guest_settings(&self) -> GuestSettings {

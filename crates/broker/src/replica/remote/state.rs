@@ -1,4 +1,4 @@
-//! The state of one seat as a guest and as a server. `source`, `intake`, `calls` and `server` change it.
+//! The state of one participant as a guest and as an upstream. `source`, `intake`, `calls` and `upstream` change it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -49,11 +49,11 @@ pub(super) struct GuestLoad {
     pub rest: Vec<Key>,
 }
 
-/// All that a guest knows about its group. It outlasts a change of server.
+/// All that a guest knows about its group. It outlasts a change of upstream.
 #[derive(Default)]
 pub(in crate::replica) struct GuestState {
-    pub link: Option<ServerLink>,
-    /// The servers that were asked since the last subscription that worked, and the number of such attempts.
+    pub link: Option<UpstreamLink>,
+    /// The upstreams that were asked since the last subscription that worked, and the number of such attempts.
     pub(super) tried: Vec<NodeKey>,
     pub(super) attempts: u32,
     pub(super) subscribe_at: u64,
@@ -81,14 +81,14 @@ pub(in crate::replica) struct GuestState {
     pub calls: PendingCalls,
 }
 
-/// A subscription at a server.
-pub(in crate::replica) struct ServerLink {
-    pub server: NodeKey,
+/// A subscription at an upstream.
+pub(in crate::replica) struct UpstreamLink {
+    pub upstream: NodeKey,
     pub(super) id: u32,
     /// The routes and refused filters so far; `None` once the state is complete.
     pub(super) incoming: Option<IncomingState>,
     pub(super) resynced: Vec<ResyncedSession>,
-    /// True once the connections get their notices from this server.
+    /// True once the connections get their notices from this upstream.
     pub is_open: bool,
     pub(super) received: u64,
     pub(super) unconfirmed_bytes: usize,
@@ -96,7 +96,7 @@ pub(in crate::replica) struct ServerLink {
     pub(super) sent_at: u64,
     pub(super) call_frames: u64,
     pub(super) settings: GuestSettings,
-    /// The time since which another replica looks like a better server.
+    /// The time since which another replica looks like a better upstream.
     pub(super) unfit_since: Option<u64>,
     /// An index that another replica has applied and the feed has not reached, and the time since when.
     pub(super) behind: Option<(u64, u64)>,
@@ -108,10 +108,10 @@ pub(super) struct IncomingState {
     pub refusing: BTreeSet<Arc<str>>,
 }
 
-impl ServerLink {
-    pub(super) fn new(server: NodeKey, id: u32, settings: GuestSettings, now: u64) -> ServerLink {
-        ServerLink {
-            server,
+impl UpstreamLink {
+    pub(super) fn new(upstream: NodeKey, id: u32, settings: GuestSettings, now: u64) -> UpstreamLink {
+        UpstreamLink {
+            upstream,
             id,
             incoming: Some(IncomingState::default()),
             resynced: Vec::new(),
@@ -138,7 +138,7 @@ impl ServerLink {
 
 impl GuestState {
     /// Forgets the subscription. Its unanswered calls go to the next source.
-    pub(super) fn take_link(&mut self) -> Option<ServerLink> {
+    pub(super) fn take_link(&mut self) -> Option<UpstreamLink> {
         let calls = &mut self.calls;
         std::mem::take(&mut calls.sent).into_values().rev().for_each(|call| calls.unsent.push_front(call));
         calls.sent_blobs = 0;

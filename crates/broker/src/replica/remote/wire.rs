@@ -1,4 +1,4 @@
-//! The frames between a guest and its server. The order of fields and variants is a format: see [`consensus::codec`].
+//! The frames between a guest and its upstream. The order of fields and variants is a format: see [`consensus::codec`].
 
 use std::num::NonZeroU64;
 
@@ -41,7 +41,7 @@ pub(super) enum Frame {
         number: u64,
         reach: u64,
     },
-    /// The server has ended or refused the subscription.
+    /// The upstream has ended or refused the subscription.
     Closed {
         id: u32,
     },
@@ -86,7 +86,7 @@ pub(super) struct Subscribe {
 /// Identifies a will or an errand on all replicas: the index of its entry, and its number within that entry.
 pub(super) type RecentKey = (u64, u32);
 
-/// The settings of a guest that its server applies for it.
+/// The settings of a guest that its upstream applies for it.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::replica) struct GuestSettings {
     /// The name, the queue rules and the session expiry of each zone.
@@ -130,7 +130,7 @@ pub(super) enum FeedItem<'a> {
     Resynced(ResyncedSession),
     /// Ends the list of the guest's sessions. The fields are those of `Progress`.
     Opened(Position, u64),
-    /// The server is between two entries. `subscribed_in` is the last entry with a subscription or a barrier.
+    /// The upstream is between two entries. `subscribed_in` is the last entry with a subscription or a barrier.
     Progress {
         position: Position,
         subscribed_in: u64,

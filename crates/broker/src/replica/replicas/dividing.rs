@@ -1,11 +1,11 @@
 //! The steps of one node in the division (ADR 0087).
 //!
-//! 1. The whole applies `Begin`. The shards sort their next requests into the parts, and those batches wait here.
+//! 1. The undivided group applies `Begin`. The shards sort their next requests into the subgroups, and those batches wait here.
 //! 2. Each node proposes `Closed` behind the last requests of its shards. The leader then proposes `End`.
-//! 3. The whole applies `End`. Later proposals are void. The driver writes twelve journals, and the parts open from them.
-//! 4. A node that misses `End` hears of it from the others. It drops its state, and opens the parts as their guest.
+//! 3. The undivided group applies `End`. Later proposals are void. The driver writes twelve journals, and the subgroups open from them.
+//! 4. A node that misses `End` hears of it from the others. It drops its state, and opens the subgroups as their guest.
 //!
-//! Each step follows from the state of the whole, so a restart or another Raft history repeats what is missing.
+//! Each step follows from the state of the undivided group, so a restart or another Raft history repeats what is missing.
 
 use std::collections::VecDeque;
 
@@ -82,7 +82,7 @@ impl LocalDivision {
 }
 
 impl Replicas {
-    /// True while the whole takes no new requests, and the parts are not open yet.
+    /// True while the undivided group takes no new requests, and the subgroups are not open yet.
     pub(super) fn is_dividing(&self) -> bool {
         self.division.has_begun() && !self.is_divided()
     }
@@ -91,7 +91,7 @@ impl Replicas {
     pub(super) fn is_division_advancing(&self) -> bool {
         match self.division.stage {
             DivisionStage::Requested | DivisionStage::Closing => {
-                self.seats[0].mode == ReplicaMode::Ready || self.seats[0].group.ending() != Ending::Open
+                self.participants[0].mode == ReplicaMode::Ready || self.participants[0].group.ending() != Ending::Open
             }
             stage => stage == DivisionStage::Writing,
         }
@@ -102,7 +102,7 @@ impl Replicas {
     pub(super) fn readiness_by_division(&self) -> Option<bool> {
         match self.division.stage {
             DivisionStage::Undivided => {
-                (self.seats[0].group.ending() != Ending::Open).then_some(self.division.was_ready)
+                (self.participants[0].group.ending() != Ending::Open).then_some(self.division.was_ready)
             }
             _ if self.division.was_ready => Some(true),
             _ => self.is_division_advancing().then_some(false),
@@ -113,92 +113,92 @@ impl Replicas {
         self.notify_shards(|| Notice::Dividing);
         self.notify_shards(|| Notice::Divided);
         self.division.stage = DivisionStage::Divided;
-        // A part takes all QoS 1 and 2 messages from its first turn on, until it has its routes.
-        self.routes.push(SessionGroups::NONE, routes_of_whole_removed());
+        // A subgroup takes all QoS 1 and 2 messages from its first turn on, until it has its routes.
+        self.routes.push(SessionGroups::NONE, routes_of_undivided_removed());
     }
 
     pub(super) fn submit_after_begin(&mut self, mut batch: RequestBatch, now: Now) {
         let (shard, is_open) = (usize::from(batch.shard), self.is_divided());
         let Some((ack, waiting)) = self.division.shards.get_mut(shard) else { return };
         *ack = std::mem::take(&mut batch.division).max(*ack);
-        if batch.group.is_part() && (!is_open || *ack < DivisionAck::Divided) {
+        if batch.group.is_subgroup() && (!is_open || *ack < DivisionAck::Divided) {
             return waiting.push(batch);
         }
-        if !batch.group.is_part() && self.division.stage >= DivisionStage::Writing {
+        if !batch.group.is_subgroup() && self.division.stage >= DivisionStage::Writing {
             self.division.void.push(batch.requests.into());
             self.repeat_void_requests();
             return self.submit_waiting_batches(shard, now);
         }
         self.submit_waiting_batches(shard, now);
-        if let Some(seat) = self.seat_mut(batch.group) {
-            seat.submit(batch, now);
+        if let Some(participant) = self.participant_mut(batch.group) {
+            participant.submit(batch, now);
         }
     }
 
     /// Proposes the void requests to the subgroups once these are open, except the requests that clients will repeat.
     fn repeat_void_requests(&mut self) {
         let void = if self.is_divided() { std::mem::take(&mut self.division.void) } else { Vec::new() };
-        for (part, requests) in void.iter().flat_map(|requests| sort_into_parts(requests)) {
-            self.seat_at_mut(super::position(part)).group.propose(ProposalOrigin::Replica, requests);
+        for (subgroup, requests) in void.iter().flat_map(|requests| sort_into_parts(requests)) {
+            self.participant_at_mut(super::position(subgroup)).group.propose(ProposalOrigin::Replica, requests);
         }
     }
 
     fn submit_waiting_batches(&mut self, shard: usize, now: Now) {
         if self.is_divided() && self.division.shards[shard].0 == DivisionAck::Divided {
             for batch in std::mem::take(&mut self.division.shards[shard].1) {
-                debug_assert!(batch.group.is_part(), "only the batches for parts wait");
-                self.seat_at_mut(super::position(batch.group)).submit(batch, now);
+                debug_assert!(batch.group.is_subgroup(), "only the batches for subgroups wait");
+                self.participant_at_mut(super::position(batch.group)).submit(batch, now);
             }
         }
     }
 
-    /// Makes the next step after a turn of the whole.
+    /// Makes the next step after a turn of the undivided group.
     pub(super) fn advance_division(&mut self, now: Now) {
         debug_assert!(!self.is_divided(), "a cluster is divided only once");
         self.division.needs_turn = false;
-        let whole = &self.seats[0];
-        let (ending, progress) = (whole.group.ending(), &whole.sessions().division.progress);
+        let undivided = &self.participants[0];
+        let (ending, progress) = (undivided.group.ending(), &undivided.sessions().division.progress);
         if !self.division.has_begun() && (*progress != DivisionProgress::Undivided || ending != Ending::Open) {
             (self.division.stage, self.division.since) = (DivisionStage::Closing, now.at);
             self.notify_shards(|| Notice::Dividing);
         }
         if self.division.has_begun() && self.division.late_at.is_some_and(|at| at <= now.at) {
             self.division.late_at = Some(u64::MAX);
-            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::WHOLE)]);
+            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::UNDIVIDED)]);
         }
         match (self.division.stage, ending) {
             (DivisionStage::Undivided, _) => self.divide_if_unused(now),
             (DivisionStage::Requested | DivisionStage::Closing, Ending::Open) => self.propose_next_step(now),
-            (DivisionStage::Closing, Ending::Reached | Ending::Missed) => self.end_whole(now),
+            (DivisionStage::Closing, Ending::Reached | Ending::Missed) => self.end_undivided(now),
             _ => {}
         }
     }
 
     fn divide_if_unused(&mut self, now: Now) {
-        let (whole, division) = (&self.seats[0], &mut self.division);
-        if division.is_wanted && whole.group.applied_index() > 0 {
-            let was_unused = *division.was_unused.get_or_insert_with(|| whole.sessions().is_unused());
-            if was_unused && whole.mode == ReplicaMode::Ready && whole.sessions().has_rules_3() {
+        let (undivided, division) = (&self.participants[0], &mut self.division);
+        if division.is_wanted && undivided.group.applied_index() > 0 {
+            let was_unused = *division.was_unused.get_or_insert_with(|| undivided.sessions().is_unused());
+            if was_unused && undivided.mode == ReplicaMode::Ready && undivided.sessions().has_version_3() {
                 division.request();
                 return self.propose_next_step(now);
             }
             // Clients have used the Raft log while a node of an earlier release prevented the division. Do not divide it later.
-            if whole.mode == ReplicaMode::Ready && !whole.sessions().is_unused() {
+            if undivided.mode == ReplicaMode::Ready && !undivided.sessions().is_unused() {
                 division.was_unused = Some(false);
             }
         }
-        division.was_ready = division.was_ready || whole.is_ready(now);
+        division.was_ready = division.was_ready || undivided.is_ready(now);
     }
 
     fn propose_next_step(&mut self, now: Now) {
-        let (whole, node) = (&mut self.seats[0], self.setup.node);
+        let (undivided, node) = (&mut self.participants[0], self.setup.node);
         let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
-        let awaits_voter = whole.group.voter_nodes().count() < self.setup.voters.min(2)
-            && !whole.running.is_empty()
-            && !whole.sessions().is_unused();
-        let step = match &whole.sessions().division.progress {
+        let awaits_voter = undivided.group.voter_nodes().count() < self.setup.voters.min(2)
+            && !undivided.running.is_empty()
+            && !undivided.sessions().is_unused();
+        let step = match &undivided.sessions().division.progress {
             // A node of an earlier release has joined before the division could begin.
-            DivisionProgress::Undivided if !whole.sessions().has_rules_3() => {
+            DivisionProgress::Undivided if !undivided.sessions().has_version_3() => {
                 if self.division.stage == DivisionStage::Requested {
                     self.division.stage = DivisionStage::Undivided;
                 }
@@ -206,9 +206,9 @@ impl Replicas {
             }
             DivisionProgress::Undivided if !awaits_voter => DivideStep::Begin,
             DivisionProgress::Closing(closed) if !closed.contains(&node) && has_closed => DivideStep::Closed,
-            DivisionProgress::Closing(closed) if closed.contains(&node) && whole.is_leader(now) == Some(true) => {
-                let is_ready = |node: &NodeKey| closed.contains(node) && whole.group.is_replicated_to(*node);
-                let awaits_node = !whole.running.iter().all(is_ready);
+            DivisionProgress::Closing(closed) if closed.contains(&node) && undivided.is_leader(now) == Some(true) => {
+                let is_ready = |node: &NodeKey| closed.contains(node) && undivided.group.is_replicated_to(*node);
+                let awaits_node = !undivided.running.iter().all(is_ready);
                 let waited = now.at.saturating_sub(self.division.since);
                 if (awaits_node && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
                     return;
@@ -219,21 +219,21 @@ impl Replicas {
         };
         let mut request = Vec::new();
         Extension::Divide(step).encode_into(&mut request);
-        if whole.group.unconfirmed_proposals().all(|(_, requests)| *requests != request) {
-            whole.group.propose(ProposalOrigin::Replica, request);
+        if undivided.group.unconfirmed_proposals().all(|(_, requests)| *requests != request) {
+            undivided.group.propose(ProposalOrigin::Replica, request);
             self.division.needs_turn = true;
         }
     }
 
     /// Asks the driver to write the twelve journals, and tells the shards that the undivided group has ended.
-    fn end_whole(&mut self, now: Now) {
+    fn end_undivided(&mut self, now: Now) {
         debug_assert!(self.out.layout.is_none(), "the driver gets one change of the journals at a time");
-        let (whole, division) = (&mut self.seats[0], &mut self.division);
-        let job = whole.group.division(now).map(|end| DivisionJob::new(end, whole.sessions()));
+        let (undivided, division) = (&mut self.participants[0], &mut self.division);
+        let job = undivided.group.division(now).map(|end| DivisionJob::new(end, undivided.sessions()));
         // A shard that has not acknowledged the division may still have requests in flight to the undivided group.
         let has_closed = division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
-        division.keeps_connections = job.is_some() && has_closed && whole.group.has_caught_up_since_start();
-        for (origin, requests) in whole.group.unconfirmed_proposals() {
+        division.keeps_connections = job.is_some() && has_closed && undivided.group.has_caught_up_since_start();
+        for (origin, requests) in undivided.group.unconfirmed_proposals() {
             match origin {
                 ProposalOrigin::Shard { .. } if !requests.is_empty() => {
                     division.keeps_connections = false;
@@ -245,12 +245,12 @@ impl Replicas {
                 _ => {}
             }
         }
-        (division.stage, division.salvaged) = (DivisionStage::Writing, whole.group.take_salvaged());
-        whole.abandon_queries();
-        self.copy_answers.append(&mut whole.take_copy_answers());
-        self.buffer_answers.append(&mut whole.abandon_buffer_queries());
+        (division.stage, division.salvaged) = (DivisionStage::Writing, undivided.group.take_salvaged());
+        undivided.abandon_queries();
+        self.copy_answers.append(&mut undivided.take_copy_answers());
+        self.buffer_answers.append(&mut undivided.abandon_buffer_queries());
         if job.is_none() {
-            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::WHOLE)]);
+            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::UNDIVIDED)]);
         }
         if !self.division.keeps_connections {
             self.notify_shards(|| Notice::Reset);
@@ -260,30 +260,30 @@ impl Replicas {
     }
 
     /// Takes the twelve journals of [`LayoutChange::Divide`], in their order. A turn has to follow.
-    pub fn on_divided(&mut self, parts: Vec<Recovery<Sessions>>, now: Now) {
+    pub fn on_divided(&mut self, subgroups: Vec<Recovery<Sessions>>, now: Now) {
         if !self.division.is_writing() {
             return;
         }
-        let mut recoveries = Recoveries::Parts(parts);
+        let mut recoveries = Recoveries::Subgroups(subgroups);
         recoveries.add_salvaged(std::mem::take(&mut self.division.salvaged));
-        let (drops, end) = (self.take_drops(), self.seats[0].group.log_end());
-        self.seats = recoveries.into_seats(self.setup, now);
-        self.seats[0].group.machine_mut().drops = drops;
+        let (drops, end) = (self.take_drops(), self.participants[0].group.log_end());
+        self.participants = recoveries.into_participants(self.setup, now);
+        self.participants[0].group.machine_mut().drops = drops;
         (self.division.stage, self.division.since) = (DivisionStage::Opening, now.at);
-        for (seat, input) in self.seats.iter_mut().zip(&mut self.inputs) {
+        for (participant, input) in self.participants.iter_mut().zip(&mut self.inputs) {
             input.is_due = true;
-            seat.set_nodes(&self.nodes, now);
-            self.zones.iter().for_each(|zones| seat.set_zones(zones));
-            self.read_rule_source.iter().for_each(|source| seat.set_read_rule_source(source));
-            end.iter().for_each(|end| seat.group.learn_end(end, now));
-            seat.set_may_found(self.may_found);
-            seat.set_leaving(self.is_leaving);
-            seat.set_stopping(self.is_stopping, now);
+            participant.set_nodes(&self.nodes, now);
+            self.zones.iter().for_each(|zones| participant.set_zones(zones));
+            self.read_rule_source.iter().for_each(|source| participant.set_read_rule_source(source));
+            end.iter().for_each(|end| participant.group.learn_end(end, now));
+            participant.set_may_found(self.may_found);
+            participant.set_leaving(self.is_leaving);
+            participant.set_stopping(self.is_stopping, now);
             if !self.division.keeps_connections {
-                seat.propose(&Request::Reset);
+                participant.propose(&Request::Reset);
             }
         }
-        self.division.first_copies = FirstCopies::begin(&self.seats, now);
+        self.division.first_copies = FirstCopies::begin(&self.participants, now);
         self.repeat_void_requests();
         self.repeat_void_imports();
         (0..self.shards).for_each(|shard| self.submit_waiting_batches(shard, now));
@@ -292,29 +292,32 @@ impl Replicas {
         }
     }
 
-    /// Removes the routes of the whole once the parts have their own.
+    /// Removes the routes of the undivided group once the subgroups have their own.
     pub(super) fn finish_division(&mut self, now: Now) {
         debug_assert!(
             self.division.stage >= DivisionStage::Opening,
-            "the parts run only after their journals are written"
+            "the subgroups run only after their journals are written"
         );
         self.division.needs_turn = false;
-        self.division.first_copies = self.division.first_copies.and_then(|it| it.update(&self.seats, now));
+        self.division.first_copies = self.division.first_copies.and_then(|it| it.update(&self.participants, now));
         self.division.was_ready = self.is_ready(now);
         if self.division.stage != DivisionStage::Opening {
             return;
         }
-        let are_open = self.seats.iter().all(|seat| seat.has_routes() && seat.mode == ReplicaMode::Ready);
+        let are_open = self
+            .participants
+            .iter()
+            .all(|participant| participant.has_routes() && participant.mode == ReplicaMode::Ready);
         if are_open || now.at >= self.division.since + OLD_ROUTES_MS {
             self.division.stage = DivisionStage::Divided;
-            self.routes.push(SessionGroups::NONE, routes_of_whole_removed());
+            self.routes.push(SessionGroups::NONE, routes_of_undivided_removed());
         }
     }
 
     /// Keeps frames for the subgroups from a member that has opened them before this node.
     pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes, now: Now) {
         // Activate the undivided group so that it sends statuses. The member answers a status with the end of the Raft log.
-        self.seats[0].request_replication();
+        self.participants[0].request_replication();
         self.division.late_at.get_or_insert(now.at + LATE_OPENING_MS);
         let LocalDivision { early_envelopes, early_bytes, .. } = &mut self.division;
         early_envelopes.push_back((from, envelope.clone()));
@@ -327,20 +330,20 @@ impl Replicas {
     /// Tells a member that still sends frames of the undivided group that this group has ended.
     pub(super) fn tell_of_division(&mut self, node: NodeKey, now: Now) {
         if self.told_of_end.get(&node).is_none_or(|at| now.at >= at + TELL_MS)
-            && let Some(frame) = self.seats.iter().find_map(|seat| seat.group.end_frame())
+            && let Some(frame) = self.participants.iter().find_map(|participant| participant.group.end_frame())
         {
             self.told_of_end.insert(node, now.at);
-            self.out.effects.push((SessionGroup::WHOLE, vec![Effect::Send(node, frame)]));
+            self.out.effects.push((SessionGroup::UNDIVIDED, vec![Effect::Send(node, frame)]));
         }
     }
 
     pub(super) fn notify_shards(&mut self, notice: impl Fn() -> Notice) {
-        let notices = (0..self.shards).map(|shard| (shard, Notices::new(SessionGroup::WHOLE, vec![notice()])));
+        let notices = (0..self.shards).map(|shard| (shard, Notices::new(SessionGroup::UNDIVIDED, vec![notice()])));
         self.out.notices.extend(notices);
     }
 }
 
-fn routes_of_whole_removed() -> Vec<Change> {
+fn routes_of_undivided_removed() -> Vec<Change> {
     let destinations = [Destination::LOG, Destination::LOG_ACKNOWLEDGED, Destination::LOG_UNKNOWN];
     destinations.map(|destination| Change::Forget { destination }).into()
 }

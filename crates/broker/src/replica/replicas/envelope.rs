@@ -8,7 +8,7 @@ use consensus::{Bytes, Effect, NodeKey};
 
 use crate::base::session_group::SessionGroup;
 
-/// No frame of the whole begins with this byte.
+/// No frame of the undivided group begins with this byte.
 const FIRST_BYTE: u8 = 0xfd;
 /// Size beyond which an envelope takes no further frame. A busy lane drops large frames, and must not drop the heartbeats
 /// of other groups with them.
@@ -64,7 +64,8 @@ mod tests {
     fn frames_keep_their_order_and_a_large_one_travels_alone() {
         let (mut envelopes, to) = (Envelopes::default(), NodeKey::from_uuid([1; 16]));
         let sizes = [10, 0, 20, ENVELOPE_BYTES, 30];
-        let frames: Vec<(_, Bytes)> = SessionGroups::PARTS.iter().zip(sizes.map(|len| vec![7; len].into())).collect();
+        let frames: Vec<(_, Bytes)> =
+            SessionGroups::SUBGROUPS.iter().zip(sizes.map(|len| vec![7; len].into())).collect();
         frames.iter().for_each(|(group, frame)| envelopes.add(to, *group, frame));
         let contents = |effect| match effect {
             Effect::Send(_, envelope) if is_envelope(&envelope) => open(&envelope.into()).collect::<Vec<_>>(),

@@ -15,18 +15,18 @@ pub(super) struct FirstCopies {
 
 impl FirstCopies {
     /// Returns `None` if the node has a replica already.
-    pub fn begin(seats: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
-        let is_new = seats.iter().all(|seat| !seat.group.has_replica());
+    pub fn begin(participants: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
+        let is_new = participants.iter().all(|participant| !participant.group.has_replica());
         is_new.then_some(FirstCopies { awaited: 0, until: now.at + FIRST_COPIES_MS })
     }
 
     /// Returns `None` when the wait is over.
-    pub fn update(self, seats: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
-        let groups = || seats.iter().map(|seat| &seat.group);
+    pub fn update(self, participants: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
+        let groups = || participants.iter().map(|participant| &participant.group);
         let lacking = || groups().filter(|group| group.lacks_copy(now));
         let awaited = lacking().filter(|group| group.is_next_voter()).count();
         let until = match awaited {
-            0 if !knows_all_leaders(seats, now) => self.until,
+            0 if !knows_all_leaders(participants, now) => self.until,
             0 if lacking().next().is_none() => now.at,
             0 => self.until.min(now.at + CHOICE_MS),
             _ if awaited != self.awaited || groups().any(|group| group.is_receiving_snapshot()) => {
@@ -42,11 +42,11 @@ impl FirstCopies {
     }
 
     /// True while the node waits for replicas, or the placement may still choose it for one.
-    pub fn may_be_awaited(self, seats: &[Box<Replica>], now: Now) -> bool {
-        self.are_awaited() || knows_all_leaders(seats, now)
+    pub fn may_be_awaited(self, participants: &[Box<Replica>], now: Now) -> bool {
+        self.are_awaited() || knows_all_leaders(participants, now)
     }
 }
 
-fn knows_all_leaders(seats: &[Box<Replica>], now: Now) -> bool {
-    seats.iter().all(|seat| seat.group.leader(now).is_some())
+fn knows_all_leaders(participants: &[Box<Replica>], now: Now) -> bool {
+    participants.iter().all(|participant| participant.group.leader(now).is_some())
 }

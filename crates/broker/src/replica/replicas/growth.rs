@@ -14,7 +14,7 @@ const DISK_RESERVE_SHARE: u64 = 4;
 #[derive(Default)]
 pub(super) struct QueueGrowth {
     /// The size of each group at the last update, and whether its replica was up to date.
-    last: [(StateSize, bool); 1 + SessionGroup::PARTS],
+    last: [(StateSize, bool); 1 + SessionGroup::SUBGROUPS],
     /// The growth in bytes since the queues were smallest during this shortage.
     memory: u64,
     disk: u64,
@@ -24,18 +24,19 @@ pub(super) struct QueueGrowth {
 
 impl QueueGrowth {
     /// Counts the changes since the last update.
-    pub fn update(&mut self, seats: &[Box<Replica>], capacity: Capacity) {
+    pub fn update(&mut self, participants: &[Box<Replica>], capacity: Capacity) {
         self.is_incomplete = false;
         let (mut backlog, mut memory, mut disk, mut is_disk_short) = (0, 0, 0, false);
-        for seat in seats {
-            let (size, is_current) = (seat.sessions().size(), seat.group.is_up_to_date());
-            let (last, was_current) = std::mem::replace(&mut self.last[seat.session_group.index()], (size, is_current));
+        for participant in participants {
+            let (size, is_current) = (participant.sessions().size(), participant.group.is_up_to_date());
+            let (last, was_current) =
+                std::mem::replace(&mut self.last[participant.session_group.index()], (size, is_current));
             let most = if is_current && was_current { i64::MAX } else { 0 };
             memory += size.backlog.wrapping_sub(last.backlog).cast_signed().min(most);
             disk += size.blobs.wrapping_sub(last.blobs).cast_signed().min(most);
             self.is_incomplete |= !is_current && size.backlog > 0;
             backlog += size.backlog;
-            is_disk_short |= seat.group.is_disk_nearly_full();
+            is_disk_short |= participant.group.is_disk_nearly_full();
         }
         let is_memory_short = capacity.backlog_max.is_some_and(|max| backlog > max);
         self.memory = if is_memory_short { self.memory.saturating_add_signed(memory) } else { 0 };

@@ -38,7 +38,7 @@ impl PendingImports {
 impl Replicas {
     /// True if all groups take the proposals of an [`crate::replica::Import`] now.
     pub fn may_import(&self) -> bool {
-        !self.is_dividing() && self.seats.iter().all(|seat| seat.may_import())
+        !self.is_dividing() && self.participants.iter().all(|participant| participant.may_import())
     }
 
     /// Takes a proposal of an [`crate::replica::Import`]. [`super::ReplicasOutput::imported`] counts it when all its groups
@@ -48,11 +48,14 @@ impl Replicas {
         let mut requests = requests_by_group(&proposal, is_divided);
         // Propose even without requests, so that a later turn reports this proposal as applied.
         if requests.is_empty() {
-            requests.insert(self.seats[0].session_group(), Vec::new());
+            requests.insert(self.participants[0].session_group(), Vec::new());
         }
         for (group, requests) in requests {
             awaited.insert(group);
-            self.seat_mut(group).into_iter().zip([requests]).for_each(|(seat, requests)| seat.import(requests));
+            self.participant_mut(group)
+                .into_iter()
+                .zip([requests])
+                .for_each(|(participant, requests)| participant.import(requests));
         }
         self.imports.0.push_back(PendingImport { awaited, unsorted: if is_divided { Vec::new() } else { proposal } });
     }

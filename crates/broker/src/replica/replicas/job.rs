@@ -1,11 +1,11 @@
-//! The contents of the twelve journals that replace the journal of the whole.
+//! The contents of the twelve journals that replace the journal of the undivided group.
 
 use std::sync::Arc;
 
 use consensus::{CheckpointStep, Division};
 
 use crate::base::session_group::SessionGroup;
-use crate::replica::image::part::FinalState;
+use crate::replica::image::subgroup::FinalState;
 use crate::replica::sessions::Sessions;
 
 /// The work of a driver at the division. It may run on any thread, and may be repeated after an error.
@@ -18,12 +18,12 @@ struct LastCheckpoint {
 }
 
 impl DivisionJob {
-    /// The job of a node that has missed the end of the whole, and so is a guest of all parts.
+    /// The job of a node that has missed the end of the undivided group, and so is a guest of all subgroups.
     pub(super) const EMPTY: DivisionJob = DivisionJob(None);
 
-    pub(super) fn new(division: Division, whole: &Sessions) -> DivisionJob {
-        debug_assert!(whole.division.has_ended(), "the parts begin with the last state of the whole");
-        DivisionJob(Some(Arc::new(LastCheckpoint { division, state: FinalState::new(whole) })))
+    pub(super) fn new(division: Division, undivided: &Sessions) -> DivisionJob {
+        debug_assert!(undivided.division.has_ended(), "the subgroups begin with the last state of the undivided group");
+        DivisionJob(Some(Arc::new(LastCheckpoint { division, state: FinalState::new(undivided) })))
     }
 
     /// True if the driver has to copy the old journal into the journal of each subgroup. Otherwise all twelve begin empty.
@@ -32,8 +32,9 @@ impl DivisionJob {
     }
 
     /// The steps that write the first checkpoint of a subgroup. The last step names the old records that it still needs.
-    pub fn checkpoint(&self, part: SessionGroup) -> impl Iterator<Item = CheckpointStep> + use<> {
-        let steps = self.0.as_ref().map(|last| last.division.checkpoint(part.index(), last.state.image_of(part)));
+    pub fn checkpoint(&self, subgroup: SessionGroup) -> impl Iterator<Item = CheckpointStep> + use<> {
+        let steps =
+            self.0.as_ref().map(|last| last.division.checkpoint(subgroup.index(), last.state.image_of(subgroup)));
         steps.into_iter().flatten()
     }
 }

@@ -13,11 +13,11 @@ pub enum DivisionStage {
     Undivided,
     /// This node has proposed the division.
     Requested,
-    /// New requests wait for the parts, while the whole applies the earlier requests of all nodes.
+    /// New requests wait for the subgroups, while the undivided group applies the earlier requests of all nodes.
     Closing,
-    /// The whole has ended, and this node writes the journals of the parts.
+    /// The undivided group has ended, and this node writes the journals of the subgroups.
     Writing,
-    /// Some parts have had no leader yet, or this node still lacks their routes.
+    /// Some subgroups have had no leader yet, or this node still lacks their routes.
     Opening,
     Divided,
 }
@@ -113,26 +113,28 @@ impl Replicas {
             DivisionStage::Divided => return Err(DivisionRefusal::AlreadyDivided),
             _ => return Ok(()),
         }
-        let whole = &self.seats[0];
+        let undivided = &self.participants[0];
         let is_down = |state| matches!(state, MemberState::Down | MemberState::Ended);
-        let silent = whole.group.silent_nodes(now);
+        let silent = undivided.group.silent_nodes(now);
         let down = self
             .nodes
             .iter()
             .filter(|(node, state)| is_down(*state) || (*state == MemberState::Running && silent.contains(node)));
         let down: Vec<NodeKey> = down.map(|(node, _)| *node).collect();
-        let (needed, free) = (whole.sessions().size().memory, whole.group.memory_free(now));
-        Err(match whole.group.shortage(now).or(whole.group.backlog_shortage(now)) {
-            _ if whole.mode == ReplicaMode::Off => DivisionRefusal::NotReplicated,
+        let (needed, free) = (undivided.sessions().size().memory, undivided.group.memory_free(now));
+        Err(match undivided.group.shortage(now).or(undivided.group.backlog_shortage(now)) {
+            _ if undivided.mode == ReplicaMode::Off => DivisionRefusal::NotReplicated,
             _ if !down.is_empty() => DivisionRefusal::MembersDown(down),
-            _ if whole.mode != ReplicaMode::Ready => DivisionRefusal::NoLeader,
-            _ if !whole.sessions().has_rules_3() => DivisionRefusal::OldRelease,
-            _ if !self.imports.is_empty() || whole.group.has_unapplied_salvage() => DivisionRefusal::Importing,
+            _ if undivided.mode != ReplicaMode::Ready => DivisionRefusal::NoLeader,
+            _ if !undivided.sessions().has_version_3() => DivisionRefusal::OldRelease,
+            _ if !self.imports.is_empty() || undivided.group.has_unapplied_salvage() => DivisionRefusal::Importing,
             Some(Shortage::Disk(node)) => DivisionRefusal::LacksDisk(node),
             Some(Shortage::Memory(_)) => DivisionRefusal::LacksMemory { needed, free: 0 },
             None if needed > free => DivisionRefusal::LacksMemory { needed, free },
-            None if whole.lacks_disk_for_parts() => DivisionRefusal::LacksDisk(self.setup.node),
-            None => return whole.group.node_that_lacks_disk(now).map(DivisionRefusal::LacksDisk).map_or(Ok(()), Err),
+            None if undivided.lacks_disk_for_subgroups() => DivisionRefusal::LacksDisk(self.setup.node),
+            None => {
+                return undivided.group.node_that_lacks_disk(now).map(DivisionRefusal::LacksDisk).map_or(Ok(()), Err);
+            }
         })
     }
 

@@ -10,19 +10,19 @@ use crate::replica::notice::Notice;
 use crate::replica::route_feed::catch_all_route;
 use crate::replica::sessions::Sessions;
 
-/// The Raft log of a part may have this share of [`Setup::log_bytes`]. A node of a larger cluster has about four parts.
+/// The Raft log of a subgroup may have this share of [`Setup::log_bytes`]. A node of a larger cluster has about four subgroups.
 const LOGS_PER_NODE: u64 = 4;
 
 /// The recovered journals of a node.
 pub enum Recoveries {
-    Whole(Box<Recovery<Sessions>>),
-    /// The twelve parts in their order. The journal of a guest is empty.
-    Parts(Vec<Recovery<Sessions>>),
+    Undivided(Box<Recovery<Sessions>>),
+    /// The twelve subgroups in their order. The journal of a guest is empty.
+    Subgroups(Vec<Recovery<Sessions>>),
 }
 
 impl Recoveries {
-    pub fn whole(recovery: Recovery<Sessions>) -> Recoveries {
-        Recoveries::Whole(Box::new(recovery))
+    pub fn undivided(recovery: Recovery<Sessions>) -> Recoveries {
+        Recoveries::Undivided(Box::new(recovery))
     }
 
     /// Adds the sessions and wills of a journal that waits for its import, without its messages: see [`Recovery::salvage`].
@@ -32,64 +32,66 @@ impl Recoveries {
 
     pub(super) fn add_salvaged(&mut self, proposals: Vec<Vec<u8>>) {
         match self {
-            Recoveries::Whole(whole) => whole.add_salvaged(proposals),
-            Recoveries::Parts(parts) => {
-                for (part, requests) in proposals.iter().flat_map(|proposal| sort_into_parts(proposal)) {
-                    parts[super::position(part)].add_salvaged(vec![requests]);
+            Recoveries::Undivided(undivided) => undivided.add_salvaged(proposals),
+            Recoveries::Subgroups(subgroups) => {
+                for (subgroup, requests) in proposals.iter().flat_map(|proposal| sort_into_parts(proposal)) {
+                    subgroups[super::position(subgroup)].add_salvaged(vec![requests]);
                 }
             }
         }
     }
 
-    #[allow(clippy::vec_box, reason = "a seat moves to another thread for its turn")]
-    pub(super) fn into_seats(self, setup: Setup, now: Now) -> Vec<Box<Replica>> {
-        let parts = match self {
-            Recoveries::Whole(whole) => return vec![Box::new(Replica::new(SessionGroup::WHOLE, setup, *whole, now))],
-            Recoveries::Parts(parts) => parts,
+    #[allow(clippy::vec_box, reason = "a participant moves to another thread for its turn")]
+    pub(super) fn into_participants(self, setup: Setup, now: Now) -> Vec<Box<Replica>> {
+        let subgroups = match self {
+            Recoveries::Undivided(undivided) => {
+                return vec![Box::new(Replica::new(SessionGroup::UNDIVIDED, setup, *undivided, now))];
+            }
+            Recoveries::Subgroups(subgroups) => subgroups,
         };
-        assert_eq!(parts.len(), SessionGroup::PARTS, "each part has a journal");
-        let open = |(part, recovery): (SessionGroup, _)| {
-            let seed = setup.seed ^ (part.index() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        assert_eq!(subgroups.len(), SessionGroup::SUBGROUPS, "each subgroup has a journal");
+        let open = |(subgroup, recovery): (SessionGroup, _)| {
+            let seed = setup.seed ^ (subgroup.index() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let setup = Setup { is_placed: true, seed, log_bytes: setup.log_bytes / LOGS_PER_NODE, ..setup };
-            Box::new(Replica::new(part, setup, recovery, now))
+            Box::new(Replica::new(subgroup, setup, recovery, now))
         };
-        SessionGroups::PARTS.iter().zip(parts).map(open).collect()
+        SessionGroups::SUBGROUPS.iter().zip(subgroups).map(open).collect()
     }
 }
 
 impl Replicas {
-    /// Ends all seats of a node that moves to another cluster, and returns the journal of an empty whole. Nobody waits for the
-    /// route changes. `import` selects the sessions that the node takes into the new cluster.
+    /// Ends all participants of a node that moves to another cluster, and returns the journal of an empty undivided group. Nobody
+    /// waits for the route changes. `import` selects the sessions that the node takes into the new cluster.
     pub fn wipe(mut self, import: Option<Fork>) -> (Recoveries, ReplicasOutput) {
         self.out = ReplicasOutput::default();
-        let has_parts = self.is_divided() || self.division.is_writing();
+        let has_subgroups = self.is_divided() || self.division.is_writing();
         if self.division.has_begun() {
             self.notify_shards(|| Notice::Undivided);
         }
-        let mut empty = self.seats[0].sessions().new_empty_like();
-        empty.group = SessionGroup::WHOLE;
-        let (mut out, mut whole) = (self.out, Recovery::new(empty, 0));
-        for seat in self.seats {
-            let group = seat.session_group();
-            let (mut recovery, ReplicaOutput { effects, routes, .. }) = seat.wipe(import);
+        let mut empty = self.participants[0].sessions().new_empty_like();
+        empty.group = SessionGroup::UNDIVIDED;
+        let (mut out, mut undivided) = (self.out, Recovery::new(empty, 0));
+        for participant in self.participants {
+            let group = participant.session_group();
+            let (mut recovery, ReplicaOutput { effects, routes, .. }) = participant.wipe(import);
             out.routes.extend(routes);
-            if !has_parts {
+            if !has_subgroups {
                 out.effects.push((group, effects));
-                return (Recoveries::whole(recovery), out);
+                return (Recoveries::undivided(recovery), out);
             }
-            whole.add_salvaged(recovery.take_salvaged());
-            if group.is_part() {
+            undivided.add_salvaged(recovery.take_salvaged());
+            if group.is_subgroup() {
                 out.effects.push((group, effects));
             } else {
                 // The driver finishes writing the twelve journals first. So these are set aside and cleared, and not the old
                 // journal.
                 let is_kept = effects.iter().any(|effect| matches!(effect, Effect::SetAside(_)));
                 let wipe = || import.filter(|_| is_kept).map(Effect::SetAside).into_iter().chain([Effect::Clear]);
-                out.effects.extend(SessionGroups::PARTS.iter().map(|part| (part, wipe().collect())));
+                out.effects.extend(SessionGroups::SUBGROUPS.iter().map(|subgroup| (subgroup, wipe().collect())));
             }
         }
-        whole.add_salvaged(self.division.salvaged);
-        out.routes.push(catch_all_route(SessionGroup::WHOLE));
-        (Recoveries::whole(whole), ReplicasOutput { layout: Some(LayoutChange::Unite), ..out })
+        undivided.add_salvaged(self.division.salvaged);
+        out.routes.push(catch_all_route(SessionGroup::UNDIVIDED));
+        (Recoveries::undivided(undivided), ReplicasOutput { layout: Some(LayoutChange::Unite), ..out })
     }
 }

@@ -1,5 +1,5 @@
-//! An import skips the messages that its queues already have. A guest of a group has no queues, so it asks its server for
-//! their checksums, one page at a time. The server keeps no state for that.
+//! An import skips the messages that its queues already have. A guest of a group has no queues, so it asks its upstream for
+//! their checksums, one page at a time. The upstream keeps no state for that.
 
 use std::collections::BTreeMap;
 
@@ -20,15 +20,15 @@ const SUMS_MAX: usize = 32_768;
 #[derive(Serialize, Deserialize)]
 enum SurveyFrame {
     /// Asks for the checksums in these queues of a subgroup. The first `skip` checksums of the first queue are left out.
-    Request { number: u64, part: SessionGroup, names: Vec<QueueName>, skip: usize },
+    Request { number: u64, subgroup: SessionGroup, names: Vec<QueueName>, skip: usize },
     /// The first queues of a request. With `has_more`, the last of them may have further checksums.
     Answer { number: u64, queues: Vec<Option<KnownQueue>>, has_more: bool },
 }
 
 pub(super) struct Survey {
     scope: ImportScope,
-    /// The parts of which this node was a guest when the survey began.
-    parts: SessionGroups,
+    /// The subgroups of which this node was a guest when the survey began.
+    subgroups: SessionGroups,
     /// The position in `scope` of the next queue, and the number of its checksums that have arrived.
     next: usize,
     skip: usize,
@@ -40,16 +40,17 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    fn new(scope: ImportScope, parts: SessionGroups, now: Now) -> Survey {
+    fn new(scope: ImportScope, subgroups: SessionGroups, now: Now) -> Survey {
         let (next, skip, repeat_at, wanted_until, queues) = Default::default();
         // Derive the request number from the clock, so that late answers to an earlier survey do not match.
-        Survey { scope, parts, next, skip, number: now.unix << 20, repeat_at, wanted_until, queues }
+        Survey { scope, subgroups, next, skip, number: now.unix << 20, repeat_at, wanted_until, queues }
     }
 
     /// Skips the queues that this node has itself. Returns the subgroup of the next queue to ask for.
-    fn next_part(&mut self) -> Option<SessionGroup> {
-        self.next += self.scope.0[self.next..].iter().take_while(|(part, _)| !self.parts.contains(*part)).count();
-        self.scope.0.get(self.next).map(|(part, _)| *part)
+    fn next_subgroup(&mut self) -> Option<SessionGroup> {
+        self.next +=
+            self.scope.0[self.next..].iter().take_while(|(subgroup, _)| !self.subgroups.contains(*subgroup)).count();
+        self.scope.0.get(self.next).map(|(subgroup, _)| *subgroup)
     }
 
     fn add_answer(&mut self, queues: Vec<Option<KnownQueue>>, has_more: bool) {
@@ -73,14 +74,14 @@ impl Replicas {
     /// Returns the queues that an import may add to. `None` means that other nodes have to be asked first: the importer
     /// repeats the call later. A turn has to follow.
     pub fn surviving_queues(&mut self, scope: &ImportScope, now: Now) -> Option<SurvivingQueues> {
-        let guests = self.seats().filter(|(group, seat)| group.is_part() && seat.is_guest());
-        let parts: SessionGroups = guests.map(|(group, _)| group).collect();
-        self.survey.take_if(|survey| survey.scope != *scope || survey.parts != parts);
-        let survey = self.survey.get_or_insert_with(|| Survey::new(scope.clone(), parts, now));
+        let guests = self.participants().filter(|(group, participant)| group.is_subgroup() && participant.is_guest());
+        let subgroups: SessionGroups = guests.map(|(group, _)| group).collect();
+        self.survey.take_if(|survey| survey.scope != *scope || survey.subgroups != subgroups);
+        let survey = self.survey.get_or_insert_with(|| Survey::new(scope.clone(), subgroups, now));
         survey.wanted_until = now.at + SURVEY_IDLE_MS;
-        let remote = self.survey.take_if(|survey| survey.next_part().is_none())?.queues;
-        let local = self.seats().filter(|(group, _)| !parts.contains(*group));
-        let local = local.map(|(group, seat)| (group, QueueWalk::new(seat.sessions()))).collect();
+        let remote = self.survey.take_if(|survey| survey.next_subgroup().is_none())?.queues;
+        let local = self.participants().filter(|(group, _)| !subgroups.contains(*group));
+        let local = local.map(|(group, participant)| (group, QueueWalk::new(participant.sessions()))).collect();
         Some(SurvivingQueues { own: self.setup.node, is_divided: self.is_divided(), local, remote })
     }
 
@@ -88,22 +89,24 @@ impl Replicas {
     pub(super) fn advance_survey(&mut self, now: Now) {
         self.survey.take_if(|survey| now.at >= survey.wanted_until);
         let Some(survey) = self.survey.as_mut().filter(|survey| now.at >= survey.repeat_at) else { return };
-        let Some(part) = survey.next_part() else { return };
-        let Some(server) = self.seats[super::position(part)].server() else { return };
+        let Some(subgroup) = survey.next_subgroup() else { return };
+        let Some(upstream) = self.participants[super::position(subgroup)].upstream() else { return };
         survey.repeat_at = now.at + SURVEY_RETRY_MS;
-        let names = survey.scope.0[survey.next..].iter().take(NAMES_MAX).take_while(|(of, _)| *of == part);
+        let names = survey.scope.0[survey.next..].iter().take(NAMES_MAX).take_while(|(of, _)| *of == subgroup);
         let names = names.map(|(_, name)| name.clone()).collect();
-        let request = SurveyFrame::Request { number: survey.number, part, names, skip: survey.skip };
-        self.send_survey_frame(server, &request);
+        let request = SurveyFrame::Request { number: survey.number, subgroup, names, skip: survey.skip };
+        self.send_survey_frame(upstream, &request);
     }
 
     pub(super) fn receive_survey_frame(&mut self, from: NodeKey, mut frame: &[u8], now: Now) {
         match codec::take(&mut frame) {
-            Some(SurveyFrame::Request { number, part, names, mut skip }) => {
-                let Some(seat) = self.seat(part).filter(|seat| !seat.is_guest()) else { return };
+            Some(SurveyFrame::Request { number, subgroup, names, mut skip }) => {
+                let Some(participant) = self.participant(subgroup).filter(|participant| !participant.is_guest()) else {
+                    return;
+                };
                 let (mut queues, mut left) = (Vec::new(), SUMS_MAX);
                 for name in names.iter().take(NAMES_MAX) {
-                    let queue = seat.sessions().known_queue(name, std::mem::take(&mut skip), left);
+                    let queue = participant.sessions().known_queue(name, std::mem::take(&mut skip), left);
                     left -= queue.as_ref().map_or(0, |queue| queue.sums.len());
                     queues.push(queue);
                     if left == 0 {
@@ -125,7 +128,7 @@ impl Replicas {
     fn send_survey_frame(&mut self, to: NodeKey, frame: &SurveyFrame) {
         let (mut bytes, mut envelopes) = (Vec::new(), Envelopes::default());
         codec::put(&mut bytes, frame);
-        envelopes.add(to, SessionGroup::WHOLE, &bytes);
+        envelopes.add(to, SessionGroup::UNDIVIDED, &bytes);
         self.send(envelopes);
     }
 }
@@ -135,17 +138,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pages_of_a_long_queue_are_joined_and_local_parts_are_not_asked_for() {
+    fn the_pages_of_a_long_queue_are_joined_and_local_subgroups_are_not_asked_for() {
         let [local, remote] = [1, 2].map(|index| SessionGroup::from_index(index).unwrap());
         let names = [(local, "a"), (remote, "b"), (remote, "c"), (remote, "d")];
-        let names = names.map(|(part, id)| (part, QueueName::Session(id.into())));
+        let names = names.map(|(subgroup, id)| (subgroup, QueueName::Session(id.into())));
         let mut survey = Survey::new(ImportScope(names.to_vec().into()), remote.into(), Now::default());
         let page = |sums: &[u64]| Some(KnownQueue { sums: sums.to_vec(), ..KnownQueue::default() });
-        assert_eq!((survey.next_part(), survey.next), (Some(remote), 1));
+        assert_eq!((survey.next_subgroup(), survey.next), (Some(remote), 1));
         survey.add_answer(vec![None, page(&[1, 2])], true);
         assert_eq!((survey.next, survey.skip), (2, 2));
         survey.add_answer(vec![page(&[3]), page(&[]), page(&[9])], false);
-        assert_eq!(survey.next_part(), None);
+        assert_eq!(survey.next_subgroup(), None);
         assert_eq!(Vec::from_iter(survey.queues.into_values().map(|queue| queue.sums)), [vec![1, 2, 3], vec![]]);
     }
 }

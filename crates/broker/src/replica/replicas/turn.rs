@@ -7,12 +7,12 @@ use super::{Replicas, ReplicasOutput, position};
 use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::buffers::share_buffer_sizes;
 use crate::replica::instance::{Replica, ReplicaOutput};
-use crate::replica::shortage::SeatLoad;
+use crate::replica::shortage::ParticipantLoad;
 use crate::routing::routes::Change;
 
-/// The inputs of a part since its last turn.
+/// The inputs of a subgroup since its last turn.
 #[derive(Default)]
-pub(super) struct SeatInput {
+pub(super) struct ParticipantInput {
     pub is_due: bool,
     pub frames: Vec<(NodeKey, Bytes)>,
     /// The size of its journal, and whether that is writable.
@@ -50,19 +50,19 @@ impl RouteQueue {
     }
 }
 
-/// The turn of one part, which may run on any thread.
-pub struct SeatTurn {
+/// The turn of one subgroup, which may run on any thread.
+pub struct ParticipantTurn {
     group: SessionGroup,
-    seat: Box<Replica>,
+    participant: Box<Replica>,
     frames: Vec<(NodeKey, Bytes)>,
     now: Now,
     output: ReplicaOutput,
 }
 
-impl SeatTurn {
+impl ParticipantTurn {
     /// Does the work. Call it once.
     pub fn run(&mut self) {
-        self.output = run_seat(&mut self.seat, &mut self.frames, self.now);
+        self.output = run_participant(&mut self.participant, &mut self.frames, self.now);
     }
 
     pub fn group(&self) -> SessionGroup {
@@ -71,20 +71,20 @@ impl SeatTurn {
 
     /// True if the work may take milliseconds.
     pub fn is_busy(&self) -> bool {
-        self.seat.is_busy()
+        self.participant.is_busy()
     }
 }
 
-fn run_seat(seat: &mut Replica, frames: &mut Vec<(NodeKey, Bytes)>, now: Now) -> ReplicaOutput {
-    frames.drain(..).for_each(|(from, frame)| seat.receive(from, &frame, now));
-    seat.turn(now)
+fn run_participant(participant: &mut Replica, frames: &mut Vec<(NodeKey, Bytes)>, now: Now) -> ReplicaOutput {
+    frames.drain(..).for_each(|(from, frame)| participant.receive(from, &frame, now));
+    participant.turn(now)
 }
 
 impl Replicas {
     /// Takes the frame of an [`Effect::Send`] of another node. A turn has to follow.
     pub fn receive(&mut self, from: NodeKey, frame: &Bytes, now: Now) {
         match (self.is_divided(), envelope::is_envelope(frame)) {
-            (false, false) => self.seats[0].receive(from, frame, now),
+            (false, false) => self.participants[0].receive(from, frame, now),
             _ if !self.is_member(from) => {}
             (false, true) => self.receive_early_envelope(from, frame, now),
             (true, false) => self.tell_of_division(from, now),
@@ -94,13 +94,13 @@ impl Replicas {
 
     pub(super) fn open_envelope(&mut self, from: NodeKey, envelope: &Bytes, now: Now) {
         for (group, frame) in envelope::open(envelope) {
-            if !group.is_part() {
+            if !group.is_subgroup() {
                 self.receive_survey_frame(from, &frame, now);
                 continue;
             }
-            let (seat, input) = (&mut self.seats[position(group)], &mut self.inputs[position(group)]);
+            let (participant, input) = (&mut self.participants[position(group)], &mut self.inputs[position(group)]);
             // Most frames of an idle cluster are statuses without news, which are not worth a turn.
-            if !input.frames.is_empty() || !seat.group.receive_if_routine(from, &frame, now) {
+            if !input.frames.is_empty() || !participant.group.receive_if_routine(from, &frame, now) {
                 input.frames.push((from, frame));
                 input.is_due = true;
             }
@@ -110,57 +110,65 @@ impl Replicas {
     /// Reports that all shards see the last [`ReplicasOutput::routes`].
     pub fn on_routes_visible(&mut self) {
         for group in self.routes.under_way.take().unwrap_or_default().iter() {
-            self.seat_mut(group).into_iter().for_each(Replica::on_routes_visible);
+            self.participant_mut(group).into_iter().for_each(Replica::on_routes_visible);
         }
     }
 
     /// Does all work that inputs have caused or that timers make due.
     pub fn turn(&mut self, now: Now) -> ReplicasOutput {
         if !self.is_divided() {
-            return self.turn_whole(now);
+            return self.turn_undivided(now);
         }
         let mut envelopes = Envelopes::default();
-        for group in self.prepare_parts(now).iter() {
+        for group in self.prepare_subgroups(now).iter() {
             let (transfers, at) = (self.transfers(), position(group));
-            self.seats[at].group.set_node_transfers(transfers);
-            let output = run_seat(&mut self.seats[at], &mut self.inputs[at].frames, now);
-            self.add_output_of_part(group, output, &mut envelopes);
+            self.participants[at].group.set_node_transfers(transfers);
+            let output = run_participant(&mut self.participants[at], &mut self.inputs[at].frames, now);
+            self.add_output_of_subgroup(group, output, &mut envelopes);
         }
-        self.finish_parts(envelopes, now)
+        self.finish_subgroups(envelopes, now)
     }
 
-    /// Like [`Replicas::turn`], but `run` calls [`SeatTurn::run`] for the parts that have work, and returns all of them in any
-    /// order. Some turns do not call it, such as those of the whole.
-    pub fn turn_with(&mut self, now: Now, run: impl FnOnce(Vec<SeatTurn>) -> Vec<SeatTurn>) -> ReplicasOutput {
+    /// Like [`Replicas::turn`], but `run` calls [`ParticipantTurn::run`] for the subgroups that have work, and returns all of
+    /// them in any order. Some turns do not call it, such as those of the undivided group.
+    pub fn turn_with(
+        &mut self,
+        now: Now,
+        run: impl FnOnce(Vec<ParticipantTurn>) -> Vec<ParticipantTurn>,
+    ) -> ReplicasOutput {
         // Run the participants one by one if a snapshot begins. In parallel, two of them could each accept a snapshot.
         let mut frames = self.inputs.iter().flat_map(|input| &input.frames);
         if !self.is_divided() || frames.any(|(_, frame)| consensus::begins_snapshot(frame)) {
             return self.turn(now);
         }
-        let (due, transfers) = (self.prepare_parts(now), self.transfers());
+        let (due, transfers) = (self.prepare_subgroups(now), self.transfers());
         // A node sends one snapshot at a time. Parallel participants cannot coordinate that, so only one may begin to send.
         let count = due.iter().count();
         self.parallel_turns = self.parallel_turns.wrapping_add(usize::from(count > 1));
         let sender = due.iter().nth(self.parallel_turns % count.max(1));
-        let (mut turns, mut seats) = (Vec::with_capacity(count), Vec::with_capacity(SessionGroup::PARTS));
-        for ((group, mut seat), input) in SessionGroups::PARTS.iter().zip(self.seats.drain(..)).zip(&mut self.inputs) {
+        let (mut turns, mut participants) = (Vec::with_capacity(count), Vec::with_capacity(SessionGroup::SUBGROUPS));
+        for ((group, mut participant), input) in
+            SessionGroups::SUBGROUPS.iter().zip(self.participants.drain(..)).zip(&mut self.inputs)
+        {
             if due.contains(group) {
                 let is_sending = transfers.is_sending || sender != Some(group);
-                seat.group.set_node_transfers(Transfers { is_sending, ..transfers });
+                participant.group.set_node_transfers(Transfers { is_sending, ..transfers });
                 let frames = std::mem::take(&mut input.frames);
-                turns.push(SeatTurn { group, seat, frames, now, output: ReplicaOutput::default() });
-                seats.push(None);
+                turns.push(ParticipantTurn { group, participant, frames, now, output: ReplicaOutput::default() });
+                participants.push(None);
             } else {
-                seats.push(Some(seat));
+                participants.push(Some(participant));
             }
         }
         let mut envelopes = Envelopes::default();
-        for SeatTurn { group, seat, frames, output, .. } in run(turns) {
-            (seats[position(group)], self.inputs[position(group)].frames) = (Some(seat), frames);
-            self.add_output_of_part(group, output, &mut envelopes);
+        for ParticipantTurn { group, participant, frames, output, .. } in run(turns) {
+            (participants[position(group)], self.inputs[position(group)].frames) = (Some(participant), frames);
+            self.add_output_of_subgroup(group, output, &mut envelopes);
         }
-        self.seats.extend(seats.into_iter().map(|seat| seat.expect("the driver returns each seat")));
-        self.finish_parts(envelopes, now)
+        self.participants.extend(
+            participants.into_iter().map(|participant| participant.expect("the driver returns each participant")),
+        );
+        self.finish_subgroups(envelopes, now)
     }
 
     /// The time at which a turn has to follow if no input arrives.
@@ -170,35 +178,41 @@ impl Replicas {
             return Some(now.at);
         }
         let division = self.division.needs_turn.then_some(now.at);
-        self.seats.iter().filter_map(|seat| seat.wake_at(now)).chain(division).min()
+        self.participants.iter().filter_map(|participant| participant.wake_at(now)).chain(division).min()
     }
 
-    fn turn_whole(&mut self, now: Now) -> ReplicasOutput {
-        self.growth.update(&self.seats, self.capacity);
-        self.seats[0].set_capacity(self.growth.apply_to(self.capacity));
-        let ReplicaOutput { mut effects, mut notices, routes, imported } = self.seats[0].turn(now);
+    fn turn_undivided(&mut self, now: Now) -> ReplicasOutput {
+        self.growth.update(&self.participants, self.capacity);
+        self.participants[0].set_capacity(self.growth.apply_to(self.capacity));
+        let ReplicaOutput { mut effects, mut notices, routes, imported } = self.participants[0].turn(now);
         if self.division.is_writing() {
             effects.retain(|effect| matches!(effect, Effect::Send(..) | Effect::Event(_)));
             notices.clear();
         }
-        self.add_output(SessionGroup::WHOLE, ReplicaOutput { effects, notices, routes, imported });
+        self.add_output(SessionGroup::UNDIVIDED, ReplicaOutput { effects, notices, routes, imported });
         self.advance_division(now);
         self.take_output()
     }
 
     /// Updates the placement and each subgroup's share of the node's capacity. Returns the subgroups that have work.
-    fn prepare_parts(&mut self, now: Now) -> SessionGroups {
-        self.placement.update(self.seats.iter_mut().map(|seat| &mut seat.group), now);
-        self.growth.update(&self.seats, self.capacity);
+    fn prepare_subgroups(&mut self, now: Now) -> SessionGroups {
+        self.placement.update(self.participants.iter_mut().map(|participant| &mut participant.group), now);
+        self.growth.update(&self.participants, self.capacity);
         let (mut due, mut load) = (SessionGroups::NONE, None);
-        for (at, group) in SessionGroups::PARTS.iter().enumerate() {
+        for (at, group) in SessionGroups::SUBGROUPS.iter().enumerate() {
             let input = &mut self.inputs[at];
-            if std::mem::take(&mut input.is_due) || self.seats[at].wake_at(now).is_some_and(|time| time <= now.at) {
+            if std::mem::take(&mut input.is_due)
+                || self.participants[at].wake_at(now).is_some_and(|time| time <= now.at)
+            {
                 let (journal_bytes, is_writable) = input.journal.unwrap_or((0, self.capacity.is_writable));
-                let sum = || self.seats.iter().fold(SeatLoad::default(), |all, seat| all + seat.load());
+                let sum = || {
+                    self.participants
+                        .iter()
+                        .fold(ParticipantLoad::default(), |all, participant| all + participant.load())
+                };
                 let load = *load.get_or_insert_with(sum);
                 let capacity = self.growth.apply_to(Capacity { journal_bytes, is_writable, ..self.capacity });
-                self.seats[at].share_capacity(capacity, load);
+                self.participants[at].share_capacity(capacity, load);
                 due.insert(group);
             }
         }
@@ -206,10 +220,10 @@ impl Replicas {
     }
 
     fn transfers(&self) -> Transfers {
-        self.seats.iter().fold(Transfers::default(), |all, seat| all | seat.group.transfers())
+        self.participants.iter().fold(Transfers::default(), |all, participant| all | participant.group.transfers())
     }
 
-    fn add_output_of_part(&mut self, group: SessionGroup, mut output: ReplicaOutput, envelopes: &mut Envelopes) {
+    fn add_output_of_subgroup(&mut self, group: SessionGroup, mut output: ReplicaOutput, envelopes: &mut Envelopes) {
         output.effects.retain(|effect| {
             let Effect::Send(to, frame) = effect else { return true };
             envelopes.add(*to, group, frame);
@@ -231,8 +245,8 @@ impl Replicas {
         self.imports.confirm(group, imported);
     }
 
-    fn finish_parts(&mut self, envelopes: Envelopes, now: Now) -> ReplicasOutput {
-        share_buffer_sizes(&mut self.seats);
+    fn finish_subgroups(&mut self, envelopes: Envelopes, now: Now) -> ReplicasOutput {
+        share_buffer_sizes(&mut self.participants);
         self.advance_survey(now);
         self.finish_division(now);
         self.send(envelopes);
@@ -242,7 +256,7 @@ impl Replicas {
     pub(super) fn send(&mut self, envelopes: Envelopes) {
         let effects = envelopes.into_effects();
         if !effects.is_empty() {
-            self.out.effects.push((SessionGroup::WHOLE, effects));
+            self.out.effects.push((SessionGroup::UNDIVIDED, effects));
         }
     }
 

@@ -69,7 +69,7 @@ impl Sessions {
 
     /// Gives a will to all shards, for their subscribers without replicated sessions.
     pub(super) fn announce_will(&mut self, will: LoggedWill) {
-        if self.group.is_part() {
+        if self.group.is_subgroup() {
             self.audience.add_will(&will, self.at);
         }
         if self.at.own.is_some() {
@@ -96,7 +96,7 @@ impl Sessions {
         if self.at.own == Some(node) {
             self.give_yielded_to_shard(shard, &key, &items);
         }
-        if self.group.is_part() && !items.is_empty() {
+        if self.group.is_subgroup() && !items.is_empty() {
             items.iter().for_each(|item| self.loans.add(item));
             self.audience.add_yielded((node, shard), key, items, self.at);
         }
@@ -114,7 +114,7 @@ impl Sessions {
         self.notify_shard(shard, Notice::Errand(Box::new((errand, delivery))));
     }
 
-    /// Sends the summaries of the backlogs that have changed. `own` is this node, unless a server feeds it.
+    /// Sends the summaries of the backlogs that have changed. `own` is this node, unless an upstream feeds it.
     pub(in crate::replica) fn notify_backlogs(&mut self, own: Option<NodeKey>) {
         while let Some(slot) = self.backlogs.pop_first() {
             let Some(session) = self.table.pages.get(slot) else { continue };

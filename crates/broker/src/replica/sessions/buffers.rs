@@ -68,8 +68,8 @@ impl Lease {
 
 /// The `facts` with which a subgroup gets the session of a buffer at the division; `None` if it does not get the session. Only
 /// the first subgroup gets the queued records.
-pub(in crate::replica) fn facts_in_part(session: &Session, part: SessionGroup) -> Option<Box<[u8]>> {
-    let (queue, is_first) = (session.queue(), part == SessionGroup::FIRST);
+pub(in crate::replica) fn facts_in_subgroup(session: &Session, subgroup: SessionGroup) -> Option<Box<[u8]>> {
+    let (queue, is_first) = (session.queue(), subgroup == SessionGroup::FIRST);
     if !session.id.starts_with(RECORDS) || queue.len() == 0 {
         return is_first.then(Box::default);
     }
@@ -91,7 +91,7 @@ impl Sessions {
         others: &mut RequestReader<'a>,
     ) {
         let Ok(encoded) = EncodedMessage::check(first) else { return };
-        let (proposal, head) = (others.whole, &first[..first.len() - encoded.message().payload.len()]);
+        let (proposal, head) = (others.proposal, &first[..first.len() - encoded.message().payload.len()]);
         let read = |next: &'a [u8]| next.starts_with(head).then_some(next);
         let run = from_fn(|| others.next_message_in_series(first, read)).take(RUN_MAX - 1);
         let mut count = 0;

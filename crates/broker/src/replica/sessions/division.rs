@@ -1,4 +1,4 @@
-//! The steps of the division in the state machine of the whole (ADR 0087).
+//! The steps of the division in the state machine of the undivided group (ADR 0087).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::replica::division::{DivideStep, DivisionProgress};
 
 impl Sessions {
     pub(super) fn apply_divide_step(&mut self, from: NodeKey, step: DivideStep) {
-        let may_begin = self.has_rules_3() && !self.group.is_part();
+        let may_begin = self.has_version_3() && !self.group.is_subgroup();
         let progress = &mut self.division.progress;
         match (step, &mut *progress) {
             (DivideStep::Begin, DivisionProgress::Undivided) if may_begin => {
@@ -33,8 +33,8 @@ impl Sessions {
     }
 
     /// The subgroup that gets the work queue of a shared group at the division. It is the subgroup of the first member.
-    pub(in crate::replica) fn part_of_work_queue(&self, key: &str) -> SessionGroup {
+    pub(in crate::replica) fn subgroup_of_work_queue(&self, key: &str) -> SessionGroup {
         let first = self.filters.groups.get(key).map(|members| &*self.table[members.nth(0).session()].id);
-        SessionGroup::part_for(first.unwrap_or(key).as_bytes())
+        SessionGroup::subgroup_for(first.unwrap_or(key).as_bytes())
     }
 }

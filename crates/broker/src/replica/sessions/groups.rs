@@ -43,7 +43,7 @@ impl Sessions {
     ) {
         let Some(members) = self.filters.groups.get(key) else {
             // Another subgroup may have members. Use the relay queue, because a shard that forwards the message could crash.
-            if self.group.is_part() && arrival.stored.qos > 0 {
+            if self.group.is_subgroup() && arrival.stored.qos > 0 {
                 let is_inherited = matches!(reach, FrameRecipients::Picks(1..));
                 return self.relay(
                     self.group,
@@ -63,7 +63,7 @@ impl Sessions {
             return;
         };
         if let Some((step, _)) = PassStep::from_selector(pick)
-            && let Some(attempt) = step.attempt_of_log().filter(|_| self.has_rules_3())
+            && let Some(attempt) = step.attempt_of_log().filter(|_| self.has_version_3())
         {
             return self.queue_for_untried_member(key, step, attempt, arrival);
         }
@@ -107,7 +107,7 @@ impl Sessions {
     /// that may read it, or else to a member that has just connected. If there is neither, a shard tries the next session group.
     #[cold]
     fn queue_for_untried_member(&mut self, key: &str, step: PassStep, attempt: u32, arrival: &ArrivingMessage<'_>) {
-        self.work.has_new_rules = true;
+        self.work.needs_new_version = true;
         let (message, group) = (arrival.message(), group_tag(key));
         let absent = self.absent_reader(key, &arrival.stored, message.as_ref()).map(|member| (member, 0));
         let new = || Some((self.newly_connected_member(key, attempt)?, step.to_affinity()));
@@ -207,7 +207,7 @@ impl Sessions {
         if self.filters.groups.contains_key(key) {
             return;
         }
-        if !self.group.is_part() {
+        if !self.group.is_subgroup() {
             self.take_work_queue(key).iter(0).for_each(|item| self.assign_to_member(member, item));
         } else if self.at.is_author && self.work_queues.contains_key(key) {
             let (id, options) = (Arc::from(&*self.table[member.session()].id), member.options().pack());
@@ -236,7 +236,7 @@ impl Sessions {
     pub(super) fn move_work_to_group(&mut self, key: &str, to: SessionGroup) {
         let is_long =
             self.relay_queue(to).is_some_and(|(_, queue)| RelayLimit::Long.is_reached(queue.len(), queue.bytes()));
-        if is_long || to == self.group || !to.is_part() {
+        if is_long || to == self.group || !to.is_subgroup() {
             return;
         }
         let is_served = self.filters.groups.get(key).is_some_and(|members| members.count().online > 0);
@@ -316,7 +316,7 @@ impl Sessions {
                     self.drops.add(&session.id, DropReason::InDoubt, self.at.is_author.into())
                 }
                 Some(own) => self.redispatch_to_group(&own.filter, item.position, &item),
-                None if self.group.is_part() => {
+                None if self.group.is_subgroup() => {
                     let recipients = RelayRecipients::inherited(item.group, item.affinity, item.position as u32);
                     item.stored.into_iter().for_each(|stored| self.relay(self.group, &stored.into(), recipients));
                 }

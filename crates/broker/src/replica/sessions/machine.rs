@@ -39,7 +39,7 @@ impl Sessions {
                 (Some(slot), SessionUpdate::Taken(id)) => {
                     self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_packet_id_in_series(id))))
                 }
-                (Some(slot), change) => self.apply_session_update(slot, change, others.whole),
+                (Some(slot), change) => self.apply_session_update(slot, change, others.proposal),
                 (None, _) => {}
             },
             Request::Attach(attach) => self.attach(from, seen, attach),
@@ -55,13 +55,13 @@ impl Sessions {
                         if self.hears(from) {
                             self.report_operator_change(from, slot, &change);
                         }
-                        self.apply_session_update(slot, change, others.whole);
+                        self.apply_session_update(slot, change, others.proposal);
                     }
                     (None, _) => {}
                 }
             }
             Request::Prepare(terms, subscriptions) => _ = self.prepare_adoption(from, terms, subscriptions),
-            Request::Adopt(adopted) => self.adopt(from, *adopted, others.whole),
+            Request::Adopt(adopted) => self.adopt(from, *adopted, others.proposal),
             Request::Unprepare(id) => {
                 if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_still_in_node_memory()) {
                     self.end_session(slot);
@@ -112,8 +112,8 @@ impl Machine for Sessions {
         self.at = position;
         self.audience.forget_old(position.time);
         self.slots_after_gap.take_if(|_| position.own.is_some());
-        if position.rules != self.counters.rules {
-            self.change_machine_version(position.rules);
+        if position.machine_version != self.counters.machine_version {
+            self.change_machine_version(position.machine_version);
         }
     }
 
@@ -144,7 +144,7 @@ impl Machine for Sessions {
         let is_done = self.detach_all_of_node(node, end);
         if is_done {
             self.start_wills_of_lost_node(node, end);
-            if self.has_rules_3() {
+            if self.has_version_3() {
                 self.delayed.lost.entry(node).or_insert(position.unix);
             }
             self.delayed.mark_node_lost(node, position.unix);
@@ -187,7 +187,7 @@ impl Machine for Sessions {
     }
 
     fn applied_version(&self) -> u8 {
-        self.counters.rules
+        self.counters.machine_version
     }
 
     /// Makes the two nodes of a split cluster use different packet identifiers, so that a client that changes nodes does not

@@ -72,7 +72,7 @@ impl Sessions {
         }
         let Some(frame) = frame::parse(bytes) else { return };
         let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
-        let (proposal, head) = (others.whole, &bytes[..bytes.len() - encoded.message().payload.len()]);
+        let (proposal, head) = (others.proposal, &bytes[..bytes.len() - encoded.message().payload.len()]);
         let read = |next: &'a [u8]| next.starts_with(head).then(|| &next[bytes.len() - frame.message.len()..]);
         // A shared group gets one message at a time.
         let run = from_fn(|| others.next_frame_in_series(bytes, read)).take(if frame.has_selected_members() {
@@ -88,8 +88,8 @@ impl Sessions {
         );
         if matches!(frame.head.reach, FrameRecipients::Everyone) {
             let earlier = self.fan_out.take();
-            let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
-            self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
+            let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_version_3());
+            self.work.needs_new_version |= is_ordered && view.qos == QoS::AtMostOnce;
             let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_marker(WILL) } else { 0 };
             self.fan_out = self.fan_out_to_subscribers(
                 MessageSeries { messages: &messages, view, age: MessageAge::Seen(seen), is_ordered, affinity },
@@ -106,12 +106,12 @@ impl Sessions {
 
     /// The value that marks a queue item as a will, for a later import. It is 0 unless this node runs without its peer.
     fn will_marker(&self, kind: u32) -> u32 {
-        if self.has_rules_3() && self.counters.forked_until == u64::MAX { kind } else { 0 }
+        if self.has_version_3() && self.counters.forked_until == u64::MAX { kind } else { 0 }
     }
 
     /// Removes messages that have reached their client, by their packet identifiers.
     pub(super) fn remove_acknowledged(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
-        let (renumbers, mut has_moved) = (self.has_rules_3(), false);
+        let (renumbers, mut has_moved) = (self.has_version_3(), false);
         self.remove_and_refill(slot, |queue| {
             for id in ids {
                 has_moved |=
@@ -123,7 +123,7 @@ impl Sessions {
 
     /// Removes the QoS 0 messages before position `end`, which the connection has sent.
     pub(super) fn remove_sent_qos0(&mut self, slot: u32, end: u64) {
-        let (renumbers, mut has_moved) = (self.has_rules_3(), false);
+        let (renumbers, mut has_moved) = (self.has_version_3(), false);
         self.remove_and_refill(slot, |queue| {
             queue.remove_qos0(end);
             has_moved = renumbers && queue.renumber_before(end.min(queue.handed));
@@ -132,7 +132,7 @@ impl Sessions {
     }
 
     fn notify_renumbered(&mut self, slot: Option<u32>) {
-        self.work.has_new_rules |= slot.is_some();
+        self.work.needs_new_version |= slot.is_some();
         if let Some(slot) = slot {
             self.notify_connection(slot, |session, address| Notice::Moved(address, session.queue().handed));
         }
@@ -154,7 +154,7 @@ impl Sessions {
         let address = self.at.new_blobs + self.new_blobs.len() as u64;
         self.new_blobs.extend_from_slice(message.as_bytes());
         let is_deferred = !self.due_wills.is_empty()
-            || (self.has_rules_3() && self.filters.count_matches(message.view().topic) > WILL_TARGETS_MAX);
+            || (self.has_version_3() && self.filters.count_matches(message.view().topic) > WILL_TARGETS_MAX);
         self.due_wills.push_back(DueWill {
             message,
             end: ConnectionEnd::from_will(will),
@@ -163,7 +163,7 @@ impl Sessions {
             owner,
             fan_out: None,
         });
-        self.work.has_new_rules |= is_deferred;
+        self.work.needs_new_version |= is_deferred;
         while !is_deferred && !self.deliver_wills() {}
     }
 
@@ -187,7 +187,7 @@ impl Sessions {
         let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
         let arrival = [ArrivingMessage::new(*address, message.as_bytes(), &encoded)];
         let view = encoded.message();
-        let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
+        let is_presumed = self.has_version_3() && self.delayed.lost.contains_key(node);
         let affinity = self.will_marker(if is_presumed { PRESUMED_WILL } else { WILL });
         let is_ordered = view.qos > QoS::AtMostOnce;
         let publication =
@@ -196,7 +196,7 @@ impl Sessions {
         if fan_out.is_some() {
             return;
         }
-        if self.group.is_part() {
+        if self.group.is_subgroup() {
             self.relay_will(&arrival[0]);
         } else {
             self.queue_shared_will(&arrival[0], view.topic);
@@ -214,7 +214,7 @@ impl Sessions {
 
     /// Gives a will to one member of each matching shared group.
     pub(super) fn queue_shared_will(&mut self, arrival: &ArrivingMessage<'_>, topic: &str) {
-        if self.group.is_part() {
+        if self.group.is_subgroup() {
             return self.relay(self.group, arrival, RelayRecipients::SharedWill);
         }
         let pick = if self.supports_extensions() {
@@ -252,7 +252,7 @@ impl Sessions {
     /// is the number of earlier messages in the relay queue that have the same checksum.
     pub(super) fn queue_for_subscribers_in(
         &mut self,
-        part: SessionGroup,
+        subgroup: SessionGroup,
         twins: usize,
         arrival: &ArrivingMessage<'_>,
         view: &MessageRef<'_>,
@@ -262,7 +262,7 @@ impl Sessions {
         let is_it = |item: &QueueItem| item.stored.is_some_and(|it| it.blob.sum == arrival.stored.blob.sum);
         targets.retain(|target| {
             let session = &self.table[target.session()];
-            SessionGroup::part_for(session.id.as_bytes()) == part
+            SessionGroup::subgroup_for(session.id.as_bytes()) == subgroup
                 && session.queue().iter(0).filter(is_it).nth(twins).is_none()
         });
         self.spend_budget(targets.len() as u64);
@@ -356,7 +356,8 @@ impl Sessions {
         } else if is_wanted {
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
             // A subgroup sees only about a twelfth of the subscribers of a broadcast.
-            let is_shared = targets * if self.group.is_part() { SessionGroup::PARTS } else { 1 } >= SHARING_TARGETS_MIN;
+            let is_shared =
+                targets * if self.group.is_subgroup() { SessionGroup::SUBGROUPS } else { 1 } >= SHARING_TARGETS_MIN;
             self.change_queue(target.session(), |editor| {
                 messages.iter().for_each(|one| editor.publish(one, like));
                 if is_shared {
@@ -372,7 +373,7 @@ impl Sessions {
     /// True if the session is absent, and its stored rules deny a message.
     #[inline]
     pub(super) fn denies_absent_reader(&mut self, slot: u32, topic: &str, qos: u8) -> bool {
-        let is_checked = !self.readers.is_empty() && self.has_rules_3() && !self.counters.are_readers_suspended;
+        let is_checked = !self.readers.is_empty() && self.has_version_3() && !self.counters.are_readers_suspended;
         is_checked && self.check_reader(slot, topic, qos)
     }
 
@@ -380,7 +381,7 @@ impl Sessions {
     fn check_reader(&mut self, slot: u32, topic: &str, qos: u8) -> bool {
         let Some(reader) = self.readers.get(&slot) else { return false };
         let (is_denied, steps) = (reader.denies(topic, qos), reader.cost());
-        self.work.has_new_rules |= is_denied;
+        self.work.needs_new_version |= is_denied;
         self.spend_budget(steps);
         is_denied
     }

@@ -15,7 +15,7 @@ use crate::{ConnectionEndCause, SessionChange};
 impl Sessions {
     pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: AttachRequest<'_>) {
         let (address, admission) = (attach.address, self.decide_takeover(attach.terms));
-        self.work.has_new_rules |= admission != TakeoverDecision::Admit;
+        self.work.needs_new_version |= admission != TakeoverDecision::Admit;
         if admission == TakeoverDecision::Refuse {
             return self.notify_node(node, address.shard, Notice::Answer(address, AttachAnswer::Foreign));
         }
@@ -38,7 +38,7 @@ impl Sessions {
     /// Decides whether the client may take over the session. The shard has checked this before, but its replica may then
     /// have lacked the latest Raft log entries.
     fn decide_takeover(&self, terms: SessionParameters<'_>) -> TakeoverDecision {
-        let slot = self.table.find(terms.id).filter(|_| self.has_rules_3());
+        let slot = self.table.find(terms.id).filter(|_| self.has_version_3());
         let judge = |slot: u32| {
             let new = codec::take::<ConnectionFacts<'_>>(&mut &*terms.facts.0)?;
             let claimant = Claimant::without_session(OwnerIdentity::from_facts(&new), new.restriction);
@@ -87,9 +87,9 @@ impl Sessions {
             (session.rules, session.facts, session.will) =
                 (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
         });
-        if self.has_rules_3() {
+        if self.has_version_3() {
             // Renumber old inflight messages, as the queue may have used up a whole cycle of packet ids while offline.
-            self.work.has_new_rules |= self.table[slot].queue_mut().renumber_before(u64::MAX);
+            self.work.needs_new_version |= self.table[slot].queue_mut().renumber_before(u64::MAX);
         }
         let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
         let queue = session.queue();
@@ -151,7 +151,7 @@ impl Sessions {
     /// Marks a session as offline. No message at or after position `sent` has been sent.
     pub(super) fn detach(&mut self, slot: u32, how: DetachReason, sent: u64, change: impl FnOnce(&mut Session)) {
         let presence = SessionPresence::detached(how, self.at);
-        self.parted.extend(self.has_rules_3().then_some(slot));
+        self.parted.extend(self.has_version_3().then_some(slot));
         self.update_session(slot, |session| {
             change(session);
             session.presence = presence;

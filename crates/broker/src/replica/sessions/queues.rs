@@ -92,7 +92,7 @@ impl Sessions {
     pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut QueueEditor<'_>) -> R) -> R {
         let mut reported = self.reports_drops().then(Vec::new);
         let (is_current, limits_qos0, session) =
-            (self.supports_extensions(), self.has_rules_3(), &mut self.table[slot]);
+            (self.supports_extensions(), self.has_version_3(), &mut self.table[slot]);
         let (is_attached, time) = (session.is_attached(), self.at.time);
         let flow_of = |queue: &Queue| match (is_attached, is_current) {
             (false, _) => FlowControl::Stopped,
@@ -169,7 +169,7 @@ impl Sessions {
         };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
         debug_assert!(queue.window.is_empty(), "no connection gets messages directly from a work queue");
-        let of_qos0 = if self.has_rules_3() && count > 0 { queue.limit_qos0(earlier_qos0, drop) } else { 0 };
+        let of_qos0 = if self.has_version_3() && count > 0 { queue.limit_qos0(earlier_qos0, drop) } else { 0 };
         let (dropped, after) = (of_qos0 + queue.free_capacity(count, bytes, drop), QueueFill::from_queue(&queue));
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
@@ -245,7 +245,7 @@ impl Sessions {
     /// Counts dropped messages. Every node drops them, but only one node reports the drops.
     #[inline]
     fn count_drops(&mut self, owner: &QueueOwner, reason: DropReason, dropped: u64) {
-        self.work.has_new_rules |= dropped > 0;
+        self.work.needs_new_version |= dropped > 0;
         if dropped > 0 && self.at.is_author {
             let name = match owner {
                 QueueOwner::Session(slot) => &*self.table[*slot].id,
@@ -309,7 +309,7 @@ impl Sessions {
         let delayed = self.delayed.copies.iter().map(|(_, blob)| *blob).take_while(|_| slot.is_none());
         found.extend(delayed.chain(self.audience.yielded_blobs()).filter(|blob| sums.remove(&blob.sum)));
         // A guest may name a slot from before the division.
-        if slot.is_some() && self.group.is_part() && !sums.is_empty() {
+        if slot.is_some() && self.group.is_subgroup() && !sums.is_empty() {
             found.extend(self.find_blobs(None, sums));
         }
         found

@@ -48,7 +48,7 @@ impl Sessions {
     }
 
     fn change_facts(&mut self, slot: u32, encode: impl FnOnce(ConnectionFacts<'_>, &mut Vec<u8>)) {
-        self.work.has_new_rules = true;
+        self.work.needs_new_version = true;
         self.update_session(slot, |session| {
             let mut bytes = Vec::new();
             if let Some(facts) = codec::take(&mut &*session.facts) {

@@ -29,10 +29,10 @@ impl Sessions {
         history: u32,
         items: &[(u64, RelayRecipients, Option<String>)],
         bytes: &[u8],
-        whole: JournaledBytes<'_>,
+        proposal: JournaledBytes<'_>,
     ) {
-        let (Ok(encoded), true) = (EncodedMessage::check(bytes), source.is_part()) else { return };
-        let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
+        let (Ok(encoded), true) = (EncodedMessage::check(bytes), source.is_subgroup()) else { return };
+        let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
         let (slot, view) = (self.ensure_relay_session(source), encoded.message());
         let mut marks = AppliedMarks::decode(&self.table[slot].facts);
         for (position, recipients, key) in items {
@@ -62,16 +62,16 @@ impl Sessions {
         self.table[slot].facts.iter_mut().zip(marks.encode()).for_each(|(old, new)| *old = new);
     }
 
-    /// Delivers an item that an import has found in a relay queue for `target`. This group is that target, or the whole.
+    /// Delivers an item that an import has found in a relay queue for `target`. This group is that target, or the undivided group.
     pub(super) fn queue_imported_relay_item(
         &mut self,
         target: SessionGroup,
         item: &QueueItem,
         bytes: &[u8],
-        whole: JournaledBytes<'_>,
+        proposal: JournaledBytes<'_>,
     ) {
         let Ok(encoded) = EncodedMessage::check(bytes) else { return };
-        let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
+        let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
         match RelayRecipients::from_item(item) {
             RelayRecipients::Subscribers { .. } | RelayRecipients::Will => {
                 self.queue_for_subscribers_in(target, item.group as usize, &arrival, encoded.message())
@@ -92,7 +92,7 @@ impl Sessions {
     /// Remembers a subscription that has just ended. Its UNSUBACK waits until all nodes have seen this entry. So a message that
     /// is published after the UNSUBACK never matches the subscription.
     pub(super) fn keep_ended_subscription(&mut self, slot: u32, subscription: Subscription) {
-        debug_assert!(self.group.is_part(), "only the image of a part may have ended subscriptions");
+        debug_assert!(self.group.is_subgroup(), "only the image of a subgroup may have ended subscriptions");
         let (session, ended_in) = (&self.table[slot], self.at.index);
         self.counters.subscribed_in = ended_in;
         if !self.filters.groups.contains_key(&subscription.filter) {

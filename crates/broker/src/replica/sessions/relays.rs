@@ -34,11 +34,15 @@ const WAITS_MAX: usize = 16_384;
 impl Sessions {
     /// The number of items in all relay queues.
     pub fn relayed_len(&self) -> u64 {
-        SessionGroups::PARTS.iter().filter_map(|target| self.relay_queue(target)).map(|(_, queue)| queue.len()).sum()
+        SessionGroups::SUBGROUPS
+            .iter()
+            .filter_map(|target| self.relay_queue(target))
+            .map(|(_, queue)| queue.len())
+            .sum()
     }
 
     pub(in crate::replica) fn relay_ends(&self) -> RelayEnds {
-        self.relay_ends_of(SessionGroups::PARTS)
+        self.relay_ends_of(SessionGroups::SUBGROUPS)
     }
 
     /// True if the targets have applied all items before these ends.
@@ -62,9 +66,14 @@ impl Sessions {
     }
 
     /// Applies a request. One that leaves `fan_out` set is applied again in the next time slice.
-    pub(super) fn apply_relay_request(&mut self, from: NodeKey, request: RelayRequest<'_>, whole: JournaledBytes<'_>) {
+    pub(super) fn apply_relay_request(
+        &mut self,
+        from: NodeKey,
+        request: RelayRequest<'_>,
+        proposal: JournaledBytes<'_>,
+    ) {
         match request {
-            _ if !self.group.is_part() => {}
+            _ if !self.group.is_subgroup() => {}
             RelayRequest::Seen(seen) => self.relays.seen = (self.at.index, seen),
             RelayRequest::Publish { token: (slot, attachment), packet_id, groups, picks, message: Raw(bytes) } => {
                 // A newer connection that has the session accepts the message when the client sends it again.
@@ -72,11 +81,11 @@ impl Sessions {
                     if packet_id != NO_PACKET_ID {
                         self.table[slot].awaiting_rel.insert(packet_id);
                     }
-                    self.publish_to_groups(groups, &picks, bytes, whole);
+                    self.publish_to_groups(groups, &picks, bytes, proposal);
                 }
             }
             RelayRequest::Deliver { source, history, items, message: Raw(bytes) } => {
-                self.deliver_relayed(source, history, &items, bytes, whole)
+                self.deliver_relayed(source, history, &items, bytes, proposal)
             }
             RelayRequest::Remove { target, history, end } => {
                 self.pop_relayed(target, |item| history_of(item) == history && item.position < end, drop)
@@ -85,7 +94,7 @@ impl Sessions {
             RelayRequest::Return { history, position } => self.return_to_last_member(history, position),
             RelayRequest::Record { target, message: Raw(bytes) } => {
                 if let Ok(encoded) = EncodedMessage::check(bytes) {
-                    let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
+                    let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
                     self.relay(target, &arrival, RelayRecipients::Buffer);
                 }
             }
@@ -118,10 +127,10 @@ impl Sessions {
         groups: SessionGroups,
         picks: &[(SessionGroup, String, MemberSelector)],
         bytes: &[u8],
-        whole: JournaledBytes<'_>,
+        proposal: JournaledBytes<'_>,
     ) {
         let Ok(encoded) = EncodedMessage::check(bytes) else { return };
-        let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
+        let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
         let seen = if self.relays.seen.0 == self.at.index { self.relays.seen.1 } else { Default::default() };
         let age = MessageAge::Seen(seen[self.group.index()] & !OUT_OF_TOUCH);
         if groups.contains(self.group) && !self.queue_for_subscribers(&arrival, encoded.message(), age) {
@@ -137,7 +146,7 @@ impl Sessions {
 
     /// Queues a will for all other groups. Only the leader knows from its routes which of them want the will.
     pub(super) fn relay_will(&mut self, arrival: &ArrivingMessage<'_>) {
-        for target in SessionGroups::PARTS.iter() {
+        for target in SessionGroups::SUBGROUPS.iter() {
             let is_full = |queue: &Queue| queue.len() >= WILLS_MAX || queue.bytes() >= WILL_BYTES_MAX;
             if self.relay_queue(target).is_some_and(|(_, queue)| is_full(&queue)) {
                 self.drops.add(&queue_id(target)[1..], DropReason::QueueFull, self.at.is_author.into());
@@ -150,7 +159,7 @@ impl Sessions {
     }
 
     pub(super) fn relay(&mut self, target: SessionGroup, arrival: &ArrivingMessage<'_>, recipients: RelayRecipients) {
-        if !target.is_part() {
+        if !target.is_subgroup() {
             return;
         }
         let (slot, like) = (self.ensure_relay_session(target), recipients.to_item(self.at.history));
@@ -267,7 +276,7 @@ impl Sessions {
     /// The position of the first item of each queue.
     fn relay_heads(&self) -> RelayEnds {
         let mut heads = RelayEnds::default();
-        for target in SessionGroups::PARTS.iter() {
+        for target in SessionGroups::SUBGROUPS.iter() {
             let first = self.relay_queue(target).and_then(|(_, queue)| queue.backlog.front());
             heads.0[target.index()] = first.map_or(u64::MAX, |first| first.position);
         }

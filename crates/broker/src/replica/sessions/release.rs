@@ -52,7 +52,7 @@ impl Sessions {
             SessionPresence::Detached { how, .. } => how == DetachReason::NodeLost,
         };
         let Some(slot) = self.table.find(id).filter(is_released) else { return };
-        self.work.has_new_rules = true;
+        self.work.needs_new_version = true;
         let session = self.remove(slot);
         for item in session.queue().iter_from_position(received).filter(|item| item.group != 0) {
             if let Some(own) = session.subscriptions.iter().find(|s| group_tag(&s.filter) == item.group) {

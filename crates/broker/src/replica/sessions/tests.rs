@@ -168,14 +168,22 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
         for index in 1..300 {
             let (from, lost) = (one_of(&mut rng, &nodes), nodes.get(rng.below(12) as usize));
             let bytes = [copy_request(&mut rng, &nodes), request(&mut rng, &all)].concat();
-            let rules = if rng.below(60) == 0 { 0 } else { Sessions::RULES };
+            let machine_version = if rng.below(60) == 0 { 0 } else { Sessions::MACHINE_VERSION };
             let (before, frozen) = (all.image().into_comparable_pieces(), all.image());
             for (sessions, own) in [(&mut all, Some(nodes[0])), (&mut late, None)] {
                 let proposal = JournaledBytes { bytes: &bytes, address: journal.len() as u64 };
                 journal.extend_from_slice(&bytes);
                 let (time, new_blobs) = (index * 1_000, journal.len() as u64);
-                let position =
-                    EntryInfo { index, time, unix: time, own, is_author: false, rules, new_blobs, history: 0 };
+                let position = EntryInfo {
+                    index,
+                    time,
+                    unix: time,
+                    own,
+                    is_author: false,
+                    machine_version,
+                    new_blobs,
+                    history: 0,
+                };
                 sessions.begin(position);
                 sessions.apply(from, index - 1, proposal, position);
                 lost.into_iter().for_each(|node| _ = sessions.apply_node_loss(*node, Some(position.unix), position));
@@ -192,7 +200,7 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 assert!(blob.matches(&journal[blob.address as usize..][..blob.len as usize]));
                 assert_eq!(late.locate_blobs(None, [blob.sum].into()), [*blob]);
             }
-            if rules == 0 || rng.below(20) == 0 {
+            if machine_version == 0 || rng.below(20) == 0 {
                 late = copy_of(&late, rng.next());
             }
         }
@@ -229,11 +237,11 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
     let node = NodeKey::from_uuid([1; 16]);
     for seed in 0..200 {
         let (mut rng, mut all, mut late) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 1));
-        let (mut journal, mut rules) = (Vec::new(), 0);
+        let (mut journal, mut machine_version) = (Vec::new(), 0);
         for index in 1..400 {
             let (bytes, seen) = (request(&mut rng, &all), index - rng.below(2));
             if rng.below(20) == 0 {
-                rules = Sessions::RULES - rules;
+                machine_version = Sessions::MACHINE_VERSION - machine_version;
             }
             let (before, frozen) = (all.image().into_comparable_pieces(), all.image());
             for (sessions, own) in [(&mut all, Some(node)), (&mut late, None)] {
@@ -244,7 +252,7 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
                     unix: index * 200,
                     own,
                     is_author: own.is_some(),
-                    rules,
+                    machine_version,
                     new_blobs: 0,
                 };
                 apply(sessions, &mut journal, seen, &bytes, position);
@@ -314,10 +322,10 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
         all.iter().map(|notice| format!("{notice:?}")).collect::<Vec<_>>()
     };
     for seed in 0..100 {
-        let (mut rng, mut whole, mut single) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 0));
+        let (mut rng, mut batched, mut single) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 0));
         for index in 1..200 {
             let is_run = rng.below(4) == 0;
-            let requests = if is_run { run(&mut rng, &whole) } else { vec![request(&mut rng, &whole)] };
+            let requests = if is_run { run(&mut rng, &batched) } else { vec![request(&mut rng, &batched)] };
             let position = EntryInfo {
                 history: 0,
                 index,
@@ -325,25 +333,25 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
                 unix: 0,
                 own: Some(node),
                 is_author: true,
-                rules: (seed % 2) as u8 * Sessions::RULES,
+                machine_version: (seed % 2) as u8 * Sessions::MACHINE_VERSION,
                 new_blobs: 0,
             };
             let all = JournaledBytes { bytes: &requests.concat(), address: 0 };
-            [&mut whole, &mut single].into_iter().for_each(|sessions| sessions.begin(position));
-            whole.apply(node, index, all, position);
+            [&mut batched, &mut single].into_iter().for_each(|sessions| sessions.begin(position));
+            batched.apply(node, index, all, position);
             requests.iter().fold(0, |address, bytes| {
                 single.apply(node, index, JournaledBytes { bytes, address }, position);
                 address + bytes.len() as u64
             });
             assert!(
-                whole.image().into_comparable_pieces() == single.image().into_comparable_pieces(),
+                batched.image().into_comparable_pieces() == single.image().into_comparable_pieces(),
                 "seed {seed}, entry {index}"
             );
             assert_eq!(
-                (whole.queued, whole.dropped, whole.work.effort),
+                (batched.queued, batched.dropped, batched.work.effort),
                 (single.queued, single.dropped, single.work.effort)
             );
-            assert_eq!(notices(&mut whole), notices(&mut single), "seed {seed}, entry {index}");
+            assert_eq!(notices(&mut batched), notices(&mut single), "seed {seed}, entry {index}");
         }
     }
 }
@@ -368,8 +376,8 @@ fn long_queues_make_small_images() {
         );
         sessions.restore_items(&QueueOwner::Session(slot), items.clone());
     }
-    for rules in [0, Sessions::RULES] {
-        sessions.counters.rules = rules;
+    for machine_version in [0, Sessions::MACHINE_VERSION] {
+        sessions.counters.machine_version = machine_version;
         assert!(sessions.image().into_comparable_pieces() == copy_of(&sessions, 1).image().into_comparable_pieces());
     }
     assert!(sessions.image().into_comparable_pieces().concat().len() < 4 * items.len() * 26);

@@ -18,9 +18,9 @@ use crate::replica::run::RequestReader;
 impl Sessions {
     /// Converts the state to another version of the state machine.
     #[cold]
-    pub(super) fn change_machine_version(&mut self, rules: u8) {
-        self.counters.rules = rules;
-        if !self.has_rules_3() {
+    pub(super) fn change_machine_version(&mut self, version: u8) {
+        self.counters.machine_version = version;
+        if !self.has_version_3() {
             self.forget_fingerprints();
             self.counters.are_readers_suspended = false;
         }
@@ -74,17 +74,17 @@ impl Sessions {
                     self.remove_sent_qos0(slot, end);
                 }
             }
-            Extension::Imported(will, _, true) if self.has_rules_3() && self.has_will_client_returned(will) => {
-                self.work.has_new_rules = true
+            Extension::Imported(will, _, true) if self.has_version_3() && self.has_will_client_returned(will) => {
+                self.work.needs_new_version = true
             }
             Extension::Imported(message, recipients, _) => {
-                if let Some(stored) = message.to_journal_message(others.whole) {
+                if let Some(stored) = message.to_journal_message(others.proposal) {
                     for recipient in &recipients {
                         if let Recipient::Session { id, options, group } = *recipient
                             && let Some(target) = relay::target_of(id)
                         {
                             let item = QueueItem { options, group, ..QueueItem::default() };
-                            self.queue_imported_relay_item(target, &item, message.0, others.whole);
+                            self.queue_imported_relay_item(target, &item, message.0, others.proposal);
                         } else {
                             self.queue_imported(stored, recipient);
                         }
@@ -111,43 +111,43 @@ impl Sessions {
                 if let Some(Request::Adopt(adopted)) = others.next_request()
                     && relay::target_of(adopted.terms.id).is_none()
                 {
-                    let past = past.filter(|_| self.has_rules_3());
-                    self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.whole);
+                    let past = past.filter(|_| self.has_version_3());
+                    self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.proposal);
                 }
             }
             Extension::Fingerprint(handle, fingerprint) => {
-                if let Some(slot) = self.attached_slot(from, handle).filter(|_| self.has_rules_3()) {
+                if let Some(slot) = self.attached_slot(from, handle).filter(|_| self.has_version_3()) {
                     self.table[slot].awaiting_rel.set_fingerprint(fingerprint);
                 }
             }
             Extension::Will(request) => self.apply_will_request(from, request),
-            Extension::Delayed(request) => self.apply_delayed_request(from, request, others.whole),
+            Extension::Delayed(request) => self.apply_delayed_request(from, request, others.proposal),
             Extension::Buffer(id, request) => self.apply_buffer_request(from, id, request),
-            Extension::Relay(request) => self.apply_relay_request(from, request, others.whole),
+            Extension::Relay(request) => self.apply_relay_request(from, request, others.proposal),
             Extension::Divide(step) => self.apply_divide_step(from, step),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
-            Extension::Shorten(slot, most) if self.has_rules_3() => self.shorten_session_queue(slot, most),
-            Extension::ShortenGroup(key, most) if self.has_rules_3() => self.shorten_work_queue(key, most),
-            Extension::Limit { id, attached_in, queue, expiry } if self.has_rules_3() => {
+            Extension::Shorten(slot, most) if self.has_version_3() => self.shorten_session_queue(slot, most),
+            Extension::ShortenGroup(key, most) if self.has_version_3() => self.shorten_work_queue(key, most),
+            Extension::Limit { id, attached_in, queue, expiry } if self.has_version_3() => {
                 self.set_limits(id, attached_in, queue, expiry)
             }
-            Extension::ReadRules { id, attached_in, rules } if self.has_rules_3() => {
+            Extension::ReadRules { id, attached_in, rules } if self.has_version_3() => {
                 self.set_read_rules(id, attached_in, rules)
             }
-            Extension::SuspendReaders(is_suspended) if self.has_rules_3() => {
-                (self.counters.are_readers_suspended, self.work.has_new_rules) = (is_suspended, true)
+            Extension::SuspendReaders(is_suspended) if self.has_version_3() => {
+                (self.counters.are_readers_suspended, self.work.needs_new_version) = (is_suspended, true)
             }
             Extension::ForgetReader(handle) => self
                 .attached_slot(from, handle)
-                .filter(|_| self.has_rules_3())
+                .filter(|_| self.has_version_3())
                 .into_iter()
                 .for_each(|it| self.forget_reader(it)),
             Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
             Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
-            Extension::Release { id, attachment, received } if self.has_rules_3() => {
+            Extension::Release { id, attachment, received } if self.has_version_3() => {
                 self.release_to_memory(from, id, attachment, received)
             }
-            Extension::Barrier if self.has_rules_3() => self.counters.subscribed_in = self.at.index,
+            Extension::Barrier if self.has_version_3() => self.counters.subscribed_in = self.at.index,
             Extension::Abandon(_)
             | Extension::Barrier
             | Extension::Limit { .. }

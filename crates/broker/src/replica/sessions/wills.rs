@@ -8,7 +8,7 @@ use consensus::{Blob, NodeKey};
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::{RULES_3, Sessions};
+use super::{MACHINE_VERSION_3, Sessions};
 use crate::ConnectionEndCause;
 use crate::base::will_time::ConnectionEnd;
 use crate::replica::id_filter::IdFilterWriter;
@@ -170,9 +170,9 @@ impl Sessions {
                 // Keep two kinds of wills. A will with timestamp 0 belongs to no connection, so the other Raft history did
                 // not have it. A will that is due here must stay, because an import omits the wills of a lost node.
                 let is_kept = |copy: &WillCopy| copy.stamp == 0 || copy.due_at.is_some();
-                let has_rules_3 = self.counters.rules >= RULES_3;
-                self.work.has_new_rules |= has_rules_3;
-                wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_rules_3 && is_kept(copy)));
+                let has_version_3 = self.counters.machine_version >= MACHINE_VERSION_3;
+                self.work.needs_new_version |= has_version_3;
+                wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_version_3 && is_kept(copy)));
                 self.ask_for_wills(node);
             }
             WillRequest::Published(..) => {}
@@ -183,9 +183,10 @@ impl Sessions {
                     self.schedule_will(from, id, *will);
                 }
             }
-            WillRequest::Start { .. } | WillRequest::Lost { .. } if self.counters.rules < RULES_3 => {}
+            WillRequest::Start { .. } | WillRequest::Lost { .. }
+                if self.counters.machine_version < MACHINE_VERSION_3 => {}
             WillRequest::Start { id, stamp, will } => {
-                self.work.has_new_rules = true;
+                self.work.needs_new_version = true;
                 let has_returned = |slot: u32| self.table[slot].is_attached() && self.table[slot].node != from;
                 if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp)
                     && !self.table.find(id).is_some_and(has_returned)
@@ -208,7 +209,7 @@ impl Sessions {
 
     /// Ends the connections whose wills another Raft history has published.
     fn close_if_will_published(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
-        self.work.has_new_rules = true;
+        self.work.needs_new_version = true;
         for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
             let session = &self.table[slot];
             if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
@@ -247,7 +248,7 @@ impl Sessions {
     pub(super) fn start_wills_of_lost_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) {
         let grace = match end {
             _ if self.counters.forked_until != u64::MAX => WILL_GRACE_MS,
-            Some(ConnectionEnd::Silent(heard)) if self.has_rules_3() => {
+            Some(ConnectionEnd::Silent(heard)) if self.has_version_3() => {
                 WILL_GRACE_MS.saturating_sub(self.at.unix.saturating_sub(heard.0)).max(WILL_GRACE_ALONE_MS)
             }
             _ => WILL_GRACE_ALONE_MS,

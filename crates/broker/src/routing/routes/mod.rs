@@ -22,12 +22,12 @@ impl Destination {
     const PEERS: u16 = 256;
 
     /// The number of the first destination that is a Raft log. Each session group has three.
-    const LOGS: u16 = u16::MAX - 3 * SessionGroup::PARTS as u16 - 2;
+    const LOGS: u16 = u16::MAX - 3 * SessionGroup::SUBGROUPS as u16 - 2;
 
     /// The destinations of the Raft log of a cluster that is not divided.
-    pub const LOG: Destination = Destination::log(SessionGroup::WHOLE);
-    pub const LOG_ACKNOWLEDGED: Destination = Destination::log_acknowledged(SessionGroup::WHOLE);
-    pub const LOG_UNKNOWN: Destination = Destination::log_unknown(SessionGroup::WHOLE);
+    pub const LOG: Destination = Destination::log(SessionGroup::UNDIVIDED);
+    pub const LOG_ACKNOWLEDGED: Destination = Destination::log_acknowledged(SessionGroup::UNDIVIDED);
+    pub const LOG_UNKNOWN: Destination = Destination::log_unknown(SessionGroup::UNDIVIDED);
 
     /// The Raft log of a session group. It counts as a peer, so forwarded messages are not sent to it.
     pub const fn log(group: SessionGroup) -> Destination {
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn each_destination_of_a_raft_log_names_its_session_group() {
-        for group in (0..=SessionGroup::PARTS).filter_map(SessionGroup::from_index) {
+        for group in (0..=SessionGroup::SUBGROUPS).filter_map(SessionGroup::from_index) {
             let all = [Destination::log(group), Destination::log_acknowledged(group), Destination::log_unknown(group)];
             assert!(all.iter().all(|it| it.is_log() && it.session_group() == Some(group)));
         }

@@ -22,7 +22,7 @@ impl Shard {
         match publisher {
             Some(slot) => self.sessions.outbox.group_of(&self.clients[slot].id),
             None if self.sessions.outbox.is_divided() => SessionGroup::FIRST,
-            None => SessionGroup::WHOLE,
+            None => SessionGroup::UNDIVIDED,
         }
     }
 

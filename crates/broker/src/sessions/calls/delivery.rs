@@ -125,7 +125,7 @@ impl ShardSessions {
 
     /// True if the Raft log delivers a message of a shared group with the token that has selected its member.
     pub(crate) fn returns_selectors(&self) -> bool {
-        self.outbox.has_rules_3
+        self.outbox.has_version_3
     }
 
     /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.

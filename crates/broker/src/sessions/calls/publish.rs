@@ -109,7 +109,7 @@ impl ShardSessions {
         // During a division or after a wipe, a route may name a group that takes no requests. Choose another one by the name of
         // the shared group. A subgroup without members relays the message.
         let is_divided = self.outbox.is_divided();
-        let picks = picks.map(move |(to, group, pick)| match to.is_part() == is_divided {
+        let picks = picks.map(move |(to, group, pick)| match to.is_subgroup() == is_divided {
             true => (to, group, pick),
             false => (SessionGroup::for_key(group.name.as_bytes(), is_divided), group, pick),
         });
@@ -170,7 +170,7 @@ impl Shard {
         if self.sessions.outbox.is_divided() {
             return self.track_divided_message(slot, message, groups, trail);
         }
-        (self.sessions.outbox.needs_log_ordering(message, SessionGroups::WHOLE, trail), SessionGroups::NONE)
+        (self.sessions.outbox.needs_log_ordering(message, SessionGroups::UNDIVIDED, trail), SessionGroups::NONE)
     }
 
     /// Holds back the message that has just been dispatched, until the groups `behind` have its publisher's relayed messages.

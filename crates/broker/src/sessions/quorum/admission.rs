@@ -49,14 +49,14 @@ impl Shard {
         self.sessions.outbox.is_committed(position)
     }
 
-    /// False while too many requests wait for the Raft log. A part without a leader holds up only its own messages: see
+    /// False while too many requests wait for the Raft log. A subgroup without a leader holds up only its own messages: see
     /// [`Shard::lacks_capacity_for`].
     pub fn log_has_capacity(&self) -> bool {
         let outbox = &self.sessions.outbox;
         !outbox
             .groups()
             .iter()
-            .any(|group| outbox[group].needs_backpressure() && (!group.is_part() || outbox[group].is_ready()))
+            .any(|group| outbox[group].needs_backpressure() && (!group.is_subgroup() || outbox[group].is_ready()))
     }
 
     /// True if disk or memory is short, so that the replicated sessions refuse some messages.

@@ -186,7 +186,7 @@ impl RaftOutbox {
 
     /// The position that covers all requests to these groups so far. During the division it also covers the undivided group.
     pub fn latest_position(&self, groups: SessionGroups) -> LogPosition {
-        let groups = self.resolve(groups).union(SessionGroups::WHOLE);
+        let groups = self.resolve(groups).union(SessionGroups::UNDIVIDED);
         let of_group = |group: SessionGroup| {
             let (outbox, is_staged) = (&self[group], self.staged.groups().contains(group));
             let batch = if is_staged || outbox.opened_in.is_some() { self.next_batch() } else { outbox.last };
@@ -229,7 +229,7 @@ impl RaftOutbox {
     #[inline]
     pub(super) fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
         self.flush_staged();
-        let of_part = self.parts.iter_mut().find_map(|part| part.take_batch(&mut self.last, now));
-        of_part.or_else(|| self.whole.take_batch(&mut self.last, now))
+        let of_subgroup = self.subgroups.iter_mut().find_map(|subgroup| subgroup.take_batch(&mut self.last, now));
+        of_subgroup.or_else(|| self.undivided.take_batch(&mut self.last, now))
     }
 }

@@ -124,7 +124,7 @@ impl Shard {
 
     pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.start_sweep_if_due(now) {
-            for group in self.session_groups().union(SessionGroups::WHOLE).iter() {
+            for group in self.session_groups().union(SessionGroups::UNDIVIDED).iter() {
                 let serials = self.sessions.outbox[group].overdue_serials(now);
                 if !serials.is_empty() {
                     let overdue = self.sessions.outbox.withdraw(group, &serials);
@@ -148,7 +148,7 @@ impl Shard {
             // Forget all QoS 2 packet ids first, because the first refusal may close the connection.
             self.clients.get_mut(wait.slot).into_iter().for_each(|client| forget_uncommitted_qos2(client, [&*wait]));
         }
-        for other in self.sessions.outbox.parts.iter_mut().flat_map(|part| &mut part.waits) {
+        for other in self.sessions.outbox.subgroups.iter_mut().flat_map(|subgroup| &mut subgroup.waits) {
             if matches!(other.then, AfterCommit::Publish { ticket, .. } if tickets.contains(&ticket.0)) {
                 other.then = AfterCommit::Refused;
             }

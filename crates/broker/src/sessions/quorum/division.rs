@@ -1,8 +1,8 @@
-//! A shard changes from the whole to the twelve session groups, and back after a wipe (ADR 0087).
+//! A shard changes from the undivided group to the twelve session groups, and back after a wipe (ADR 0087).
 //!
-//! 1. The shard closes its last batch for the whole. New requests go to the parts, where they wait for the division.
-//!    A publisher is not read while the whole has to confirm its messages.
-//! 2. The whole ends. Connections keep their sessions. Batches that the whole has not confirmed are void, and their waits
+//! 1. The shard closes its last batch for the undivided group. New requests go to the subgroups, where they wait for the division.
+//!    A publisher is not read while the undivided group has to confirm its messages.
+//! 2. The undivided group ends. Connections keep their sessions. Batches that the undivided group has not confirmed are void, and their waits
 //!    are refused.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -29,14 +29,14 @@ impl Shard {
         if !self.sessions.outbox.is_divided() {
             self.pause_unconfirmed_publishers(now, fx);
         }
-        self.open_parts(now);
-        self.sessions.outbox.whole.acknowledge(DivisionAck::Dividing);
+        self.open_subgroups(now);
+        self.sessions.outbox.undivided.acknowledge(DivisionAck::Dividing);
     }
 
     /// Pauses the clients whose messages the undivided group has not confirmed. If it ends without them, the clients repeat them,
     /// and no later message or record must have overtaken them.
     fn pause_unconfirmed_publishers(&mut self, now: Now, fx: &mut impl Effects) {
-        let waits = self.sessions.outbox.whole.waits.iter();
+        let waits = self.sessions.outbox.undivided.waits.iter();
         let publishes = waits.filter(|wait| matches!(wait.then, AfterCommit::Publish { .. }));
         let publishers: BTreeSet<(u32, u64)> = publishes.map(|wait| (wait.slot, wait.serial)).collect();
         for (slot, serial) in publishers {
@@ -44,74 +44,77 @@ impl Shard {
                 // The pause lasts as long as a message may wait.
                 let setting = self.clients[slot].zone.session_quorum_wait;
                 let limit = WaitLimit { ms: short_wait_ms(setting), is_patient: setting.is_none() };
-                self.pause_reading(slot, SessionGroup::WHOLE, limit, now, fx);
+                self.pause_reading(slot, SessionGroup::UNDIVIDED, limit, now, fx);
             }
         }
     }
 
     pub(super) fn on_divided(&mut self, now: Now, fx: &mut impl Effects) {
-        self.end_whole(now, fx);
-        self.sessions.outbox.whole.acknowledge(DivisionAck::Divided);
+        self.end_undivided(now, fx);
+        self.sessions.outbox.undivided.acknowledge(DivisionAck::Divided);
     }
 
-    fn open_parts(&mut self, now: Now) {
+    fn open_subgroups(&mut self, now: Now) {
         let outbox = &mut self.sessions.outbox;
         if outbox.is_divided() {
             return;
         }
         outbox.flush_staged();
-        outbox.close_batch(SessionGroup::WHOLE);
+        outbox.close_batch(SessionGroup::UNDIVIDED);
         let seed = self.rng.next();
-        outbox.parts = SessionGroups::PARTS.iter().map(|part| outbox.whole.new_part(part, now, seed)).collect();
-        (outbox.has_rules_3, outbox.is_alone, outbox.switch_back.wanted) = (true, false, SessionGroups::NONE);
-        let unsent = std::mem::take(&mut outbox.whole.unsent_wills);
+        outbox.subgroups = SessionGroups::SUBGROUPS
+            .iter()
+            .map(|subgroup| outbox.undivided.new_subgroup(subgroup, now, seed))
+            .collect();
+        (outbox.has_version_3, outbox.is_alone, outbox.switch_back.wanted) = (true, false, SessionGroups::NONE);
+        let unsent = std::mem::take(&mut outbox.undivided.unsent_wills);
         for (slot, client) in self.clients.iter() {
-            let part = outbox.group_of(&client.id);
+            let subgroup = outbox.group_of(&client.id);
             if unsent.contains(&slot) {
-                outbox[part].unsent_wills.insert(slot);
+                outbox[subgroup].unsent_wills.insert(slot);
             }
             if let Some(attachment) = outbox.attachment_mut(slot) {
-                (attachment.group, attachment.is_slot_outdated) = (part, true);
+                (attachment.group, attachment.is_slot_outdated) = (subgroup, true);
             }
         }
     }
 
-    pub(super) fn end_whole(&mut self, now: Now, fx: &mut impl Effects) {
-        if self.sessions.outbox.has_whole_ended {
+    pub(super) fn end_undivided(&mut self, now: Now, fx: &mut impl Effects) {
+        if self.sessions.outbox.has_undivided_ended {
             return;
         }
-        self.open_parts(now);
+        self.open_subgroups(now);
         while self.open_next_session(now, fx) {}
         let outbox = &mut self.sessions.outbox;
-        let (mut void, unrouted) = outbox.take_waits(SessionGroup::WHOLE);
-        let reads = std::mem::take(&mut outbox.whole.reads);
-        outbox.record_void(SessionGroups::WHOLE, u64::MAX);
-        outbox.whole.end();
-        outbox.has_whole_ended = true;
+        let (mut void, unrouted) = outbox.take_waits(SessionGroup::UNDIVIDED);
+        let reads = std::mem::take(&mut outbox.undivided.reads);
+        outbox.record_void(SessionGroups::UNDIVIDED, u64::MAX);
+        outbox.undivided.end();
+        outbox.has_undivided_ended = true;
         outbox.full_buffers.clear();
         outbox.repeat_reads(reads);
         // Withdraw the later requests of each connection that has lost one, so that they do not overtake its repetition.
         let of_requests = void.iter().filter(|(_, wait)| !matches!(wait.then, AfterCommit::Read(_)));
         let serials = Vec::from_iter(of_requests.map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
-        for part in SessionGroups::PARTS.iter().filter(|_| !serials.is_empty()) {
-            void.extend(outbox.withdraw(part, &serials).into_iter().map(|wait| (part, wait)));
+        for subgroup in SessionGroups::SUBGROUPS.iter().filter(|_| !serials.is_empty()) {
+            void.extend(outbox.withdraw(subgroup, &serials).into_iter().map(|wait| (subgroup, wait)));
         }
         self.refuse_waits(void, now, fx);
-        unrouted.into_iter().for_each(|wait| self.await_routes_of_part(wait, now, fx));
+        unrouted.into_iter().for_each(|wait| self.await_routes_of_subgroup(wait, now, fx));
         self.repeat_probes();
-        SessionGroups::PARTS.iter().for_each(|part| self.start_fetches(part));
+        SessionGroups::SUBGROUPS.iter().for_each(|subgroup| self.start_fetches(subgroup));
     }
 
     /// Moves a wait for routes to the client's subgroup. The undivided group has committed the request, but has ended before all
     /// nodes had the routes.
-    fn await_routes_of_part(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
+    fn await_routes_of_subgroup(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
         let has_subscribed = matches!(wait.then, AfterCommit::Suback { .. } | AfterCommit::Adopt);
         let Some(client) = self.clients.get(wait.slot).filter(|_| has_subscribed) else {
-            return self.finish_routed_wait(SessionGroup::WHOLE, wait, now, fx);
+            return self.finish_routed_wait(SessionGroup::UNDIVIDED, wait, now, fx);
         };
-        let part = self.sessions.outbox.group_of(&client.id);
-        self.sessions.outbox.push_extension(part, &Extension::Barrier);
-        self.wait_for_log(part, wait.slot, wait.serial, wait.then, now);
+        let subgroup = self.sessions.outbox.group_of(&client.id);
+        self.sessions.outbox.push_extension(subgroup, &Extension::Barrier);
+        self.wait_for_log(subgroup, wait.slot, wait.serial, wait.then, now);
     }
 
     /// Repeats the look-ups of all waiting CONNECTs. A look-up has no timeout, and its group may have ended without an answer.
@@ -127,14 +130,14 @@ impl Shard {
         }
     }
 
-    /// Returns to an empty whole, as the node has left its cluster. All requests to the earlier groups are void.
+    /// Returns to an empty undivided group, as the node has left its cluster. All requests to the earlier groups are void.
     pub(super) fn on_undivided(&mut self, now: Now, fx: &mut impl Effects) {
         if !self.sessions.outbox.is_divided() {
             return;
         }
         self.abandon_relays(now, fx);
-        self.resync_with_replica(SessionGroup::WHOLE, Vec::new(), now, fx);
-        let all = SessionGroups::PARTS.union(SessionGroups::WHOLE);
+        self.resync_with_replica(SessionGroup::UNDIVIDED, Vec::new(), now, fx);
+        let all = SessionGroups::SUBGROUPS.union(SessionGroups::UNDIVIDED);
         let (outbox, mut void) = (&mut self.sessions.outbox, Vec::new());
         outbox.flush_staged();
         for group in all.iter() {
@@ -146,8 +149,8 @@ impl Shard {
         let end = outbox.next_batch();
         outbox.void.iter_mut().for_each(|(_, batches)| batches.end = batches.end.min(end));
         outbox.record_void(all, end);
-        (outbox.whole, outbox.parts, outbox.has_whole_ended) = Default::default();
-        outbox.whole.set_mode(ReplicaMode::Waiting, now);
+        (outbox.undivided, outbox.subgroups, outbox.has_undivided_ended) = Default::default();
+        outbox.undivided.set_mode(ReplicaMode::Waiting, now);
         outbox.switch_back.wanted = SessionGroups::NONE;
         outbox.full_buffers.clear();
         self.refuse_waits(void, now, fx);
@@ -171,13 +174,14 @@ impl RaftOutbox {
         }
     }
 
-    /// Gives the unfinished reads of the whole to the parts. Each part begins with the complete journal of the whole.
+    /// Gives the unfinished reads of the undivided group to the subgroups. Each subgroup begins with the complete journal of the
+    /// undivided group.
     fn repeat_reads(&mut self, mut reads: GroupReads) {
         for reader in reads.take_readers() {
             if let FetchRequester::Connection { slot, .. } = reader
-                && let Some(part) = self.attachment_mut(slot).map(|own| own.group)
+                && let Some(subgroup) = self.attachment_mut(slot).map(|own| own.group)
             {
-                self[part].reads.waiting.push_back(reader);
+                self[subgroup].reads.waiting.push_back(reader);
             }
         }
         reads.errands.into_iter().for_each(|(errand, next)| self.queue_fetch_task(SessionGroup::FIRST, errand, next));

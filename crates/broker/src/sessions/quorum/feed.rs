@@ -12,9 +12,10 @@ use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::notice::FetchPurpose;
 
-/// Maximum number of bytes that a shard has in running reads from the journal of the whole, and from that of one part.
+/// Maximum number of bytes that a shard has in running reads from the journal of the undivided group, and from that of one
+/// subgroup.
 const READING_BYTES: u64 = 4 << 20;
-const PART_READING_BYTES: u64 = 1 << 20;
+const SUBGROUP_READING_BYTES: u64 = 1 << 20;
 /// Total bytes that the connections of a shard prefetch from disk. `SHARE_BYTES` is the allowed range for one connection.
 const AHEAD_BYTES: usize = 8 << 20;
 const SHARE_BYTES: (usize, usize) = (4 << 10, 512 << 10);
@@ -65,7 +66,8 @@ pub(crate) struct GroupReads {
 impl GroupReads {
     #[inline]
     pub fn next_waiting_requester(&mut self, group: SessionGroup) -> Option<FetchRequester> {
-        self.waiting.pop_front_if(|_| self.bytes < if group.is_part() { PART_READING_BYTES } else { READING_BYTES })
+        self.waiting
+            .pop_front_if(|_| self.bytes < if group.is_subgroup() { SUBGROUP_READING_BYTES } else { READING_BYTES })
     }
 
     pub fn begin(&mut self, number: u64, reader: FetchRequester, blobs: &[Blob]) {

@@ -21,17 +21,17 @@ use crate::routing::routes::Table;
 use crate::routing::subscription::Target;
 use crate::timing::shard::LAZY_MS;
 
-/// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each part has
-/// its own limit, so that a part without a quorum slows down only its own publishers.
+/// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
+/// its own limit, so that a subgroup without a quorum slows down only its own publishers.
 const BYTES_MANY: usize = 8 << 20;
-const PART_BYTES_MANY: usize = 4 << 20;
+const SUBGROUP_BYTES_MANY: usize = 4 << 20;
 /// Approximate memory overhead of a batch or of a waiting answer, in bytes.
 const OVERHEAD_BYTES: usize = 96;
 
 /// Size from which a batch is worth a commit round of its own, and is not postponed.
 const POSTPONED_BYTES_MAX: usize = 16 << 10;
 
-/// The value of [`GroupOutbox::opened_at`] until the part has a leader.
+/// The value of [`GroupOutbox::opened_at`] until the subgroup has a leader.
 const NOT_YET: Now = Now(u64::MAX);
 
 /// A batch that is closed but not committed.
@@ -106,9 +106,9 @@ pub(crate) struct GroupOutbox {
 /// The state of the group.
 impl GroupOutbox {
     /// Creates the outbox of a subgroup from that of the undivided group. `seed` is for its table of filters.
-    pub(super) fn new_part(&self, group: SessionGroup, now: Now, seed: u64) -> GroupOutbox {
-        debug_assert!(!self.group.is_part() && group.is_part(), "only the whole is divided");
-        let mut part = GroupOutbox {
+    pub(super) fn new_subgroup(&self, group: SessionGroup, now: Now, seed: u64) -> GroupOutbox {
+        debug_assert!(!self.group.is_subgroup() && group.is_subgroup(), "only the undivided group is divided");
+        let mut subgroup = GroupOutbox {
             group,
             mode: ReplicaMode::Waiting,
             patience: self.patience.clone(),
@@ -124,9 +124,9 @@ impl GroupOutbox {
             ..GroupOutbox::default()
         };
         for (_, filter, _) in self.refusing.iter().flat_map(|table| table.iter()) {
-            part.set_filter_refused(filter.into(), true, seed);
+            subgroup.set_filter_refused(filter.into(), true, seed);
         }
-        part
+        subgroup
     }
 
     /// Drops the state that was copied from the undivided group. The first notices of a subgroup assume an empty state.
@@ -219,7 +219,7 @@ impl GroupOutbox {
 
     #[inline]
     pub fn needs_backpressure(&self) -> bool {
-        self.held_bytes() > if self.group.is_part() { PART_BYTES_MANY } else { BYTES_MANY }
+        self.held_bytes() > if self.group.is_subgroup() { SUBGROUP_BYTES_MANY } else { BYTES_MANY }
     }
 
     #[inline]
@@ -357,7 +357,7 @@ impl GroupOutbox {
         self.uncommitted.shrink();
         self.waits.shrink();
         self.unrouted.shrink();
-        if self.group.is_part() {
+        if self.group.is_subgroup() {
             self.batch.requests.shrink_to_fit();
         }
     }

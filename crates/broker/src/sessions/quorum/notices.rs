@@ -22,8 +22,8 @@ use crate::shard::Shard;
 impl Shard {
     pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
         let group = notices.group();
-        if group.is_part() {
-            self.end_whole(now, fx);
+        if group.is_subgroup() {
+            self.end_undivided(now, fx);
             self.sessions.outbox[group].end_inheritance();
         }
         for notice in notices.list {
@@ -31,7 +31,7 @@ impl Shard {
                 Notice::Dividing => self.on_dividing(now, fx),
                 Notice::Divided => self.on_divided(now, fx),
                 Notice::Undivided => self.on_undivided(now, fx),
-                _ if self.sessions.outbox.has_whole_ended && !group.is_part() => {}
+                _ if self.sessions.outbox.has_undivided_ended && !group.is_subgroup() => {}
                 notice => self.receive_notice(group, notice, now, fx),
             }
         }
@@ -120,8 +120,8 @@ impl Shard {
                     (outbox.wills.started, outbox[group].outage.0) = (fx.next_stamp(), now);
                 }
             }
-            Notice::History { has_rules_3, is_alone } if !outbox.is_divided() => {
-                (outbox.has_rules_3, outbox.is_alone) = (has_rules_3, is_alone)
+            Notice::History { has_version_3, is_alone } if !outbox.is_divided() => {
+                (outbox.has_version_3, outbox.is_alone) = (has_version_3, is_alone)
             }
             // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
             Notice::Outlook(outlook) => {
@@ -200,7 +200,7 @@ impl Shard {
 
     #[cfg(test)]
     pub(crate) fn set_replica_mode(&mut self, mode: crate::replica::notice::ReplicaMode) {
-        self.sessions.outbox.whole.mode = mode;
+        self.sessions.outbox.undivided.mode = mode;
     }
 }
 

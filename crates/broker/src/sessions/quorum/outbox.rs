@@ -59,16 +59,16 @@ pub(super) enum SlowedUntil {
 /// The outboxes of a shard, indexed by [`SessionGroup`]. Before a division, every index gives the undivided group.
 #[derive(Default)]
 pub(crate) struct RaftOutbox {
-    pub(super) whole: GroupOutbox,
+    pub(super) undivided: GroupOutbox,
     /// Empty until the division begins.
-    pub(super) parts: Vec<GroupOutbox>,
+    pub(super) subgroups: Vec<GroupOutbox>,
     /// True once the undivided group has ended. Until then it confirms its last batches, and serves all reads.
-    pub(super) has_whole_ended: bool,
+    pub(super) has_undivided_ended: bool,
     /// The batches that were uncommitted when their Raft log ended, for the last few divisions and wipes.
     pub(super) void: Vec<(SessionGroups, Range<u64>)>,
     /// The number of the last closed batch of any group.
     pub(super) last: u64,
-    pub has_rules_3: bool,
+    pub has_version_3: bool,
     pub is_alone: bool,
     pub(super) staged: StagedMessage,
     /// Number of messages and records that have been staged or awaited so far.
@@ -114,7 +114,7 @@ impl Index<SessionGroup> for RaftOutbox {
 
     #[inline]
     fn index(&self, group: SessionGroup) -> &GroupOutbox {
-        self.parts.get(group.index().wrapping_sub(1)).unwrap_or(&self.whole)
+        self.subgroups.get(group.index().wrapping_sub(1)).unwrap_or(&self.undivided)
     }
 }
 
@@ -127,10 +127,10 @@ impl IndexMut<SessionGroup> for RaftOutbox {
 
 /// The session groups.
 impl RaftOutbox {
-    /// True from the beginning of the division on: new requests go to the parts.
+    /// True from the beginning of the division on: new requests go to the subgroups.
     #[inline]
     pub fn is_divided(&self) -> bool {
-        !self.parts.is_empty()
+        !self.subgroups.is_empty()
     }
 
     /// The groups that take requests.
@@ -159,23 +159,26 @@ impl RaftOutbox {
     /// The group from whose journal the messages of `group` are read. It is the undivided group until that has ended.
     #[inline]
     pub(super) fn source_of(&self, group: SessionGroup) -> SessionGroup {
-        debug_assert!(!self.has_whole_ended || self.is_divided(), "the parts take requests before the whole ends");
-        if self.has_whole_ended { group } else { SessionGroup::WHOLE }
+        debug_assert!(
+            !self.has_undivided_ended || self.is_divided(),
+            "the subgroups take requests before the undivided group ends"
+        );
+        if self.has_undivided_ended { group } else { SessionGroup::UNDIVIDED }
     }
 
     #[inline]
     pub(super) fn outbox_and_staged(&mut self, group: SessionGroup) -> (&mut GroupOutbox, &StagedMessage) {
-        (self.parts.get_mut(group.index().wrapping_sub(1)).unwrap_or(&mut self.whole), &self.staged)
+        (self.subgroups.get_mut(group.index().wrapping_sub(1)).unwrap_or(&mut self.undivided), &self.staged)
     }
 
     /// The waits of all groups for their commits.
     pub fn all_waits(&self) -> impl Iterator<Item = &CommitWait> + Clone {
-        self.whole.waits.iter().chain(self.parts.iter().flat_map(|part| &part.waits))
+        self.undivided.waits.iter().chain(self.subgroups.iter().flat_map(|subgroup| &subgroup.waits))
     }
 
     #[inline]
     pub fn has_raft_log(&self) -> bool {
-        self.whole.mode != ReplicaMode::Off || self.is_divided()
+        self.undivided.mode != ReplicaMode::Off || self.is_divided()
     }
 
     /// True if all these groups have a leader.
@@ -305,14 +308,14 @@ impl RaftOutbox {
         let is_any_ready = || self.groups().iter().any(|group| self[group].is_ready());
         let adopts = (self.has_unadopted || self.adopting_from.is_some()) && is_any_ready();
         let own = earlier((adopts || !self.pings.is_empty()).then_some(self.sweep_at), self.switch_back_at());
-        let own = earlier(own, self.whole.wake_at(self.sweep_at));
-        self.parts.iter().fold(own, |at, part| earlier(at, part.wake_at(self.sweep_at)))
+        let own = earlier(own, self.undivided.wake_at(self.sweep_at));
+        self.subgroups.iter().fold(own, |at, subgroup| earlier(at, subgroup.wake_at(self.sweep_at)))
     }
 
     /// Frees the memory that is left over from a peak.
     pub fn shrink(&mut self) {
         self.touched.shrink();
-        self.whole.shrink();
-        self.parts.iter_mut().for_each(GroupOutbox::shrink);
+        self.undivided.shrink();
+        self.subgroups.iter_mut().for_each(GroupOutbox::shrink);
     }
 }

@@ -55,9 +55,9 @@ impl Shard {
     }
 
     /// All records so far with these order keys are in the Raft log once this position
-    /// [is committed](Shard::is_batch_committed). `parts` are the groups of the keys in a divided cluster.
-    pub fn latest_record_batch(&self, parts: SessionGroups) -> LogPosition {
-        self.sessions.outbox.latest_position(parts)
+    /// [is committed](Shard::is_batch_committed). `subgroups` are the groups of the keys in a divided cluster.
+    pub fn latest_record_batch(&self, subgroups: SessionGroups) -> LogPosition {
+        self.sessions.outbox.latest_position(subgroups)
     }
 
     /// Queues records for the Raft log, and returns [their position](Shard::latest_record_batch). `None` if a buffer has
@@ -66,10 +66,10 @@ impl Shard {
         if records.list().iter().any(|record| self.backpressure(&record.buffer, Some(record.key)).is_some()) {
             return None;
         }
-        let parts = records.list().iter().map(|record| Buffer::group_for(record.key, true)).collect();
+        let subgroups = records.list().iter().map(|record| Buffer::group_for(record.key, true)).collect();
         self.with_records_required(PublishOrigin::Feature(QoS::AtLeastOnce), |shard| shard.log_records(records))
             .ok()?;
-        Some(self.latest_record_batch(parts))
+        Some(self.latest_record_batch(subgroups))
     }
 
     /// Queues records for their sink buffers in the Raft log.

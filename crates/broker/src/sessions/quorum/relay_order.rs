@@ -64,7 +64,7 @@ impl Shard {
         let (source, is_first) = (own.group, own.record_targets.is_none());
         own.record_targets.get_or_insert_default().insert(target);
         if is_first {
-            let LogPosition { groups, batch } = self.sessions.outbox.latest_position(SessionGroups::PARTS);
+            let LogPosition { groups, batch } = self.sessions.outbox.latest_position(SessionGroups::SUBGROUPS);
             self.fence_relays(source, groups, batch);
         }
         let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
@@ -111,7 +111,7 @@ impl Shard {
     /// Makes the next items from `source` wait until each target has committed a batch of this shard.
     fn fence_relays(&mut self, source: SessionGroup, targets: SessionGroups, batch: u64) {
         let shard = self.subscriptions.destination.number();
-        for target in targets.without(source.into()).iter().filter(|target| target.is_part() && batch > 0) {
+        for target in targets.without(source.into()).iter().filter(|target| target.is_subgroup() && batch > 0) {
             let outbox = &self.sessions.outbox;
             let is_open = !outbox.is_committed(LogPosition { groups: target.into(), batch });
             if is_open && outbox[target].is_ready() && self.sessions.relays.fences.insert((target, batch, source)) {

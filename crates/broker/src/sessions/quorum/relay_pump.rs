@@ -223,15 +223,15 @@ impl Shard {
         self.push_relay_request(source, RelayRequest::Assign { history, position, picks });
     }
 
-    /// Chooses among the parts that have members of a shared group. It prefers those with a leader, then those with connected
+    /// Chooses among the subgroups that have members of a shared group. It prefers those with a leader, then those with connected
     /// members.
     pub(super) fn choose_session_group(&self, group: &GroupTargets, token: u64) -> Option<SessionGroup> {
-        let parts = group.candidates.iter().filter_map(|candidate| {
-            let part = candidate.destination.session_group().filter(|part| part.is_part())?;
-            Some(((self.sessions.outbox[part].is_ready(), candidate.count.online > 0), part))
+        let subgroups = group.candidates.iter().filter_map(|candidate| {
+            let subgroup = candidate.destination.session_group().filter(|subgroup| subgroup.is_subgroup())?;
+            Some(((self.sessions.outbox[subgroup].is_ready(), candidate.count.online > 0), subgroup))
         });
-        let best = parts.clone().map(|(rank, _)| rank).max()?;
-        let mut equals = parts.filter(|(rank, _)| *rank == best).map(|(_, part)| part);
+        let best = subgroups.clone().map(|(rank, _)| rank).max()?;
+        let mut equals = subgroups.filter(|(rank, _)| *rank == best).map(|(_, subgroup)| subgroup);
         equals.nth((token % equals.clone().count() as u64) as usize)
     }
 }
@@ -261,8 +261,8 @@ fn items_to_deliver(
 pub(super) fn groups_with_unknown_routes(interest: &Interest) -> SessionGroups {
     let mut unknown = SessionGroups::NONE;
     interest.matches("any", |_, share| match share.destination.session_group() {
-        Some(SessionGroup::WHOLE) => unknown = SessionGroups::PARTS,
-        Some(part) if share.destination == Destination::log_unknown(part) => unknown.insert(part),
+        Some(SessionGroup::UNDIVIDED) => unknown = SessionGroups::SUBGROUPS,
+        Some(subgroup) if share.destination == Destination::log_unknown(subgroup) => unknown.insert(subgroup),
         _ => {}
     });
     unknown

@@ -28,8 +28,8 @@ impl Shard {
     pub fn postpone_batches(&mut self, at: Now) {
         let outbox = &mut self.sessions.outbox;
         outbox.flush_staged();
-        outbox.whole.postpone(at);
-        outbox.parts.iter_mut().for_each(|part| part.postpone(at));
+        outbox.undivided.postpone(at);
+        outbox.subgroups.iter_mut().for_each(|subgroup| subgroup.postpone(at));
     }
 
     /// The session groups that take the requests of this shard.
@@ -151,7 +151,10 @@ impl Shard {
         let State::Connected { conn, session } = &client.state else { return };
         let crowded: SessionGroups = groups.iter().filter(|group| outbox[*group].needs_backpressure()).collect();
         // Record which subgroup slows the client down, so that a commit in another one does not resume it.
-        crowded.iter().filter(|group| group.is_part()).for_each(|part| outbox.slow_down_in(client.serial, part));
+        crowded
+            .iter()
+            .filter(|group| group.is_subgroup())
+            .for_each(|subgroup| outbox.slow_down_in(client.serial, subgroup));
         if !crowded.is_empty() || session.has_many_pending_acks() || outbox.is_slowed(client.serial) {
             fx.pause(*conn);
         }

@@ -15,10 +15,10 @@ use crate::replica::{SessionGroup, SessionGroups};
 
 /// Uncommitted bytes of one group above which its messages and CONNECTs are refused.
 const BYTES_MAX: usize = 32 << 20;
-/// While all subgroups together hold more than `PARTS_BYTES_MAX`, each is limited to `PART_BYTES_SURE`. So subgroups without a
-/// quorum use a bounded amount of memory, and cannot take the share of the others.
-const PART_BYTES_SURE: usize = 8 << 20;
-const PARTS_BYTES_MAX: usize = 64 << 20;
+/// While all subgroups together hold more than `SUBGROUPS_BYTES_MAX`, each is limited to `SUBGROUP_BYTES_SURE`. So subgroups
+/// without a quorum use a bounded amount of memory, and cannot take the share of the others.
+const SUBGROUP_BYTES_SURE: usize = 8 << 20;
+const SUBGROUPS_BYTES_MAX: usize = 64 << 20;
 
 /// Admission.
 impl RaftOutbox {
@@ -37,8 +37,8 @@ impl RaftOutbox {
     #[inline]
     fn is_group_full(&self, group: SessionGroup) -> bool {
         let bytes = self[group].held_bytes() + self.staged.bytes();
-        let of_parts = || self.parts.iter().map(|part| part.held_bytes()).sum::<usize>();
-        bytes > PART_BYTES_SURE && (bytes > BYTES_MAX || of_parts() > PARTS_BYTES_MAX)
+        let of_subgroups = || self.subgroups.iter().map(|subgroup| subgroup.held_bytes()).sum::<usize>();
+        bytes > SUBGROUP_BYTES_SURE && (bytes > BYTES_MAX || of_subgroups() > SUBGROUPS_BYTES_MAX)
     }
 
     /// Returns the reason why one of these groups now refuses messages to this topic, if one does.
@@ -312,7 +312,7 @@ impl RaftOutbox {
 
     #[inline]
     pub fn is_slowed(&self, serial: u64) -> bool {
-        let first = || self.slowed.range((serial, SessionGroup::WHOLE)..).next();
+        let first = || self.slowed.range((serial, SessionGroup::UNDIVIDED)..).next();
         !self.slowed.is_empty() && first().is_some_and(|((of, _), _)| *of == serial)
     }
 
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn of_two_pauses_that_overlap_only_the_later_one_lets_the_client_read() {
-        let (mut outbox, client, group) = (RaftOutbox::default(), 7, SessionGroup::WHOLE);
+        let (mut outbox, client, group) = (RaftOutbox::default(), 7, SessionGroup::UNDIVIDED);
         outbox.pause(client, group, 8);
         outbox.pause(client, group, 9);
         outbox.slow_down_in(client, group);

@@ -51,7 +51,7 @@ impl Shard {
                 let outbox = &mut self.sessions.outbox;
                 let slots = outbox.switch_back.slots.clone();
                 let of_sessions = slots.into_iter().filter_map(|slot| Some(outbox.attachment_mut(slot)?.group));
-                outbox.switch_back.flush_again = of_sessions.filter(|group| group.is_part()).collect();
+                outbox.switch_back.flush_again = of_sessions.filter(|group| group.is_subgroup()).collect();
                 outbox.switch_back.queued.clear();
                 self.flush_groups(self.session_groups(), now);
             }

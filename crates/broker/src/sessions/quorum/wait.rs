@@ -74,7 +74,7 @@ impl AfterCommit {
             | AfterCommit::MissedGroups(_) => true,
             // In a subgroup the UNSUBACK waits too. A node that has not seen the end of the subscription still relays messages to
             // it.
-            AfterCommit::Unsuback { .. } => group.is_part(),
+            AfterCommit::Unsuback { .. } => group.is_subgroup(),
             _ => false,
         }
     }

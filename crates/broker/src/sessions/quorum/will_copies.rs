@@ -16,7 +16,7 @@ use crate::shard::Shard;
 const SWEEP_MAX: usize = 4_096;
 
 impl Shard {
-    /// Schedules the copies of all wills that belong to a group, or to its parts.
+    /// Schedules the copies of all wills that belong to a group, or to its subgroups.
     pub(super) fn schedule_all_will_copies(&mut self, group: SessionGroup) {
         let outbox = &mut self.sessions.outbox;
         let groups = outbox.resolve(group.into());

@@ -38,12 +38,12 @@ impl Shard {
         fx: &impl Effects,
     ) {
         self.request_group_messages(source, key, fx);
-        let has_waited = source.is_part() && self.record_work_offer(source, key, now);
+        let has_waited = source.is_subgroup() && self.record_work_offer(source, key, now);
         let members = (is_in_charge || has_waited).then(|| self.subscriptions.group_targets_by_key(key, fx.interest()));
         let Some(members) = members.flatten() else { return };
         let own = members.candidates.iter().find(|it| it.destination == Destination::log(source)).map(|it| it.count);
         let to = if members.candidates.is_empty() {
-            if is_in_charge && (!source.is_part() || groups_with_unknown_routes(fx.interest()).is_empty()) {
+            if is_in_charge && (!source.is_subgroup() || groups_with_unknown_routes(fx.interest()).is_empty()) {
                 self.sessions.outbox.push_extension(source, &Extension::Abandon(key));
             }
             None
@@ -59,7 +59,10 @@ impl Shard {
             let is_better = |to: &SessionGroup| {
                 let is_online =
                     members.candidates.iter().any(|it| it.destination == Destination::log(*to) && it.count.online > 0);
-                is_in_charge && source.is_part() && self.sessions.outbox[*to].is_ready() && (is_online || is_memberless)
+                is_in_charge
+                    && source.is_subgroup()
+                    && self.sessions.outbox[*to].is_ready()
+                    && (is_online || is_memberless)
             };
             self.choose_session_group(&members, token).filter(is_better)
         };

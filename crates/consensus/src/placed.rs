@@ -9,7 +9,7 @@ use crate::placement::Target;
 use crate::timing::SETTLE_MS;
 
 #[derive(Default)]
-pub(crate) struct Seat {
+pub(crate) struct PlacedState {
     /// True while another replica feeds this node. `followed` is then the last position that the node has got.
     pub is_served: bool,
     pub followed: Option<Position>,
@@ -31,7 +31,7 @@ pub(crate) struct Seat {
     pub heartbeat_interval: u64,
 }
 
-impl Seat {
+impl PlacedState {
     pub fn is_abandoned(&self) -> bool {
         self.catch_up.is_some_and(|catch_up| catch_up.is_abandoned)
     }
