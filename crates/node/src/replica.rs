@@ -20,7 +20,7 @@ use control::replica::{JournalState, ReplicaDriver, ReplicaSettings, Resources};
 pub use control::replica::{Routes, is_replication_enabled};
 use discovery::DiscoveryHandle;
 
-pub use journal::{Journal, OpenedParts, back_up};
+pub use journal::{Journal, OpenedSubgroups, back_up};
 use pool::TurnPool;
 pub(crate) use route_count::RouteCount;
 use status::ReplicaAlarmState;
@@ -70,7 +70,7 @@ impl Resources for Gauges<'_> {
         self.memory.budget().capacity(Capacity { is_writable: disk.error.is_none(), ..disk.capacity })
     }
 
-    fn journals(&self) -> [JournalState; SessionGroup::PARTS + 1] {
+    fn journals(&self) -> [JournalState; SessionGroup::SUBGROUPS + 1] {
         self.journal.journal_states()
     }
 

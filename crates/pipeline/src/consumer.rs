@@ -369,7 +369,7 @@ impl Consumer {
 
     /// The time at which a feed counts as stalled. No attempt is running then, so that none has to be cancelled.
     fn stalls_at(&self, feed: &Feed) -> Option<Now> {
-        let report = feed.report.filter(|_| feed.group.is_part() && !feed.is_stalled && self.attempts == 0)?;
+        let report = feed.report.filter(|_| feed.group.is_subgroup() && !feed.is_stalled && self.attempts == 0)?;
         (!self.may_send()).then(|| report.at.plus(STALL_MS))
     }
 
@@ -467,9 +467,9 @@ impl Consumer {
         self.feeds[at].report = Some(SentReport { query, count, at: now });
     }
 
-    /// Replaces the feed of the whole by those of the twelve parts, or the other way.
+    /// Replaces the feed of the undivided group by those of the twelve subgroups, or the other way.
     fn regroup(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
-        let (groups, poll_at) = (SessionGroups::all(self.groups() == SessionGroups::WHOLE), time.now.plus(1));
+        let (groups, poll_at) = (SessionGroups::all(self.groups() == SessionGroups::UNDIVIDED), time.now.plus(1));
         self.feeds = groups.iter().map(|group| Feed { group, poll_at, ..Feed::default() }).collect();
         self.marks.clear();
         self.begin_rewind(time, out);

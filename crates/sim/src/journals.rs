@@ -1,4 +1,5 @@
-//! All Raft journals on the disk of a host: that of the whole or those of the twelve parts, and those that wait for their import.
+//! All Raft journals on the disk of a host: that of the undivided group or those of the twelve subgroups, and those that wait for
+//! their import.
 
 use std::ops::{Index, IndexMut};
 
@@ -11,7 +12,7 @@ use crate::journal::Journal;
 
 #[derive(Clone, Default)]
 pub struct Journals {
-    by_group: [Journal; SessionGroup::PARTS + 1],
+    by_group: [Journal; SessionGroup::SUBGROUPS + 1],
     pub is_divided: bool,
     /// The disk completes no sync before this time.
     pub busy_until: u64,
@@ -54,16 +55,16 @@ impl Journals {
         Capacity { journal_bytes: self.by_group.iter().map(Journal::size).sum(), ..disk.unwrap_or_default() }
     }
 
-    pub fn states(&self) -> [JournalState; SessionGroup::PARTS + 1] {
+    pub fn states(&self) -> [JournalState; SessionGroup::SUBGROUPS + 1] {
         self.by_group.each_ref().map(|journal| JournalState { bytes: journal.size(), is_failing: false })
     }
 
     /// Reads the journals at a start.
     pub fn recover(&mut self, shards: usize, seed: u64) -> Recoveries {
         let mut recoveries = if self.is_divided {
-            Recoveries::Parts(self.recover_parts(shards, seed))
+            Recoveries::Subgroups(self.recover_subgroups(shards, seed))
         } else {
-            Recoveries::whole(self[SessionGroup::WHOLE].recover(shards, seed))
+            Recoveries::undivided(self[SessionGroup::UNDIVIDED].recover(shards, seed))
         };
         for (old, fork) in &mut self.set_aside {
             recoveries.salvage(old.recover(1, 0), *fork);
@@ -71,22 +72,23 @@ impl Journals {
         recoveries
     }
 
-    pub fn recover_parts(&mut self, shards: usize, seed: u64) -> Vec<Recovery<Sessions>> {
-        SessionGroups::PARTS.iter().map(|part| self[part].recover(shards, seed)).collect()
+    pub fn recover_subgroups(&mut self, shards: usize, seed: u64) -> Vec<Recovery<Sessions>> {
+        SessionGroups::SUBGROUPS.iter().map(|subgroup| self[subgroup].recover(shards, seed)).collect()
     }
 
-    /// Replaces the journal of the whole by those of the parts. On a real disk that is one rename, so no power cut comes in between.
+    /// Replaces the journal of the undivided group by those of the subgroups. On a real disk that is one rename, so no power cut
+    /// comes in between.
     pub fn divide(&mut self, job: &DivisionJob) {
-        let mut whole = std::mem::take(&mut self[SessionGroup::WHOLE]);
-        whole.sync(whole.end());
-        for part in SessionGroups::PARTS.iter() {
-            self[part] = if job.keeps_journal() { whole.linked() } else { Journal::default() };
-            job.checkpoint(part).for_each(|step| self[part].write_checkpoint(step));
+        let mut undivided = std::mem::take(&mut self[SessionGroup::UNDIVIDED]);
+        undivided.sync(undivided.end());
+        for subgroup in SessionGroups::SUBGROUPS.iter() {
+            self[subgroup] = if job.keeps_journal() { undivided.linked() } else { Journal::default() };
+            job.checkpoint(subgroup).for_each(|step| self[subgroup].write_checkpoint(step));
         }
         self.is_divided = true;
     }
 
-    /// Returns to the empty journal of a whole.
+    /// Returns to the empty journal of an undivided group.
     pub fn unite(&mut self) {
         (self.by_group, self.is_divided) = Default::default();
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::replica::{DivisionJob, DivisionStage, Replicas, ReplicasOutput, SeatTurn, SessionGroup, Sessions};
+use broker::replica::{DivisionJob, DivisionStage, ParticipantTurn, Replicas, ReplicasOutput, SessionGroup, Sessions};
 use broker::{Selection, SessionDurability, Settings};
 use cluster::NodeId;
 use consensus::{Bytes, JournalRead, Rack};
@@ -19,7 +19,7 @@ use crate::sink_task::SinkTask;
 #[derive(Clone, Copy, Debug)]
 pub struct Replication {
     pub durability: SessionDurability,
-    pub rules: u8,
+    pub machine_version: u8,
     pub alone_after: Option<u64>,
     pub autoclean: Option<Duration>,
     /// The limit of the buffer, if the cluster has a rule with `at_least_once`.
@@ -42,7 +42,7 @@ impl Replication {
     pub fn shipped() -> Replication {
         Replication {
             durability: SessionDurability::Quorum,
-            rules: Sessions::RULES,
+            machine_version: Sessions::MACHINE_VERSION,
             alone_after: Some(3_000),
             autoclean: None,
             buffer_bytes_max: None,
@@ -58,7 +58,8 @@ impl Replication {
     }
 
     fn of_replicas(self) -> ReplicaSettings {
-        let Replication { wants_division, voters, alone_after, move_rate, log_bytes, slice, rules, .. } = self;
+        let Replication { wants_division, voters, alone_after, move_rate, log_bytes, slice, machine_version, .. } =
+            self;
         ReplicaSettings {
             is_wanted: self.is_quorum(),
             wants_division,
@@ -69,7 +70,7 @@ impl Replication {
             move_rate,
             log_bytes,
             slice,
-            rules,
+            machine_version,
             zones: Default::default(),
         }
     }
@@ -100,15 +101,15 @@ pub enum DiskJob {
         is_done: bool,
         is_end: bool,
     },
-    /// Writes the journals of the parts, which become visible together.
-    WriteParts,
-    ReadParts,
+    /// Writes the journals of the subgroups, which become visible together.
+    WriteSubgroups,
+    ReadSubgroups,
     Wipe(Reply<()>),
 }
 
 impl DiskJob {
     pub fn is_sync(&self) -> bool {
-        !matches!(self, DiskJob::Read(..) | DiskJob::ReadParts | DiskJob::Checkpoint { is_end: false, .. })
+        !matches!(self, DiskJob::Read(..) | DiskJob::ReadSubgroups | DiskJob::Checkpoint { is_end: false, .. })
     }
 }
 
@@ -173,9 +174,9 @@ impl Replicated {
     pub fn begin_turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: consensus::Now) -> bool {
         let is_lent = self.settings.lends_always || self.driver.needs_own_thread();
         // The threads of a pool may end in any order.
-        let pool = |mut turns: Vec<SeatTurn>| {
+        let pool = |mut turns: Vec<ParticipantTurn>| {
             turns.reverse();
-            turns.iter_mut().for_each(SeatTurn::run);
+            turns.iter_mut().for_each(ParticipantTurn::run);
             turns
         };
         let (before, is_divided) =
@@ -204,5 +205,8 @@ impl Replicated {
 
 /// The number of sessions, and of messages in all their queues.
 fn items(replicas: &Replicas) -> u64 {
-    replicas.seats().map(|(_, seat)| seat.sessions().len() as u64 + seat.sessions().queued()).sum()
+    replicas
+        .participants()
+        .map(|(_, participant)| participant.sessions().len() as u64 + participant.sessions().queued())
+        .sum()
 }

@@ -92,13 +92,13 @@ is_healthy() {
 	status=$(ctl "${up[0]}" durable status --json) && echo "$status" &&
 		jq -er --argjson nodes ${#up[@]} --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
 			def count(role): map(select(.role == role)) | length;
-			def seats: .replica | .groups // [.];
+			def participants: .replica | .groups // [.];
 			select(.nodes | length == $nodes and ($durability != "quorum" or (
-				all(.replica | .has_quorum and .lag < 100) and (map(seats | length) | unique | length) == 1 and
-				(map(seats) | transpose | all(
+				all(.replica | .has_quorum and .lag < 100) and (map(participants | length) | unique | length) == 1 and
+				(map(participants) | transpose | all(
 					(map(.generation) | unique | length) == 1 and
 					count("waiting") == 0 and count("leader") == 1 and count("voter") + 1 == ([$nodes, $replicas] | min)
 				))
-			))) | first(.nodes[] | select(seats[0].role == "leader") | .node | split("@")[1] | split(".")[0]) // ""
+			))) | first(.nodes[] | select(participants[0].role == "leader") | .node | split("@")[1] | split(".")[0]) // ""
 		' <<<"$status" >"$DIR/leader" || { sleep 0.3; return 1; }
 }

@@ -32,7 +32,7 @@ const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
 const QUEUES_MAX: usize = 10;
 
 const ALONE: &str = "ALONE: new messages are on one disk, and may come twice when the other node is back\n";
-const OLD_RULES: &str = "Off until each member has started with release 0.3 or later: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
+const OLD_VERSION: &str = "Off until each member has started with release 0.3 or later: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, silent) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions")?;
@@ -114,9 +114,10 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
     let (nodes, _) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions").ok()?;
     let groups = groups::best_views(&nodes);
     let lacking: Vec<_> = groups.iter().filter(|group| !group.has_quorum).collect();
-    let whole =
+    let undivided =
         most_current_replica(&nodes).filter(|best| groups.is_empty() && !best.has_quorum && best.generation > 0);
-    let unheard = lacking.iter().flat_map(|group| &group.unheard).chain(whole.iter().flat_map(|best| &best.unheard));
+    let unheard =
+        lacking.iter().flat_map(|group| &group.unheard).chain(undivided.iter().flat_map(|best| &best.unheard));
     let unheard = Some(BTreeSet::from_iter(unheard.map(String::as_str))).filter(|unheard| !unheard.is_empty())?;
     let others: Vec<&str> = unheard.into_iter().filter(|node| *node != call.arg(0)).collect();
     let subject =
@@ -180,7 +181,7 @@ fn quorum_summary(replica: &ReplicaStatus) -> String {
         _ if *generation == 0 => format!("No sessions are replicated yet{waits}\n"),
         Some(leader) if replica.has_quorum => {
             let alone = if replica.is_alone { ALONE } else { "" };
-            let old = if replica.has_old_rules { OLD_RULES } else { "" };
+            let old = if replica.has_old_rules { OLD_VERSION } else { "" };
             format!(
                 "{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n{alone}{old}"
             )

@@ -140,10 +140,10 @@ fn remove(values: &mut ClusterValues, name: &str, settings: &Settings) -> Result
     if object_prefix(name) != Some(name) || !is_key(name) {
         return check(name, "").map(|()| drop(values.insert(name.to_owned(), String::new())));
     }
-    let is_part = |key: &str| object_prefix(key) == Some(name);
+    let is_subgroup = |key: &str| object_prefix(key) == Some(name);
     let count = values.len();
-    values.retain(|key, _| !is_part(key) || removed_object(key).is_some());
-    if values.len() == count || settings.layers.files.iter().any(|(key, _)| is_part(key)) {
+    values.retain(|key, _| !is_subgroup(key) || removed_object(key).is_some());
+    if values.len() == count || settings.layers.files.iter().any(|(key, _)| is_subgroup(key)) {
         values.insert(format!("{name}.*"), String::new());
     }
     Ok(())

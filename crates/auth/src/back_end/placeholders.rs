@@ -38,9 +38,9 @@ fn fill_with<'a>(text: &str, name: impl Fn(char) -> Option<&'a str>) -> String {
 /// level, as in `dev-%c/#`. Such a filter allows nothing to a client whose name contains a wildcard or a `/`.
 pub(crate) fn filter_allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
     let client = client.as_subject();
-    let is_part =
+    let is_subgroup =
         |level: &str| (level.contains("%u") || level.contains("%c")) && !["%u", "%c", "%cida", "%cna"].contains(&level);
-    if !filter.split('/').any(is_part) {
+    if !filter.split('/').any(is_subgroup) {
         return filter_covers(filter, topic, &client, Verdict::Allow);
     }
     let names = |placeholder| match placeholder {
@@ -51,7 +51,7 @@ pub(crate) fn filter_allows(filter: &str, topic: &str, client: &ClientProfile) -
     if [names('u'), names('c')].into_iter().flatten().any(|name| name.contains(['/', '+', '#', '%'])) {
         return false;
     }
-    let level = |level: &str| if is_part(level) { fill_with(level, names) } else { level.to_owned() };
+    let level = |level: &str| if is_subgroup(level) { fill_with(level, names) } else { level.to_owned() };
     let filled = filter.split('/').map(level).collect::<Vec<_>>().join("/");
     filled.starts_with('$') == filter.starts_with('$') && filter_covers(&filled, topic, &client, Verdict::Allow)
 }

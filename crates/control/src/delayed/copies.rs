@@ -56,7 +56,7 @@ fn query_groups(
 }
 
 async fn is_divided(node: &impl DelayedDriver) -> bool {
-    let answer = query_replica(node, SessionGroup::WHOLE, DelayedCopyQuery::Inherited(Vec::new())).await;
+    let answer = query_replica(node, SessionGroup::UNDIVIDED, DelayedCopyQuery::Inherited(Vec::new())).await;
     matches!(answer, Ok(DelayedCopyAnswer::NoSuchGroup))
 }
 
@@ -212,7 +212,7 @@ impl<D: DelayedDriver> GroupSynchronizer<'_, D> {
     /// Copies the messages of one batch to the Raft log if it lacks them. Returns the key at which the next batch starts.
     async fn copy_batch_to_raft_log(&self, first: Key) -> Option<Key> {
         let (DueBatch { keys, messages }, next) = self.node.read_from(first).await?;
-        let own = keys.iter().copied().filter(|key| group_of(*key, self.group.is_part()) == self.group);
+        let own = keys.iter().copied().filter(|key| group_of(*key, self.group.is_subgroup()) == self.group);
         let unknown = self.query_keys(DelayedCopyQuery::Unknown(own.collect())).await?;
         let lacking: Vec<(Key, Message)> =
             keys.into_iter().zip(messages).filter(|(key, _)| unknown.contains(key)).collect();

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use broker::Selection;
 use broker::replica::{
-    BufferAnswer, DelayedCopyAnswer, DivisionRefusal, LayoutChange, Notices, ReadRuleSource, Recoveries, Replicas,
-    ReplicasOutput, RequestBatch, SeatTurn, SessionGroup,
+    BufferAnswer, DelayedCopyAnswer, DivisionRefusal, LayoutChange, Notices, ParticipantTurn, ReadRuleSource,
+    Recoveries, Replicas, ReplicasOutput, RequestBatch, SessionGroup,
 };
 use broker::routing::routes::{Change, Destination};
 use cluster::NodeId;
@@ -147,7 +147,7 @@ impl ReplicaDriver {
             CheckpointWritten(group, ticket, is_done) => {
                 self.input(|it| it.checkpoint_written(group, ticket, is_done, now))
             }
-            Divided(parts) => self.input(|it| it.on_divided(parts, now)),
+            Divided(subgroups) => self.input(|it| it.on_divided(subgroups, now)),
             Divide(reply) => _ = reply.send(self.divide(now)),
             CheckDivision(reply) => _ = reply.send(self.replicas().and_then(|it| it.check_division(now).err())),
             BeginImport(scope, reply) => {
@@ -161,7 +161,7 @@ impl ReplicaDriver {
             }
             Import(_, reply) => _ = reply.send(None),
             ImportDamaged(messages) => {
-                self.effects.push_back(ReplicaEffect::Event(SessionGroup::WHOLE, Event::BlobsLost(messages)))
+                self.effects.push_back(ReplicaEffect::Event(SessionGroup::UNDIVIDED, Event::BlobsLost(messages)))
             }
             ImportRead => self.holds_old_state = false,
             ImportProgress(progress) => self.import = progress,
@@ -225,7 +225,7 @@ impl ReplicaDriver {
         &mut self,
         frames: Vec<(NodeId, Bytes)>,
         now: Now,
-        pool: Option<impl FnOnce(Vec<SeatTurn>) -> Vec<SeatTurn>>,
+        pool: Option<impl FnOnce(Vec<ParticipantTurn>) -> Vec<ParticipantTurn>>,
     ) -> ReplicasOutput {
         let Some((replicas, _)) = &mut self.running else { return ReplicasOutput::default() };
         for (from, frame) in frames {
@@ -338,8 +338,17 @@ impl ReplicaDriver {
     /// The first view after a start or a wipe creates the replicas.
     fn set_view(&mut self, view: ClusterView, now: Now, host: &mut impl Resources) {
         let start = |recovery| {
-            let ReplicaSettings { is_wanted, voters, rack, alone_after, move_rate, log_bytes, slice, rules, .. } =
-                self.settings;
+            let ReplicaSettings {
+                is_wanted,
+                voters,
+                rack,
+                alone_after,
+                move_rate,
+                log_bytes,
+                slice,
+                machine_version,
+                ..
+            } = self.settings;
             let (seed, uptime) = host.seed_and_uptime();
             let setup = Setup {
                 uptime: Uptime { ms: uptime.ms.saturating_sub(now.at), ..uptime },
@@ -353,7 +362,7 @@ impl ReplicaDriver {
                 slice,
                 move_rate,
                 alone_after,
-                rules,
+                machine_version,
                 is_placed: false,
                 pace_ms: consensus::PACE_MS,
             };
@@ -376,9 +385,9 @@ impl ReplicaDriver {
         replicas.set_capacity(Capacity { holds_old_state: self.holds_old_state, ..host.capacity() });
         if replicas.is_divided() {
             let journals = host.journals();
-            for part in replicas.groups().iter() {
-                let journal = journals[part.index()];
-                replicas.set_journal_state(part, journal.bytes, !journal.is_failing);
+            for subgroup in replicas.groups().iter() {
+                let journal = journals[subgroup.index()];
+                replicas.set_journal_state(subgroup, journal.bytes, !journal.is_failing);
             }
         }
         replicas.set_may_found(!self.settings.awaits_discovery || host.may_found());

@@ -12,7 +12,7 @@ pub trait Resources {
     fn capacity(&self) -> Capacity;
 
     /// The state of each journal, by the index of its group.
-    fn journals(&self) -> [JournalState; SessionGroup::PARTS + 1];
+    fn journals(&self) -> [JournalState; SessionGroup::SUBGROUPS + 1];
 
     /// True if node discovery sees no sign of an unreachable cluster.
     fn may_found(&self) -> bool;

@@ -16,7 +16,7 @@ pub struct ReplicaSettings {
     pub move_rate: Option<u64>,
     pub log_bytes: u64,
     pub slice: u64,
-    pub rules: u8,
+    pub machine_version: u8,
     pub zones: Zones,
 }
 
@@ -36,7 +36,7 @@ impl ReplicaSettings {
             move_rate: all.broker.session_move_rate,
             log_bytes: Self::LOG_BYTES,
             slice: Sessions::SLICE,
-            rules: Sessions::RULES,
+            machine_version: Sessions::MACHINE_VERSION,
             zones: all.zones.clone(),
         }
     }

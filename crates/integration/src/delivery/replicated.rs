@@ -61,14 +61,14 @@ impl ReplicatedState {
         let list =
             |skip, limit| BufferOperation::DeadLetters(self.buffer.clone(), DeadLetterQuery::List { skip, limit });
         let deadline = Instant::now() + REQUEST_LIMIT;
-        match ask(log, SessionGroup::WHOLE, list(skip, limit), deadline).await {
+        match ask(log, SessionGroup::UNDIVIDED, list(skip, limit), deadline).await {
             Some(BufferAnswer::Regrouped) => {}
             answer => {
-                return decode_page(answer.unwrap_or(BufferAnswer::Unavailable), SessionGroup::WHOLE, skip, limit);
+                return decode_page(answer.unwrap_or(BufferAnswer::Unavailable), SessionGroup::UNDIVIDED, skip, limit);
             }
         }
         let (mut page, mut count) = (Vec::new(), 0);
-        for group in SessionGroups::PARTS.iter() {
+        for group in SessionGroups::SUBGROUPS.iter() {
             // After a group that has returned only some of its dead letters, the later groups are only counted.
             let (skip, limit) =
                 (skip + page.len()).checked_sub(count).map_or((0, 0), |skip| (skip, limit - page.len()));
@@ -115,8 +115,8 @@ fn decode_page(
     }
     let letters = reading.records.into_iter().map(|(mark, record)| {
         // Each session group counts its positions from 0.
-        let id = if group.is_part() {
-            mark.position * SessionGroup::PARTS as u64 + group.index() as u64
+        let id = if group.is_subgroup() {
+            mark.position * SessionGroup::SUBGROUPS as u64 + group.index() as u64
         } else {
             mark.position + 1
         };
@@ -133,7 +133,7 @@ pub(super) async fn apply_buffer_change(
 ) -> Result<usize, String> {
     let Some(log) = log else { return Ok(0) };
     let deadline = Instant::now() + REQUEST_LIMIT;
-    match ask(log, SessionGroup::WHOLE, change(), deadline).await {
+    match ask(log, SessionGroup::UNDIVIDED, change(), deadline).await {
         Some(BufferAnswer::Applied(count)) => return Ok(count as usize),
         Some(BufferAnswer::Regrouped) => {}
         Some(_) => {
@@ -144,8 +144,8 @@ pub(super) async fn apply_buffer_change(
             return Err("the Raft log does not answer; the request may take effect when it has a quorum again".into());
         }
     }
-    let answers = join_all(SessionGroups::PARTS.iter().map(|group| ask(log, group, change(), deadline))).await;
-    let counts = SessionGroups::PARTS.iter().zip(answers).map(|(group, answer)| match answer {
+    let answers = join_all(SessionGroups::SUBGROUPS.iter().map(|group| ask(log, group, change(), deadline))).await;
+    let counts = SessionGroups::SUBGROUPS.iter().zip(answers).map(|(group, answer)| match answer {
         Some(BufferAnswer::Applied(count)) => Ok(count as usize),
         _ => Err(format!("session group {group} does not answer; the request has taken effect in the groups that do")),
     });
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_failed_read_is_not_an_empty_list() {
-        let decode_page = |answer, skip, limit| decode_page(answer, SessionGroup::WHOLE, skip, limit);
+        let decode_page = |answer, skip, limit| decode_page(answer, SessionGroup::UNDIVIDED, skip, limit);
         let of_two = |records| {
             let status = BufferStatus { dead_letters: 2, ..BufferStatus::default() };
             BufferAnswer::Read(BufferReadResult { status, records, ..BufferReadResult::default() })

@@ -21,7 +21,7 @@ const DIR: &str = "replica.import";
 
 pub(super) fn set_aside_for_import(data_dir: &Path, journal: &Path, group: SessionGroup, fork: Fork) -> io::Result<()> {
     let (all, Fork { index, address }) = (data_dir.join(DIR), fork);
-    let suffix = if group.is_part() { format!("-{group}") } else { String::new() };
+    let suffix = if group.is_subgroup() { format!("-{group}") } else { String::new() };
     let new = all.join(format!("new{suffix}"));
     if new.exists() {
         fs::remove_dir_all(&new)?;

@@ -6,9 +6,9 @@ mod conversion;
 mod disk;
 mod division;
 mod layout;
-mod parts;
 mod reader;
 mod stamp;
+mod subgroups;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -31,16 +31,16 @@ pub use disk::DiskState;
 use disk::{Disk, JOURNALS};
 pub use layout::back_up;
 pub(super) use layout::create_backup_dir;
-pub use parts::OpenedParts;
 use reader::ReadJob;
+pub use subgroups::OpenedSubgroups;
 use writer::{JournalJob, JournalWriter, WriterChannels};
 
 const _: () = assert!(segments::HEADER_BYTES as u64 == consensus::RECORD_HEADER_BYTES);
 
-impl OpenedParts {
-    fn open(data_dir: &Path, shards: usize) -> io::Result<OpenedParts> {
-        let journals = division::for_each_part(|part| open_journal(data_dir, part, shards))?;
-        Ok(OpenedParts { journals, needed: Vec::new() })
+impl OpenedSubgroups {
+    fn open(data_dir: &Path, shards: usize) -> io::Result<OpenedSubgroups> {
+        let journals = division::for_each_subgroup(|subgroup| open_journal(data_dir, subgroup, shards))?;
+        Ok(OpenedSubgroups { journals, needed: Vec::new() })
     }
 }
 
@@ -60,14 +60,14 @@ struct SharedThreads {
 
 pub struct Journal {
     disk: Arc<Disk>,
-    /// By the index of the group. The whole always has a journal, which is empty on a divided node.
+    /// By the index of the group. The undivided group always has a journal, which is empty on a divided node.
     journals: [Option<GroupJournal>; JOURNALS],
     threads: Option<SharedThreads>,
     shards: usize,
-    /// True from the start of a division job until a wipe. The whole must not write then.
-    has_whole_ended: bool,
+    /// True from the start of a division job until a wipe. The undivided group must not write then.
+    has_undivided_ended: bool,
     wipes: u64,
-    /// True if the journals of the parts have been told that the node leaves.
+    /// True if the journals of the subgroups have been told that the node leaves.
     is_leaving: bool,
 }
 
@@ -80,18 +80,20 @@ impl Journal {
         let unreadable = |error| failure("cannot be read", error);
         conversion::convert_old_journal(data_dir)
             .map_err(|error| failure("cannot be converted to format 2, which needs room for a copy", error))?;
-        let has_whole_ended = layout::settle(data_dir).map_err(unreadable)?;
+        let has_undivided_ended = layout::settle(data_dir).map_err(unreadable)?;
         let (disk, journals) = (Arc::new(Disk::new(data_dir)), Default::default());
         let mut journal =
-            Journal { disk, journals, threads: None, shards, has_whole_ended, wipes: 0, is_leaving: false };
-        let mut recoveries = if has_whole_ended {
+            Journal { disk, journals, threads: None, shards, has_undivided_ended, wipes: 0, is_leaving: false };
+        let mut recoveries = if has_undivided_ended {
             let empty = Catalog::open(&dir).and_then(|catalog| Segments::open(Arc::new(catalog), random()));
-            journal.insert(SessionGroup::WHOLE, empty.map_err(unreadable)?);
-            Recoveries::Parts(journal.insert_parts(OpenedParts::open(data_dir, shards).map_err(unreadable)?))
+            journal.insert(SessionGroup::UNDIVIDED, empty.map_err(unreadable)?);
+            Recoveries::Subgroups(
+                journal.insert_subgroups(OpenedSubgroups::open(data_dir, shards).map_err(unreadable)?),
+            )
         } else {
-            let (segments, recovery) = open_journal(data_dir, SessionGroup::WHOLE, shards).map_err(unreadable)?;
-            journal.insert(SessionGroup::WHOLE, segments);
-            Recoveries::whole(recovery)
+            let (segments, recovery) = open_journal(data_dir, SessionGroup::UNDIVIDED, shards).map_err(unreadable)?;
+            journal.insert(SessionGroup::UNDIVIDED, segments);
+            Recoveries::undivided(recovery)
         };
         for (dir, fork) in imports::pending_journals(data_dir) {
             // Skip a journal that cannot be read: the import reports that error later.
@@ -104,7 +106,7 @@ impl Journal {
 
     /// True if the node has the journals of twelve groups, or is writing them.
     pub fn is_divided(&self) -> bool {
-        self.has_whole_ended
+        self.has_undivided_ended
     }
 
     /// Starts the threads that serve all journals, unless they run. They send their answers to `shard`.
@@ -122,8 +124,8 @@ impl Journal {
             let imports = spawn_with_inbox("import", move |wake| imports::run(&own.data_dir, &wake, &replica))?;
             Ok(SharedThreads { of_writers: WriterChannels { replica: shard.clone(), checkpoints, imports }, reader })
         };
-        self.threads = start().inspect_err(|error| _ = disk.record_write(SessionGroup::WHOLE, Some(error))).ok();
-        self.send(SessionGroup::WHOLE, Vec::new());
+        self.threads = start().inspect_err(|error| _ = disk.record_write(SessionGroup::UNDIVIDED, Some(error))).ok();
+        self.send(SessionGroup::UNDIVIDED, Vec::new());
     }
 
     /// Queues the disk effects of a group, after [`Journal::start`]. The queue stays bounded: the replica accepts no entries while
@@ -133,14 +135,14 @@ impl Journal {
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Read(..) | Effect::Repair(..))) {
             let _ = threads.reader.send((group, journal.catalog.clone(), effect));
         }
-        if !effects.is_empty() && (group.is_part() || !self.has_whole_ended) {
+        if !effects.is_empty() && (group.is_subgroup() || !self.has_undivided_ended) {
             self.send(group, effects.into_iter().map(JournalJob::Effect).collect());
         }
     }
 
     /// Queues a change of the layout behind all earlier effects. `import` is that of the wipe which unites the journals.
     pub fn change_layout(&mut self, change: LayoutChange, import: Option<Fork>) {
-        self.has_whole_ended = matches!(change, LayoutChange::Divide(_));
+        self.has_undivided_ended = matches!(change, LayoutChange::Divide(_));
         let job = match change {
             LayoutChange::Divide(job) => {
                 JournalJob::Divide { job: Box::new(job), shards: self.shards, wipes: self.wipes }
@@ -149,29 +151,31 @@ impl Journal {
                 (self.wipes, self.is_leaving) = (self.wipes + 1, false);
                 // Groups that run set their own journals aside. The groups of an open division job have not begun to run.
                 let import = import.filter(|_| self.journals[SessionGroup::FIRST.index()].is_none());
-                let parts = self.journals[1..].iter_mut().filter_map(|journal| journal.take()?.writer).collect();
-                JournalJob::Unite { parts, import }
+                let subgroups = self.journals[1..].iter_mut().filter_map(|journal| journal.take()?.writer).collect();
+                JournalJob::Unite { subgroups, import }
             }
         };
-        self.send(SessionGroup::WHOLE, vec![job]);
+        self.send(SessionGroup::UNDIVIDED, vec![job]);
     }
 
-    /// Sets whether the node is about to leave. [`back_up`] then also has the parts whose replicas move away meanwhile.
+    /// Sets whether the node is about to leave. [`back_up`] then also has the subgroups whose replicas move away meanwhile.
     pub fn set_leaving(&mut self, is_leaving: bool) {
         if is_leaving != self.is_leaving && self.journals[SessionGroup::FIRST.index()].is_some() {
             self.is_leaving = is_leaving;
-            SessionGroups::PARTS.iter().for_each(|part| self.send(part, vec![JournalJob::SetLeaving(is_leaving)]));
+            SessionGroups::SUBGROUPS
+                .iter()
+                .for_each(|subgroup| self.send(subgroup, vec![JournalJob::SetLeaving(is_leaving)]));
         }
     }
 
     /// Takes over the journals that a division has made. Returns `None` if a wipe has removed them again.
-    pub fn finish_division(&mut self, parts: OpenedParts, wipes: u64) -> Option<Vec<Recovery<Sessions>>> {
-        (wipes == self.wipes).then(|| self.insert_parts(parts))
+    pub fn finish_division(&mut self, subgroups: OpenedSubgroups, wipes: u64) -> Option<Vec<Recovery<Sessions>>> {
+        (wipes == self.wipes).then(|| self.insert_subgroups(subgroups))
     }
 
-    /// Calls `done` when the effects of the whole and the changes of the layout that were queued so far are carried out.
+    /// Calls `done` when the effects of the undivided group and the changes of the layout that were queued so far are carried out.
     pub fn call_when_done(&mut self, done: Callback) {
-        self.send(SessionGroup::WHOLE, vec![JournalJob::Barrier(done)]);
+        self.send(SessionGroup::UNDIVIDED, vec![JournalJob::Barrier(done)]);
     }
 
     /// The state of the disk. Its `journal_bytes` are those of all journals.
@@ -190,17 +194,20 @@ impl Journal {
         self.journals[group.index()] = Some(GroupJournal { catalog, unstarted, writer: None });
     }
 
-    fn insert_parts(&mut self, OpenedParts { journals, needed }: OpenedParts) -> Vec<Recovery<Sessions>> {
+    fn insert_subgroups(&mut self, OpenedSubgroups { journals, needed }: OpenedSubgroups) -> Vec<Recovery<Sessions>> {
         let mut needed = needed.into_iter();
-        let insert = |(part, (segments, recovery)): (SessionGroup, (Segments, Recovery<Sessions>))| {
+        let insert = |(subgroup, (segments, recovery)): (SessionGroup, (Segments, Recovery<Sessions>))| {
             if let Some((threads, needed)) = self.threads.as_ref().zip(needed.next()) {
-                let _ =
-                    threads.of_writers.checkpoints.send(CheckpointJob::Shared(part, segments.catalog.clone(), needed));
+                let _ = threads.of_writers.checkpoints.send(CheckpointJob::Shared(
+                    subgroup,
+                    segments.catalog.clone(),
+                    needed,
+                ));
             }
-            self.insert(part, segments);
+            self.insert(subgroup, segments);
             recovery
         };
-        SessionGroups::PARTS.iter().zip(journals).map(insert).collect()
+        SessionGroups::SUBGROUPS.iter().zip(journals).map(insert).collect()
     }
 
     fn send(&mut self, group: SessionGroup, jobs: Vec<JournalJob>) {
@@ -218,7 +225,7 @@ impl Journal {
 fn open_journal(data_dir: &Path, group: SessionGroup, shards: usize) -> io::Result<(Segments, Recovery<Sessions>)> {
     let dir = layout::journal_dir(data_dir, group);
     let keep = || segments::hard_link_journal(&dir, &layout::journal_dir(&create_backup_dir(data_dir)?, group));
-    let catalog = if group.is_part() { Catalog::open_shared(&dir) } else { Catalog::open(&dir) }?;
+    let catalog = if group.is_subgroup() { Catalog::open_shared(&dir) } else { Catalog::open(&dir) }?;
     let (segments, mut recovery) = recover(catalog, shards, keep)?;
     if stamp::is_copy(&dir) {
         recovery.mark_copied();
@@ -268,11 +275,11 @@ pub(super) fn spawn_with_inbox<T: Send + 'static>(
     run: impl FnOnce(Receiver<T>) + Send + 'static,
 ) -> io::Result<Sender<T>> {
     let (sender, inbox) = mpsc::channel();
-    let whole = || {
-        let _whole = platform::abort_on_panic::AbortOnPanic;
+    let undivided = || {
+        let _undivided = platform::abort_on_panic::AbortOnPanic;
         run(inbox);
     };
-    thread::Builder::new().name(name.into()).spawn(whole).map(|_| sender)
+    thread::Builder::new().name(name.into()).spawn(undivided).map(|_| sender)
 }
 
 fn random() -> u64 {

@@ -45,7 +45,7 @@ pub struct ReplicaAlarmState {
     faults: BTreeMap<&'static str, u64>,
     /// For each session group, the last Raft log index at each of the recent checks, oldest first. A replica counts as lagging if it has not reached
     /// the oldest of these indexes.
-    ends: [[u64; (LASTING_MS / LOOK_MS) as usize]; SessionGroup::PARTS + 1],
+    ends: [[u64; (LASTING_MS / LOOK_MS) as usize]; SessionGroup::SUBGROUPS + 1],
     recovered: groups::RecoveredGroups,
 }
 
@@ -67,7 +67,7 @@ fn group_status(view: &ClusterView, group: SessionGroup, metrics: &ReplicaMetric
         learners: view.sorted_node_names(&metrics.group.learners),
         wanted: view.sorted_node_names(&metrics.group.wanted),
         moves: moves.collect(),
-        server: metrics.server.map(|node| view.node_name(node)),
+        server: metrics.upstream.map(|node| view.node_name(node)),
         ..groups::shared_fields(own)
     }
 }
@@ -80,7 +80,8 @@ impl ReplicaHost {
 
     fn status_from(&self, all: &[(SessionGroup, ReplicaMetrics)], now: Now) -> Option<ReplicaStatus> {
         let (replicas, view) = self.driver.replicas().zip(self.driver.view())?;
-        let each: Vec<_> = all.iter().map(|(group, metrics)| self.seat_status(*group, metrics, view, now)).collect();
+        let each: Vec<_> =
+            all.iter().map(|(group, metrics)| self.participant_status(*group, metrics, view, now)).collect();
         let status = if replicas.is_divided() {
             let groups = all.iter().zip(&each).map(|((group, metrics), own)| group_status(view, *group, metrics, own));
             // The groups share the files from before the division, so the sum of their journals would be too large.
@@ -95,7 +96,7 @@ impl ReplicaHost {
     }
 
     /// The status of this node in one session group.
-    fn seat_status(
+    fn participant_status(
         &self,
         number: SessionGroup,
         metrics: &ReplicaMetrics,
@@ -110,7 +111,7 @@ impl ReplicaHost {
             queued_bytes,
             survey,
             crowded,
-            has_old_rules,
+            has_old_version,
             dropped,
             ..
         } = metrics;
@@ -153,13 +154,13 @@ impl ReplicaHost {
             disk_free_bytes: Some(self.journal.state().capacity.disk_free).filter(|bytes| *bytes < u64::MAX),
             snapshot_total_bytes: group.snapshot_total,
             unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| {
-                *is_waiting || group.role == consensus::Role::Guest || (group.lag > 0 && !number.is_part())
+                *is_waiting || group.role == consensus::Role::Guest || (group.lag > 0 && !number.is_subgroup())
             }),
             import: self.driver.import().map(|import| ImportProgress { done: import.done, total: import.total }),
             is_alone: group.is_alone && members > 1,
             // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
             // while waiting.
-            has_old_rules: *has_old_rules && !is_waiting && members > 1,
+            has_old_rules: *has_old_version && !is_waiting && members > 1,
             groups: Vec::new(),
             division: None,
         }
@@ -209,7 +210,7 @@ impl ReplicaHost {
         let Some((replicas, view)) = self.driver.replicas().zip(self.driver.view()) else { return Vec::new() };
         let reports = || all.iter().map(|(_, metrics)| &metrics.group);
         let crowded = all.iter().flat_map(|(_, metrics)| metrics.crowded.1.iter().cloned()).collect();
-        let unrouted = all.iter().filter(|(group, metrics)| group.is_part() && !metrics.has_routes);
+        let unrouted = all.iter().filter(|(group, metrics)| group.is_subgroup() && !metrics.has_routes);
         let unrouted: Vec<u8> = unrouted.map(|(group, _)| group.index() as u8).collect();
         if reports().any(|report| report.is_held_back) {
             let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
@@ -291,8 +292,8 @@ impl ReplicaHost {
 
     pub fn report_event(&mut self, group: SessionGroup, event: Event, control: &ControlHandle) {
         let of_group =
-            |message: String| if group.is_part() { format!("Session group {group}: {message}") } else { message };
-        let group = group.is_part().then_some(group.index());
+            |message: String| if group.is_subgroup() { format!("Session group {group}: {message}") } else { message };
+        let group = group.is_subgroup().then_some(group.index());
         match event {
             Event::Founded => tracing::info!(group, "this node has begun the log of replicated sessions"),
             Event::Elected { term } => tracing::info!(group, term, "this node leads the replicated sessions"),

@@ -34,7 +34,7 @@ use super::reviews::ReviewId;
 use super::traffic::Traffic;
 use super::view::ShardView;
 use crate::listener::Listener;
-use crate::replica::OpenedParts;
+use crate::replica::OpenedSubgroups;
 use crate::status::{Denials, ReplicaStatus, StoredSessions};
 
 /// The sender for the answer to a command. Dropping it tells the caller that the thread is stopping.
@@ -85,7 +85,7 @@ pub enum ShardMessage {
     /// A message for the session replica, which shard 0 drives.
     Replica(ReplicaMessage),
     /// The journals that a division has made, and the number of wipes before it began.
-    JournalsDivided(Box<OpenedParts>, u64),
+    JournalsDivided(Box<OpenedSubgroups>, u64),
     /// The session replica has finished a processing step on its own thread, and can return to shard 0.
     ReplicaTurnEnded,
     /// Notifications from the session replica to this shard.

@@ -64,7 +64,7 @@ impl Groups {
 #[test]
 fn the_default_order_key_has_the_group_of_its_client() {
     for id in (0..100).map(|number| format!("device-{number}")) {
-        assert_eq!(Buffer::group_for(crate::order_key(id.as_bytes()), true), SessionGroup::part_for(id.as_bytes()));
+        assert_eq!(Buffer::group_for(crate::order_key(id.as_bytes()), true), SessionGroup::subgroup_for(id.as_bytes()));
     }
 }
 
@@ -73,7 +73,7 @@ fn a_group_without_a_quorum_holds_up_no_other_group_and_nothing_is_sent_twice() 
     let options =
         Options { batch_size: 4, batch_ms: 0, capacity: Capacity::Window(0), ttl_ms: None, keeps_dead_letters: false };
     let mut consumer = Consumer::new(Buffer::new("action"), Pipeline::new(options, LIMITS, 1));
-    let records = SessionGroups::PARTS.iter().map(|group| (group, Vec::from_iter(0..20))).collect();
+    let records = SessionGroups::SUBGROUPS.iter().map(|group| (group, Vec::from_iter(0..20))).collect();
     let mut groups =
         Groups { records, next: BTreeMap::new(), without_quorum: SessionGroup::FIRST.into(), waiting: Vec::new() };
     let (mut sent, mut effects) = (BTreeMap::<u64, Vec<u8>>::new(), Vec::new());

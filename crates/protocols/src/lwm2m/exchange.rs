@@ -241,14 +241,14 @@ impl Exchange {
         }
         let (code, observe) = (message.header.code, message.option_number(CoapOption::Observe));
         let response = Response { code, format: message.content_format(), observe, payload: message.payload() };
-        let is_part = message.block_option(CoapOption::Block2).is_some_and(|block| block.more || block.number > 0);
+        let is_subgroup = message.block_option(CoapOption::Block2).is_some_and(|block| block.more || block.number > 0);
         let reads = matches!(self.order.request.method, code::GET | code::FETCH);
         let outcome = if !code::is_success(code) {
             Err(code)
         } else if self.unfinished_block().is_some() {
             // The device has answered before the last block, so it has taken one block for the whole value.
             Err(code::INCOMPLETE)
-        } else if self.is_downloading() || (is_part && reads) {
+        } else if self.is_downloading() || (is_subgroup && reads) {
             self.receive_block(message, turn)
         } else {
             Ok(Some(self.build_uplink(&response, turn)))

@@ -342,8 +342,8 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) -> Result<(), RequestRefusal> {
-        let is_part = request.block_option(CoapOption::Block1).is_some_and(|block| block.more);
-        let (name, body) = (endpoint_name(request), if is_part { &[] } else { request.payload() });
+        let is_subgroup = request.block_option(CoapOption::Block1).is_some_and(|block| block.more);
+        let (name, body) = (endpoint_name(request), if is_subgroup { &[] } else { request.payload() });
         let version = Registration::default().updated(request, body, &self.shared.settings)?.version();
         if !self.shared.topics.is_valid_endpoint_name(name, from.ip, fx.zone()) {
             return Err((code::BAD_REQUEST, "ep is missing, or is not valid as one topic level"));

@@ -114,7 +114,7 @@ impl Run<'_> {
             let is_stuck = |it: ReplicaMetrics| it.group.is_stuck && it.group.role == Role::Waiting;
             if is_idle
                 && host.replicated().is_some_and(|own| own.wipes > 0)
-                && self.metrics(n, SessionGroup::WHOLE).is_some_and(is_stuck)
+                && self.metrics(n, SessionGroup::UNDIVIDED).is_some_and(is_stuck)
             {
                 self.judge(violated(Check::Progress, Some(defects::STUCK_JOIN), format!("n{n} gets no copy")));
                 self.kill(n);
@@ -131,18 +131,18 @@ impl Run<'_> {
 
     /// True if a node is ready, has applied all entries, and knows of no move.
     pub(super) fn is_settled(&self, host: usize) -> bool {
-        let mut reports = self.seats(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
+        let mut reports = self.participants(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
         let voters = self.member_counts(host).0.min(3);
         self.is_ready(host)
             && reports.all(|it| it.leader.is_some() && it.lag == 0 && it.moves.is_empty() && it.voters.len() == voters)
     }
 
-    pub(super) fn seats(&self, host: usize) -> impl Iterator<Item = (SessionGroup, &Replica)> {
-        self.world.hosts[host].replicas().into_iter().flat_map(|replicas| replicas.seats())
+    pub(super) fn participants(&self, host: usize) -> impl Iterator<Item = (SessionGroup, &Replica)> {
+        self.world.hosts[host].replicas().into_iter().flat_map(|replicas| replicas.participants())
     }
 
     pub(super) fn metrics(&self, host: usize, group: SessionGroup) -> Option<ReplicaMetrics> {
-        self.world.hosts[host].replicas()?.seat(group)?.metrics(self.world.log_clock(host))
+        self.world.hosts[host].replicas()?.participant(group)?.metrics(self.world.log_clock(host))
     }
 
     /// Tells for each session group whether a node knows its leader.
@@ -184,14 +184,14 @@ impl Run<'_> {
     fn is_complete(&self, group: SessionGroup) -> bool {
         let groups: Vec<_> = (0..self.plan.hosts).filter_map(|host| Some(self.metrics(host, group)?.group)).collect();
         let votes = groups.iter().filter(|group| matches!(group.role, Role::Leader | Role::Voter));
-        let is_part = |group: &GroupReport| {
+        let is_subgroup = |group: &GroupReport| {
             let is_same = (group.generation, group.term, &group.voters)
                 == (groups[0].generation, groups[0].term, &groups[0].voters);
             is_same && group.leader.is_some() && group.role != Role::Waiting && !group.is_stuck
         };
         let wanted = self.plan.hosts.min(3);
         groups.len() == self.plan.hosts
-            && groups.iter().all(is_part)
+            && groups.iter().all(is_subgroup)
             && votes.count() == wanted
             && groups[0].voters.len() == wanted
     }
@@ -213,7 +213,7 @@ impl Run<'_> {
             for group in self.world.hosts[host].disk.journals.groups().iter() {
                 let metrics = self
                     .metrics(host, group)
-                    .map(|it| (it.queued, it.is_waiting, it.server, it.group, it.survey.oldest));
+                    .map(|it| (it.queued, it.is_waiting, it.upstream, it.group, it.survey.oldest));
                 self.world
                     .log(|| format!("n{host} g{group}: queued, waiting, server, report and oldest queue {metrics:?}"));
             }

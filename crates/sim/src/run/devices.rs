@@ -40,7 +40,7 @@ impl Run<'_> {
         for role in [Role::Subscriber(Audience::Bystander), Role::Neighbour] {
             let n = self.devices.len();
             let mut ids = (0..u32::MAX).map(|attempt| format!("c{n}.{attempt}"));
-            let id = ids.find(|id| groups.contains(SessionGroup::part_for(id.as_bytes())));
+            let id = ids.find(|id| groups.contains(SessionGroup::subgroup_for(id.as_bytes())));
             self.add_device(role).client.id = id.expect("each group has client ids");
             self.run_until("a bystander is connected", |run| {
                 run.devices[n].has_subscribed() && run.devices[n].client.is_connected()

@@ -84,9 +84,9 @@ impl Run<'_> {
             | Fault::LoseFrames => self.disturb_network(fault, n),
             Fault::DamageRecord | Fault::LoseJournal | Fault::Replace => self.damage_disk(fault, n),
             Fault::LoseRack => self.hosts_in_rack(n).into_iter().for_each(|n| self.cut_power(n)),
-            Fault::KillServer => {
-                let server = self.seats(n).find_map(|(_, seat)| seat.server());
-                self.kill((0..count).find(|other| server.is_some() && self.key_of(*other) == server).unwrap_or(n));
+            Fault::KillUpstream => {
+                let upstream = self.participants(n).find_map(|(_, participant)| participant.upstream());
+                self.kill((0..count).find(|other| upstream.is_some() && self.key_of(*other) == upstream).unwrap_or(n));
             }
             Fault::Leave => {
                 self.is_outside[n] = true;
@@ -170,9 +170,12 @@ impl Run<'_> {
         match fault {
             Fault::DamageRecord => {
                 let all = &mut disk.journals;
-                let used = all.groups().iter().filter(|group| group.is_part() && !all[*group].is_empty());
-                let group =
-                    if all.is_divided { used.choose(rng).unwrap_or(SessionGroup::FIRST) } else { SessionGroup::WHOLE };
+                let used = all.groups().iter().filter(|group| group.is_subgroup() && !all[*group].is_empty());
+                let group = if all.is_divided {
+                    used.choose(rng).unwrap_or(SessionGroup::FIRST)
+                } else {
+                    SessionGroup::UNDIVIDED
+                };
                 let journal = &mut all[group];
                 self.has_rot = true;
                 if self.plan.damages_only_messages {

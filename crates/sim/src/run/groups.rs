@@ -39,7 +39,8 @@ impl Run<'_> {
             return;
         }
         let lacks_room = |host: usize| {
-            let mut reports = self.seats(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
+            let mut reports =
+                self.participants(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
             reports.any(|it| it.role == consensus::Role::Guest && it.unfit_snapshot.is_some())
         };
         if (0..self.plan.hosts).any(lacks_room) {
@@ -73,7 +74,7 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the voters of each part when they are in place, or `None` if there is one group.
+    /// Returns the voters of each subgroup when they are in place, or `None` if there is one group.
     pub(super) fn await_placement(&mut self) -> Option<placement::Voters> {
         self.is_divided().then(|| {
             self.run_until_it_holds(|run| placement::is_reached(run.world));

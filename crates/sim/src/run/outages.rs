@@ -8,7 +8,7 @@ use super::check::placement;
 use super::history::Audience;
 use crate::violation::{Check, require};
 
-/// Milliseconds after which each group that has a quorum has a leader again, and its guests have servers.
+/// Milliseconds after which each group that has a quorum has a leader again, and its guests have upstreams.
 const FAIL_OVER_MS: u64 = 4_000;
 /// Milliseconds in which clients beside a group without a quorum get their messages through.
 const BYSTANDER_MS: u64 = 4_000;
@@ -48,7 +48,7 @@ impl Run<'_> {
         };
         let Some(lost) = voters.values().choose(&mut self.world.rng).and_then(|voters| voters.get(..2)) else { return };
         let has_quorum = |group: &SessionGroup| !lost.iter().all(|host| voters[group].contains(host));
-        let healthy: SessionGroups = SessionGroups::PARTS.iter().filter(has_quorum).collect();
+        let healthy: SessionGroups = SessionGroups::SUBGROUPS.iter().filter(has_quorum).collect();
         if healthy.is_empty() {
             return;
         }

@@ -65,7 +65,7 @@ pub(super) enum Fault {
     /// All hosts of a rack lose their power.
     LoseRack,
     /// The node that serves a guest is killed.
-    KillServer,
+    KillUpstream,
     /// The node leaves its cluster, and joins it again.
     Leave,
     /// The node removes another one by `force-leave`, which joins again.
@@ -73,7 +73,7 @@ pub(super) enum Fault {
 }
 
 /// Further faults of all layouts but [`Layout::Small`].
-const CLUSTER_FAULTS: [Fault; 3] = [Fault::LoseRack, Fault::KillServer, Fault::Leave];
+const CLUSTER_FAULTS: [Fault; 3] = [Fault::LoseRack, Fault::KillUpstream, Fault::Leave];
 
 /// The faults of `memory` and `local`, by kind.
 const MEMORY_FAULTS: [&[Fault]; 5] = {

@@ -124,10 +124,11 @@ impl Run<'_> {
     fn restore_backup(&mut self, restored: usize, behind: usize, current: usize) {
         let backup = self.world.hosts[restored].disk.journals.clone();
         // Only the node that is behind can recognise a snapshot of the volume, and only by entries that are not in it.
-        // An idle part gets no such entries.
+        // An idle subgroup gets no such entries.
         let is_copy = self.world.rng.random::<bool>() || self.is_divided();
         if !is_copy {
-            let applied = |run: &Self| run.metrics(restored, SessionGroup::WHOLE).map(|metrics| metrics.group.applied);
+            let applied =
+                |run: &Self| run.metrics(restored, SessionGroup::UNDIVIDED).map(|metrics| metrics.group.applied);
             let before = applied(self);
             self.run_until("the log grows", |run| applied(run) > before.map(|index| index + 8));
             self.run_for(500);
@@ -174,7 +175,7 @@ impl Run<'_> {
     /// The queue of a consumer that stays away reaches the limit of one node's memory or disk.
     fn run_short(&mut self, n: usize) {
         self.run_until("a message waits", |run| {
-            run.seats(n).any(|(group, _)| run.metrics(n, group).is_some_and(|metrics| metrics.queued > 0))
+            run.participants(n).any(|(group, _)| run.metrics(n, group).is_some_and(|metrics| metrics.queued > 0))
         });
         let short = [(Some((0, 0)), None), (None, Some(10))];
         for capacity in [short[self.world.rng.random_range(0..2)], (None, None)] {

@@ -117,7 +117,7 @@ impl Run<'_> {
             device.client.connect(attempt, host, is_clean)
         });
         self.world.log(|| {
-            let (client, group) = (&device.client, SessionGroup::part_for(device.client.id.as_bytes()));
+            let (client, group) = (&device.client, SessionGroup::subgroup_for(device.client.id.as_bytes()));
             format!("c{n} ({role:?}, {:?}) connects as {} in g{group}: {:?}", client.version, client.id, client.conn)
         });
     }

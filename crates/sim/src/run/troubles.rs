@@ -34,7 +34,7 @@ pub(super) struct HostTroubles {
     /// By other host: the network is cut between the two, or one of them is frozen.
     pub apart: Vec<Periods>,
     /// By session group: the node does not reach a majority of the voters and their leader, or has no copy.
-    pub no_quorum: [Periods; SessionGroup::PARTS + 1],
+    pub no_quorum: [Periods; SessionGroup::SUBGROUPS + 1],
     /// The node knows no running leader of some group.
     pub no_leader: Periods,
     pub slow_division: Periods,
@@ -168,7 +168,7 @@ impl Troubles {
         let key_of = |host: &Host| Some(NodeKey::from_uuid(host.process.as_ref()?.identity().id.0));
         let keys: Vec<_> = world.hosts.iter().map(key_of).collect();
         let running = |key: &NodeKey| keys.iter().position(|other| *other == Some(*key));
-        let metrics = |n: usize| world.hosts[n].replicas()?.seat(group)?.metrics(world.log_clock(n));
+        let metrics = |n: usize| world.hosts[n].replicas()?.participant(group)?.metrics(world.log_clock(n));
         let all: Vec<_> = hosts.clone().map(|n| metrics(n).unwrap_or_default()).collect();
         let voters = |n: usize| {
             all[n]

@@ -14,15 +14,15 @@ use crate::journal::Journal;
 use crate::process::{Host, Process};
 use crate::replicated::{DiskJob, ReplicaInput};
 
-/// Longest times for which a node writes and reads the journals of the parts, in milliseconds.
-const WRITE_PARTS_MS: u64 = 400;
-const READ_PARTS_MS: u64 = 100;
+/// Longest times for which a node writes and reads the journals of the subgroups, in milliseconds.
+const WRITE_SUBGROUPS_MS: u64 = 400;
+const READ_SUBGROUPS_MS: u64 = 100;
 
 impl World {
     pub(super) fn journal_effect(&mut self, host: usize, group: SessionGroup, effect: Effect) {
         // A wipe waits for the division, and then clears its journals.
-        if group.is_part() {
-            self.write_parts(host);
+        if group.is_subgroup() {
+            self.write_subgroups(host);
         }
         let Host { disk, frame_loss, .. } = &mut self.hosts[host];
         let journals = &mut disk.journals;
@@ -57,7 +57,7 @@ impl World {
         let LayoutChange::Divide(job) = change else { return self.hosts[host].disk.journals.unite() };
         let Some(own) = self.hosts[host].replicated_mut() else { return };
         own.division = Some(job);
-        self.begin_disk_job(host, DiskJob::WriteParts);
+        self.begin_disk_job(host, DiskJob::WriteSubgroups);
     }
 
     /// Voids the jobs of the replicas that are gone, and replies after a sync.
@@ -72,8 +72,8 @@ impl World {
         let at = match job {
             DiskJob::Read(..) => now + self.draw_ms(1..=slowest.clamp(1, 40)),
             DiskJob::Checkpoint { is_end: false, .. } => busy_until.max(now + self.draw_ms(1..=slowest.clamp(1, 40))),
-            DiskJob::WriteParts => busy_until.max(now + slowest) + self.draw_ms(1..=WRITE_PARTS_MS),
-            DiskJob::ReadParts => now + self.draw_ms(1..=READ_PARTS_MS),
+            DiskJob::WriteSubgroups => busy_until.max(now + slowest) + self.draw_ms(1..=WRITE_SUBGROUPS_MS),
+            DiskJob::ReadSubgroups => now + self.draw_ms(1..=READ_SUBGROUPS_MS),
             DiskJob::Sync(..) if self.is_instant => self.hosts[host].disk.journals.sync_in_batch(now, slowest),
             _ => busy_until.max(now + self.rng.random_range(fastest..=slowest)),
         };
@@ -100,9 +100,11 @@ impl World {
             DiskJob::Checkpoint { group, ticket, is_done, .. } => {
                 ReplicaMessage::CheckpointWritten(group, ticket, is_done)
             }
-            DiskJob::ReadParts => ReplicaMessage::Divided(journals.recover_parts(self.shards, self.rng.random())),
-            DiskJob::WriteParts => {
-                self.write_parts(host);
+            DiskJob::ReadSubgroups => {
+                ReplicaMessage::Divided(journals.recover_subgroups(self.shards, self.rng.random()))
+            }
+            DiskJob::WriteSubgroups => {
+                self.write_subgroups(host);
                 return None;
             }
             DiskJob::Wipe(reply) => {
@@ -122,11 +124,11 @@ impl World {
         })
     }
 
-    fn write_parts(&mut self, host: usize) {
+    fn write_subgroups(&mut self, host: usize) {
         let Some(job) = self.hosts[host].replicated_mut().and_then(|own| own.division.take()) else { return };
         self.log(|| format!("n{host} has written its parts, with the journal of the whole: {}", job.keeps_journal()));
         self.hosts[host].disk.journals.divide(&job);
-        self.begin_disk_job(host, DiskJob::ReadParts);
+        self.begin_disk_job(host, DiskJob::ReadSubgroups);
     }
 
     /// Starts the import of the journals that were set aside, unless it runs.

@@ -46,7 +46,7 @@ impl Resources for Gauges<'_> {
         Capacity { backlog_max: Some(max), memory_free: (2 * max).saturating_sub(used), memory_reserve, ..disk }
     }
 
-    fn journals(&self) -> [JournalState; SessionGroup::PARTS + 1] {
+    fn journals(&self) -> [JournalState; SessionGroup::SUBGROUPS + 1] {
         self.journals.states()
     }
 

@@ -24,16 +24,16 @@ pub const SILENT_MIN_MS: u64 = 1_250;
 /// Milliseconds without a change after which the groups count as placed.
 const REST_MS: u64 = 1_500;
 
-/// The part that has the session `device`, which most stories use. With twelve groups, the order of the nodes of a new
-/// cluster, [`Cluster::leader`] and [`Node::role`] refer to this part.
+/// The subgroup that has the session `device`, which most stories use. With twelve groups, the order of the nodes of a new
+/// cluster, [`Cluster::leader`] and [`Node::role`] refer to this subgroup.
 pub fn main_group() -> SessionGroup {
-    SessionGroup::part_for(b"device")
+    SessionGroup::subgroup_for(b"device")
 }
 
-/// A client id that begins with `name`, and belongs to this part.
-pub fn id_in(part: SessionGroup, name: &str) -> String {
+/// A client id that begins with `name`, and belongs to this subgroup.
+pub fn id_in(subgroup: SessionGroup, name: &str) -> String {
     let mut ids = (0..).map(|n| format!("{name}-{n}"));
-    ids.find(|id| SessionGroup::part_for(id.as_bytes()) == part).expect("each part has ids")
+    ids.find(|id| SessionGroup::subgroup_for(id.as_bytes()) == subgroup).expect("each part has ids")
 }
 
 /// The nodes of a story, by index.
@@ -138,7 +138,8 @@ impl Cluster {
     /// Waits until exactly one node leads this group, and returns its index.
     #[track_caller]
     pub fn leader_of(&self, group: SessionGroup) -> usize {
-        let leaders = || Vec::from_iter((0..self.len()).filter(|n| self[*n].seat(group).group.role == Role::Leader));
+        let leaders =
+            || Vec::from_iter((0..self.len()).filter(|n| self[*n].participant(group).group.role == Role::Leader));
         self.until("one node leads the group", || leaders().len() == 1);
         leaders()[0]
     }
@@ -146,7 +147,7 @@ impl Cluster {
     /// The indexes of the voters of a group, as its leader knows them.
     #[track_caller]
     pub fn voters_of(&self, group: SessionGroup) -> Vec<usize> {
-        let voters = self[self.leader_of(group)].seat(group).group.voters;
+        let voters = self[self.leader_of(group)].participant(group).group.voters;
         (0..self.len()).filter(|n| voters.contains(&self[*n].key())).collect()
     }
 
@@ -157,9 +158,10 @@ impl Cluster {
         for node in &running {
             let wanted = running.len().min(node.config().voters);
             let is_healthy = |group: SessionGroup| {
-                let (is_part, ReplicaMetrics { group, is_waiting, .. }) = (group.is_part(), node.seat(group));
+                let (is_subgroup, ReplicaMetrics { group, is_waiting, .. }) =
+                    (group.is_subgroup(), node.participant(group));
                 // A node that has dropped its state is still listed as a voter, under its former replica id.
-                let are_intact = !is_part || group.copies.len() == wanted;
+                let are_intact = !is_subgroup || group.copies.len() == wanted;
                 let are_running = group.voters.iter().all(|key| running.iter().any(|node| node.key() == *key));
                 let is_current = !is_waiting && group.role != Role::Waiting && group.lag == 0;
                 group.leader.is_some() && is_current && are_running && are_intact && group.voters.len() == wanted
@@ -177,9 +179,10 @@ impl Cluster {
     pub fn is_at_rest(&self) {
         let (mut leaders, mut since) = (Vec::new(), self.now());
         self.until("the replicas and the leaders rest", || {
-            let seats = self.iter().flat_map(|node| node.groups().iter().map(|group| node.seat(group).group));
+            let participants =
+                self.iter().flat_map(|node| node.groups().iter().map(|group| node.participant(group).group));
             let rests = |it: &GroupReport| it.wanted.iter().all(|key| it.voters.contains(key)) && it.moves.is_empty();
-            let now: Vec<_> = seats
+            let now: Vec<_> = participants
                 .map(|it| it.leader.filter(|_| rests(&it) && (it.wanted.is_empty() || it.learners.is_empty())))
                 .collect();
             if now != leaders || now.contains(&None) {

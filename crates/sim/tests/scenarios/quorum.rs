@@ -52,7 +52,7 @@ fn quorum_with(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
     })
 }
 
-/// Starts two nodes that go on alone after 2 s. Only the whole does that, so they have one session group in any case.
+/// Starts two nodes that go on alone after 2 s. Only the undivided group does that, so they have one session group in any case.
 fn undivided_pair() -> Cluster {
     Cluster::with(2, |config| (config.alone_after_ms, config.session_groups) = (Some(2_000), 1))
 }

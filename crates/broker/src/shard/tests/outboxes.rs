@@ -11,7 +11,7 @@ use crate::replica::request::RequestBatch;
 use crate::replica::{Notices, SessionGroup, SessionGroups};
 use crate::routing::routes::{Change, Destination};
 
-const WHOLE: SessionGroup = SessionGroup::WHOLE;
+const UNDIVIDED: SessionGroup = SessionGroup::UNDIVIDED;
 const A: SessionGroup = SessionGroup::FIRST;
 const B: SessionGroup = SessionGroup::from_index(2).unwrap();
 const ACCEPTED: &str = "PUBACK 9 SUCCESS";
@@ -24,8 +24,8 @@ fn shard(options: ConnectOptions<'_>) -> (Harness, Conn, Conn) {
     harness.zone.session_durability = SessionDurability::Local;
     let [p, q] = ["p", "q"].map(|id| harness.connect(0, id, options));
     [p, q].iter().for_each(|conn| _ = harness.got(*conn));
-    notify(&mut harness, WHOLE, [Notice::Mode(ReplicaMode::Ready)]);
-    for (group, filter) in [(WHOLE, "whole"), (A, "a"), (B, "b"), (A, "both"), (B, "both")] {
+    notify(&mut harness, UNDIVIDED, [Notice::Mode(ReplicaMode::Ready)]);
+    for (group, filter) in [(UNDIVIDED, "whole"), (A, "a"), (B, "b"), (A, "both"), (B, "both")] {
         let route = Change::Add { destination: Destination::log(group), filter: filter.into() };
         harness.machines[0].driver.interest.apply(&route);
     }
@@ -34,8 +34,10 @@ fn shard(options: ConnectOptions<'_>) -> (Harness, Conn, Conn) {
 
 fn divided(options: ConnectOptions<'_>) -> (Harness, Conn, Conn) {
     let (mut harness, p, q) = shard(options);
-    notify(&mut harness, WHOLE, [Notice::Dividing, Notice::Divided]);
-    SessionGroups::PARTS.iter().for_each(|part| notify(&mut harness, part, [Notice::Mode(ReplicaMode::Ready)]));
+    notify(&mut harness, UNDIVIDED, [Notice::Dividing, Notice::Divided]);
+    SessionGroups::SUBGROUPS
+        .iter()
+        .for_each(|subgroup| notify(&mut harness, subgroup, [Notice::Mode(ReplicaMode::Ready)]));
     batches(&mut harness);
     (harness, p, q)
 }
@@ -144,40 +146,41 @@ fn postponed_requests_share_one_batch_that_leaves_at_the_first_time_or_with_a_qu
     assert_eq!([harness.got(p), harness.got(q)], [[ACCEPTED]; 2]);
     harness.publish_only(p, "a", "x", 1, false);
     harness.machines[0].shard.postpone_batches(Now(5));
-    let id = (0..).map(|n| format!("asks-{n}")).find(|id| SessionGroup::part_for(id.as_bytes()) == A).unwrap();
+    let id = (0..).map(|n| format!("asks-{n}")).find(|id| SessionGroup::subgroup_for(id.as_bytes()) == A).unwrap();
     harness.connect(0, &id, V5);
     assert!(matches!(&batches(&mut harness)[..], [batch] if batch.number > number && batch.probes.len() == 1));
 }
 
 #[test]
-fn the_whole_confirms_its_last_batch_while_later_messages_wait_for_the_parts() {
+fn the_undivided_group_confirms_its_last_batch_while_later_messages_wait_for_the_subgroups() {
     let (mut harness, p, q) = shard(V5);
     harness.publish_only(p, "whole", "1", 1, false);
-    notify(&mut harness, WHOLE, [Notice::Dividing]);
+    notify(&mut harness, UNDIVIDED, [Notice::Dividing]);
     assert_eq!([p, q].map(|conn| is_paused(&harness, conn)), [true, false]);
     harness.publish_only(q, "whole", "2", 1, false);
-    let (of_whole, of_parts): (Vec<_>, Vec<_>) = batches(&mut harness).into_iter().partition(|it| it.group == WHOLE);
-    assert!(matches!(&of_whole[..], [last, ack] if last.number > 0 && ack.division == DivisionAck::Dividing));
-    assert_eq!(of_parts.iter().map(|batch| batch.group).collect::<SessionGroups>(), SessionGroups::PARTS);
-    notify(&mut harness, WHOLE, [Notice::Confirmed(of_whole[0].number), Notice::Divided]);
+    let (of_undivided, of_subgroups): (Vec<_>, Vec<_>) =
+        batches(&mut harness).into_iter().partition(|it| it.group == UNDIVIDED);
+    assert!(matches!(&of_undivided[..], [last, ack] if last.number > 0 && ack.division == DivisionAck::Dividing));
+    assert_eq!(of_subgroups.iter().map(|batch| batch.group).collect::<SessionGroups>(), SessionGroups::SUBGROUPS);
+    notify(&mut harness, UNDIVIDED, [Notice::Confirmed(of_undivided[0].number), Notice::Divided]);
     assert_eq!(harness.got(p), [ACCEPTED]);
     assert!(!is_paused(&harness, p) && harness.got(q).is_empty());
-    SessionGroups::PARTS.iter().for_each(|part| confirm(&mut harness, part));
+    SessionGroups::SUBGROUPS.iter().for_each(|subgroup| confirm(&mut harness, subgroup));
     assert_eq!(harness.got(q), [ACCEPTED]);
 }
 
 #[test]
-fn no_message_passes_one_that_the_end_of_the_whole_has_made_void() {
+fn no_message_passes_one_that_the_end_of_the_undivided_group_has_made_void() {
     for options in [V5, ConnectOptions { version: Version::V311, ..PERSISTENT }] {
         let (mut harness, p, q) = shard(options);
         harness.publish_only(p, "whole", "1", 1, false);
-        let void = harness.machines[0].shard.latest_record_batch(SessionGroups::PARTS);
-        notify(&mut harness, WHOLE, [Notice::Dividing]);
+        let void = harness.machines[0].shard.latest_record_batch(SessionGroups::SUBGROUPS);
+        notify(&mut harness, UNDIVIDED, [Notice::Dividing]);
         // A packet that has waited for a back end arrives in spite of the pause.
         harness.machines[0].driver.paused.retain(|conn| *conn != p.conn);
         [p, q].iter().for_each(|conn| harness.publish_only(*conn, "a", "2", 1, false));
         batches(&mut harness);
-        notify(&mut harness, WHOLE, [Notice::Divided]);
+        notify(&mut harness, UNDIVIDED, [Notice::Divided]);
         let all = batches(&mut harness);
         assert!(all.iter().any(|batch| batch.group == A && batch.refused.len() == 1));
         assert!(all.last().is_some_and(|batch| batch.division == DivisionAck::Divided));
@@ -194,15 +197,15 @@ fn no_message_passes_one_that_the_end_of_the_whole_has_made_void() {
 }
 
 #[test]
-fn a_wipe_refuses_the_waits_of_the_parts_and_returns_to_the_whole() {
+fn a_wipe_refuses_the_waits_of_the_subgroups_and_returns_to_the_undivided_group() {
     let (mut harness, p, _) = divided(V5);
     harness.publish_only(p, "both", "1", 1, false);
-    let void = harness.machines[0].shard.latest_record_batch(SessionGroups::PARTS);
-    notify(&mut harness, WHOLE, [Notice::Undivided, Notice::Mode(ReplicaMode::Ready)]);
+    let void = harness.machines[0].shard.latest_record_batch(SessionGroups::SUBGROUPS);
+    notify(&mut harness, UNDIVIDED, [Notice::Undivided, Notice::Mode(ReplicaMode::Ready)]);
     harness.publish_only(p, "a", "2", 1, false);
-    let next = harness.machines[0].shard.latest_record_batch(SessionGroups::PARTS);
-    assert_eq!(batches(&mut harness).iter().map(|batch| batch.group).collect::<Vec<_>>(), [WHOLE]);
-    confirm(&mut harness, WHOLE);
+    let next = harness.machines[0].shard.latest_record_batch(SessionGroups::SUBGROUPS);
+    assert_eq!(batches(&mut harness).iter().map(|batch| batch.group).collect::<Vec<_>>(), [UNDIVIDED]);
+    confirm(&mut harness, UNDIVIDED);
     assert_eq!(harness.got(p), [REFUSED, ACCEPTED]);
     let shard = &harness.machines[0].shard;
     assert!(shard.is_batch_lost(void) && shard.is_batch_committed(next));

@@ -38,7 +38,11 @@ fn release(harness: &mut Harness, ticket: Ticket, reason: Reason) {
 fn confirm(harness: &mut Harness) {
     let m = &mut harness.machines[0];
     let batch = m.shard.take_batch(Now(0)).unwrap().number;
-    m.shard.receive_notices(Notices::new(SessionGroup::WHOLE, vec![Notice::Confirmed(batch)]), Now(0), &mut m.driver);
+    m.shard.receive_notices(
+        Notices::new(SessionGroup::UNDIVIDED, vec![Notice::Confirmed(batch)]),
+        Now(0),
+        &mut m.driver,
+    );
 }
 
 fn miss_quorum(harness: &mut Harness) {

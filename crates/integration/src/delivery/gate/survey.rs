@@ -38,7 +38,7 @@ impl LogStampCache {
         let Some(log) = &of.log else { return OldestStamps::default() };
         let (is_divided, has_inherited) = {
             let consumer = of.consumer.lock();
-            (consumer.groups() == SessionGroups::PARTS, consumer.status().has_inherited)
+            (consumer.groups() == SessionGroups::SUBGROUPS, consumer.status().has_inherited)
         };
         let group_of = |key: &u64| Buffer::group_for(*key, is_divided);
         let groups: SessionGroups =

@@ -12,16 +12,17 @@ const LIMIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(5);
 
 /// Waits until all records created so far for these session groups are in the Raft log, for at most 3 s.
-pub(super) async fn wait_for_log(node: &Node, parts: SessionGroups) {
+pub(super) async fn wait_for_log(node: &Node, subgroups: SessionGroups) {
     let began = Instant::now();
-    let _ = timeout(LIMIT, join_all((0..node.shard_count()).map(|shard| wait_until_logged(node, shard, parts)))).await;
+    let _ =
+        timeout(LIMIT, join_all((0..node.shard_count()).map(|shard| wait_until_logged(node, shard, subgroups)))).await;
     // Other replicas and consumers get the records a little later. This sleep covers a part of that delay, and the list of
     // recently issued timestamps covers the rest.
     sleep(began.elapsed() / 4).await;
 }
 
-async fn wait_until_logged(node: &Node, shard: usize, parts: SessionGroups) -> Option<()> {
-    let batch = node.query_shard(shard, move |view| view.shard.latest_record_batch(parts)).await.ok()?;
+async fn wait_until_logged(node: &Node, shard: usize, subgroups: SessionGroups) -> Option<()> {
+    let batch = node.query_shard(shard, move |view| view.shard.latest_record_batch(subgroups)).await.ok()?;
     while !node
         .query_shard(shard, move |view| view.shard.is_batch_committed(batch) || view.shard.is_batch_lost(batch))
         .await

@@ -13,7 +13,7 @@ use platform::disk::Callback;
 use store::segments::{Catalog, NewCheckpoint};
 
 use super::disk::Disk;
-use super::parts::LiveBytes;
+use super::subgroups::LiveBytes;
 use crate::shard::message::ShardHandle;
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);

@@ -40,7 +40,7 @@ fn convert(data_dir: &Path, from: &Path, to: &Path) -> io::Result<()> {
     // After a downgrade, the old release has ignored the format 2 journal and run with a new or restored log. Set the format
     // 2 journal aside for import.
     if conversion.differs_from(&recover(Catalog::open(from)?, 1, || Ok(()))?.1) {
-        imports::set_aside_for_import(data_dir, from, SessionGroup::WHOLE, Fork::default())?;
+        imports::set_aside_for_import(data_dir, from, SessionGroup::UNDIVIDED, Fork::default())?;
     }
     let Some(effects) = conversion.finish(Sessions::new(1, random()), is_torn || stamp::is_copy(from)) else {
         tracing::error!(

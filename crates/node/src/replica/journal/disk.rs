@@ -15,8 +15,8 @@ use store::segments::Catalog;
 /// messages.
 const BALLAST: &str = "replica.ballast";
 const BALLAST_BYTES: u64 = 8 << 20;
-/// The number of journals that a node can have: of the whole, and of each part.
-pub(super) const JOURNALS: usize = 1 + SessionGroup::PARTS;
+/// The number of journals that a node can have: of the undivided group, and of each subgroup.
+pub(super) const JOURNALS: usize = 1 + SessionGroup::SUBGROUPS;
 
 #[derive(Clone, Default)]
 pub struct DiskState {

@@ -1,4 +1,4 @@
-//! Builds the journals of the twelve groups from the journal of the whole. They share its files, so no message is copied.
+//! Builds the journals of the twelve groups from the journal of the undivided group. They share its files, so no message is copied.
 
 use std::path::Path;
 use std::{io, thread};
@@ -8,29 +8,29 @@ use consensus::CheckpointStep;
 use store::segments::Catalog;
 
 use super::checkpoints::write_checkpoint_step;
-use super::parts::LiveBytes;
+use super::subgroups::LiveBytes;
 use super::{layout, stamp};
 
 /// Number of threads that write or read the twelve journals at a division or a start. They mostly wait for the disk.
 const THREADS: usize = 4;
 
-/// Writes a journal for each part that has a checkpoint, and returns the bytes that each needs. An error leaves only files that
-/// the next attempt removes. `whole` must be synced, and must not change meanwhile.
+/// Writes a journal for each subgroup that has a checkpoint, and returns the bytes that each needs. An error leaves only files that
+/// the next attempt removes. `undivided` must be synced, and must not change meanwhile.
 pub(super) fn build_journals<Steps: Iterator<Item = CheckpointStep>>(
     data_dir: &Path,
-    whole: &Catalog,
+    undivided: &Catalog,
     checkpoint: impl Fn(SessionGroup) -> Steps + Sync,
 ) -> io::Result<Vec<LiveBytes>> {
     let groups = layout::begin_division(data_dir)?;
-    let is_copy = stamp::is_copy(&layout::journal_dir(data_dir, SessionGroup::WHOLE));
-    for_each_part(|part| {
-        let (dir, mut needed) = (layout::part_dir(&groups, part), LiveBytes::default());
-        let mut steps = checkpoint(part).peekable();
+    let is_copy = stamp::is_copy(&layout::journal_dir(data_dir, SessionGroup::UNDIVIDED));
+    for_each_subgroup(|subgroup| {
+        let (dir, mut needed) = (layout::subgroup_dir(&groups, subgroup), LiveBytes::default());
+        let mut steps = checkpoint(subgroup).peekable();
         if steps.peek().is_none() {
             return Ok(needed);
         }
         let (catalog, mut new) = (Catalog::open(&dir)?, None);
-        whole.link_records(&dir)?;
+        undivided.link_records(&dir)?;
         for step in steps {
             write_checkpoint_step(&catalog, &mut new, &step)?;
             if let CheckpointStep::End { before, live } = step {
@@ -47,13 +47,13 @@ pub(super) fn build_journals<Steps: Iterator<Item = CheckpointStep>>(
     })
 }
 
-/// Runs `work` for all parts on a few threads. Returns the results in the order of the parts.
-pub(super) fn for_each_part<T: Send>(work: impl Fn(SessionGroup) -> io::Result<T> + Sync) -> io::Result<Vec<T>> {
-    let parts: Vec<SessionGroup> = SessionGroups::PARTS.iter().collect();
-    let run = &|some: &[SessionGroup]| some.iter().map(|part| work(*part)).collect::<io::Result<Vec<T>>>();
+/// Runs `work` for all subgroups on a few threads. Returns the results in the order of the subgroups.
+pub(super) fn for_each_subgroup<T: Send>(work: impl Fn(SessionGroup) -> io::Result<T> + Sync) -> io::Result<Vec<T>> {
+    let subgroups: Vec<SessionGroup> = SessionGroups::SUBGROUPS.iter().collect();
+    let run = &|some: &[SessionGroup]| some.iter().map(|subgroup| work(*subgroup)).collect::<io::Result<Vec<T>>>();
     thread::scope(|scope| {
         let spawn = |some| thread::Builder::new().name("journal-open".into()).spawn_scoped(scope, move || run(some));
-        let threads: Vec<_> = parts.chunks(parts.len().div_ceil(THREADS)).map(spawn).collect();
+        let threads: Vec<_> = subgroups.chunks(subgroups.len().div_ceil(THREADS)).map(spawn).collect();
         let mut all = Vec::new();
         for thread in threads {
             all.extend(thread?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);

@@ -24,18 +24,18 @@ const GROUPS: &str = "groups";
 const UNFINISHED: &str = "groups.new";
 const MOVED: &str = "moved";
 const GUARD: &str = "0000000003-0";
-const FORMAT_WHOLE: u8 = 2;
+const FORMAT_UNDIVIDED: u8 = 2;
 const FORMAT_DIVIDED: u8 = 3;
 /// Upper bound for the size of a checkpoint file that has only the number of the format.
 const MARKER_BYTES_MAX: u64 = 64;
 
 pub(super) fn journal_dir(data_dir: &Path, group: SessionGroup) -> PathBuf {
     let dir = data_dir.join(DIR);
-    if group.is_part() { part_dir(&dir.join(GROUPS), group) } else { dir }
+    if group.is_subgroup() { subgroup_dir(&dir.join(GROUPS), group) } else { dir }
 }
 
-pub(super) fn part_dir(groups: &Path, part: SessionGroup) -> PathBuf {
-    groups.join(format!("{:02}", part.index()))
+pub(super) fn subgroup_dir(groups: &Path, subgroup: SessionGroup) -> PathBuf {
+    groups.join(format!("{:02}", subgroup.index()))
 }
 
 /// Completes or undoes a change of the layout that a crash has interrupted. Returns whether the node has twelve groups.
@@ -52,7 +52,7 @@ pub(super) fn settle(data_dir: &Path) -> io::Result<bool> {
     match first.as_deref() {
         Some([FORMAT_DIVIDED]) => {}
         None if has_groups => commit_division(&catalog)?,
-        Some([FORMAT_WHOLE, ..]) if has_groups => {
+        Some([FORMAT_UNDIVIDED, ..]) if has_groups => {
             // The groups are kept: an earlier backup may have been copied over a divided node.
             let backup = create_backup_dir(data_dir)?.join("replica-groups");
             fs::rename(dir.join(GROUPS), &backup)?;
@@ -84,19 +84,19 @@ pub(super) fn publish_groups(data_dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Replaces the checkpoint of the whole by the number of the new format.
-pub(super) fn commit_division(whole: &Catalog) -> io::Result<()> {
-    let mut marker = NewCheckpoint::begin(whole)?;
+/// Replaces the checkpoint of the undivided group by the number of the new format.
+pub(super) fn commit_division(undivided: &Catalog) -> io::Result<()> {
+    let mut marker = NewCheckpoint::begin(undivided)?;
     marker.add(&[FORMAT_DIVIDED])?;
-    marker.commit(whole)
+    marker.commit(undivided)
 }
 
-pub(super) fn finish_division(data_dir: &Path, whole: &Catalog) -> io::Result<()> {
+pub(super) fn finish_division(data_dir: &Path, undivided: &Catalog) -> io::Result<()> {
     [GROUPS, GUARD].iter().try_for_each(|name| create_private_dir(&data_dir.join(DIR).join(name)))?;
-    whole.remove_records()
+    undivided.remove_records()
 }
 
-/// Removes the twelve journals. The node counts as divided until the journal of the whole is cleared too.
+/// Removes the twelve journals. The node counts as divided until the journal of the undivided group is cleared too.
 pub(super) fn remove_groups(data_dir: &Path) -> io::Result<()> {
     let dir = data_dir.join(DIR);
     if dir.join(GROUPS).try_exists()? {
@@ -107,22 +107,23 @@ pub(super) fn remove_groups(data_dir: &Path) -> io::Result<()> {
     [UNFINISHED, MOVED, GUARD].iter().try_for_each(|name| remove_tree(&dir.join(name)))
 }
 
-fn moved_dir(data_dir: &Path, part: SessionGroup) -> PathBuf {
-    part_dir(&data_dir.join(DIR).join(MOVED), part)
+fn moved_dir(data_dir: &Path, subgroup: SessionGroup) -> PathBuf {
+    subgroup_dir(&data_dir.join(DIR).join(MOVED), subgroup)
 }
 
-/// Links the files of a part that is about to be cleared, so that [`back_up`] still finds them.
-pub(super) fn keep_moved_journal(data_dir: &Path, part: SessionGroup) -> io::Result<()> {
-    let dir = journal_dir(data_dir, part);
+/// Links the files of a subgroup that is about to be cleared, so that [`back_up`] still finds them.
+pub(super) fn keep_moved_journal(data_dir: &Path, subgroup: SessionGroup) -> io::Result<()> {
+    let dir = journal_dir(data_dir, subgroup);
     if !has_checkpoint(&dir) {
         return Ok(());
     }
-    remove_moved_journal(data_dir, part)?;
-    hard_link_journal(&dir, &moved_dir(data_dir, part)).inspect_err(|_| _ = remove_moved_journal(data_dir, part))
+    remove_moved_journal(data_dir, subgroup)?;
+    hard_link_journal(&dir, &moved_dir(data_dir, subgroup))
+        .inspect_err(|_| _ = remove_moved_journal(data_dir, subgroup))
 }
 
-pub(super) fn remove_moved_journal(data_dir: &Path, part: SessionGroup) -> io::Result<()> {
-    remove_tree(&moved_dir(data_dir, part))
+pub(super) fn remove_moved_journal(data_dir: &Path, subgroup: SessionGroup) -> io::Result<()> {
+    remove_tree(&moved_dir(data_dir, subgroup))
 }
 
 fn has_checkpoint(journal: &Path) -> bool {
@@ -131,8 +132,8 @@ fn has_checkpoint(journal: &Path) -> bool {
 
 /// Links the files of all journals into the directory `backup`. Fails if a file is removed or renamed during the call.
 pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
-    // The whole goes first: once its checkpoint says that the node is divided, the groups are complete.
-    for group in SessionGroups::WHOLE.union(SessionGroups::PARTS).iter() {
+    // The undivided group goes first: once its checkpoint says that the node is divided, the groups are complete.
+    for group in SessionGroups::UNDIVIDED.union(SessionGroups::SUBGROUPS).iter() {
         let (from, to, moved) = (journal_dir(data_dir, group), journal_dir(backup, group), moved_dir(data_dir, group));
         if from.exists() {
             hard_link_journal(&from, &to)?;

@@ -11,8 +11,8 @@ fn steps(first_piece: &[u8]) -> impl Iterator<Item = CheckpointStep> + use<> {
     [CheckpointStep::Begin(first_piece.to_vec()), CheckpointStep::End { before: 0, live: Vec::new() }].into_iter()
 }
 
-/// A journal of the whole with one record, and a checkpoint of this format.
-fn whole(data_dir: &Path, format: u8) -> Arc<Catalog> {
+/// A journal of the undivided group with one record, and a checkpoint of this format.
+fn undivided(data_dir: &Path, format: u8) -> Arc<Catalog> {
     let catalog = Arc::new(Catalog::open(&data_dir.join(layout::DIR)).unwrap());
     let (mut segments, mut new) = (Segments::open(catalog.clone(), 7).unwrap(), None);
     segments.append(0, &[Bytes::from_static(RECORD)]);
@@ -29,7 +29,7 @@ fn has_record(data_dir: &Path, group: SessionGroup) -> bool {
 
 /// Makes the first `count` steps of a division.
 fn divide(data_dir: &Path, count: usize) {
-    let catalog = whole(data_dir, 2);
+    let catalog = undivided(data_dir, 2);
     let build = || division::build_journals(data_dir, &catalog, |_| steps(&[2; 100])).map(drop);
     let all: [&dyn Fn() -> io::Result<()>; 4] =
         [&build, &|| layout::publish_groups(data_dir), &|| layout::commit_division(&catalog), &|| {
@@ -41,8 +41,8 @@ fn divide(data_dir: &Path, count: usize) {
 fn assert_layout(data_dir: &Path, is_divided: bool) {
     for _start in 0..2 {
         assert_eq!(layout::settle(data_dir).unwrap(), is_divided);
-        assert_eq!(has_record(data_dir, SessionGroup::WHOLE), !is_divided);
-        assert!(SessionGroups::PARTS.iter().all(|part| has_record(data_dir, part) == is_divided));
+        assert_eq!(has_record(data_dir, SessionGroup::UNDIVIDED), !is_divided);
+        assert!(SessionGroups::SUBGROUPS.iter().all(|subgroup| has_record(data_dir, subgroup) == is_divided));
     }
 }
 
@@ -60,7 +60,7 @@ fn the_first_copy_of_the_checkpoint_decides_if_a_power_cut_has_kept_one_rename()
     for (old, is_divided) in segments::CHECKPOINT_FILES.into_iter().zip([false, true]) {
         let (data, before) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         divide(data.path(), 3);
-        whole(before.path(), 2);
+        undivided(before.path(), 2);
         fs::copy(before.path().join("replica").join(old), data.path().join("replica").join(old)).unwrap();
         assert_layout(data.path(), is_divided);
     }
@@ -78,7 +78,7 @@ fn the_groups_survive_the_loss_of_the_number_of_their_format() {
 fn a_later_format_is_refused_and_left_alone() {
     let data = tempfile::tempdir().unwrap();
     divide(data.path(), 4);
-    whole(data.path(), 9);
+    undivided(data.path(), 9);
     assert!(Journal::open(data.path(), 1).is_err_and(|why| why.contains("a later version")));
     assert!(has_record(data.path(), SessionGroup::FIRST));
 }
@@ -88,7 +88,7 @@ fn a_later_format_is_refused_and_left_alone() {
 fn a_divided_directory_does_not_open_as_one_journal() {
     let data = tempfile::tempdir().unwrap();
     divide(data.path(), 4);
-    assert!(open_journal(data.path(), SessionGroup::WHOLE, 1).is_err());
+    assert!(open_journal(data.path(), SessionGroup::UNDIVIDED, 1).is_err());
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_backup_has_all_groups_and_groups_made_from_a_copy_are_copies() {
     stamp::mark_as_copy(&data.path().join("replica")).unwrap();
     divide(data.path(), 4);
     let is_copy = |group| stamp::is_copy(&layout::journal_dir(data.path(), group));
-    assert!(SessionGroups::PARTS.iter().all(|part| is_copy(part) == is_copy(SessionGroup::WHOLE)));
+    assert!(SessionGroups::SUBGROUPS.iter().all(|subgroup| is_copy(subgroup) == is_copy(SessionGroup::UNDIVIDED)));
     back_up(data.path(), backup.path()).unwrap();
     layout::remove_groups(data.path()).unwrap();
     assert_layout(backup.path(), true);

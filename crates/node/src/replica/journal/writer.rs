@@ -1,5 +1,5 @@
 //! The thread that appends to one journal. One sync covers many records. Each journal has its own thread, so that no sync
-//! waits for another. The thread of the whole also monitors the free disk space, and changes the layout.
+//! waits for another. The thread of the undivided group also monitors the free disk space, and changes the layout.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use store::segments::Segments;
 
 use super::checkpoints::CheckpointJob;
 use super::disk::Disk;
-use super::{OpenedParts, division, layout, spawn_with_inbox, stamp};
+use super::{OpenedSubgroups, division, layout, spawn_with_inbox, stamp};
 use crate::replica::imports;
 use crate::shard::message::{ShardHandle, ShardMessage};
 
@@ -33,20 +33,22 @@ pub(super) enum JournalJob {
     Effect(Effect),
     /// A callback that runs when all earlier jobs are done.
     Barrier(Callback),
-    /// For the whole: replaces its journal by those of the parts. The node has `shards` shards, and has begun `wipes` wipes.
+    /// For the undivided group: replaces its journal by those of the subgroups. The node has `shards` shards, and has begun
+    /// `wipes` wipes.
     Divide {
         job: Box<DivisionJob>,
         shards: usize,
         wipes: u64,
     },
-    /// For the whole: ends these threads of the parts, and removes all journals. With `import` it first sets them aside.
+    /// For the undivided group: ends these threads of the subgroups, and removes all journals. With `import` it first sets them
+    /// aside.
     Unite {
-        parts: Vec<Sender<Vec<JournalJob>>>,
+        subgroups: Vec<Sender<Vec<JournalJob>>>,
         import: Option<Fork>,
     },
-    /// For a part: whether the node is about to leave. Its journal is then kept for the backup when its replica moves away.
+    /// For a subgroup: whether the node is about to leave. Its journal is then kept for the backup when its replica moves away.
     SetLeaving(bool),
-    /// For a part: a channel that is closed when its thread has ended.
+    /// For a subgroup: a channel that is closed when its thread has ended.
     SignalEnd(Sender<()>),
 }
 
@@ -85,7 +87,7 @@ pub(super) struct JournalWriter {
 impl JournalWriter {
     pub fn new(group: SessionGroup, mut segments: Segments, disk: Arc<Disk>) -> JournalWriter {
         disk.set_catalog(group, Some(segments.catalog.clone()));
-        let journals = if group.is_part() { SessionGroup::PARTS as u64 } else { 1 };
+        let journals = if group.is_subgroup() { SessionGroup::SUBGROUPS as u64 } else { 1 };
         segments.scale_to_disk_size(disk.measure().disk_size / journals);
         JournalWriter {
             group,
@@ -102,14 +104,14 @@ impl JournalWriter {
     }
 
     pub fn start(self, others: WriterChannels) -> io::Result<Sender<Vec<JournalJob>>> {
-        let name = if self.group.is_part() { format!("journal-{}", self.group) } else { "journal".into() };
+        let name = if self.group.is_subgroup() { format!("journal-{}", self.group) } else { "journal".into() };
         spawn_with_inbox(&name, move |inbox| self.run(&inbox, &others))
     }
 
     fn run(mut self, inbox: &Receiver<Vec<JournalJob>>, others: &WriterChannels) {
         let (mut look_at, mut later) = (Instant::now(), Vec::new());
         let mut worked_at: Option<Instant> = None;
-        let is_monitor = !self.group.is_part();
+        let is_monitor = !self.group.is_subgroup();
         loop {
             let next = match worked_at {
                 _ if !later.is_empty() => Ok(std::mem::take(&mut later)),
@@ -165,10 +167,10 @@ impl JournalWriter {
                 JournalJob::Effect(_) => {}
                 JournalJob::Barrier(done) => _ = others.checkpoints.send(CheckpointJob::Release(group, done)),
                 JournalJob::Divide { job, shards, wipes } => {
-                    let parts = self.divide(*job, shards, others);
-                    others.replica.tell(ShardMessage::JournalsDivided(Box::new(parts), wipes));
+                    let subgroups = self.divide(*job, shards, others);
+                    others.replica.tell(ShardMessage::JournalsDivided(Box::new(subgroups), wipes));
                 }
-                JournalJob::Unite { parts, import } => self.unite(parts, import, others),
+                JournalJob::Unite { subgroups, import } => self.unite(subgroups, import, others),
                 JournalJob::SetLeaving(is_leaving) => {
                     self.is_leaving = is_leaving;
                     // Ignore errors: the next start removes the files.
@@ -210,7 +212,7 @@ impl JournalWriter {
             }
         }
         self.retry_until_written(Segments::clear);
-        if self.group.is_part() {
+        if self.group.is_subgroup() {
             // A guest has no files. Ignore errors: an empty directory is an empty journal too.
             stamp::remove_stamp_file(&self.dir);
             let _ = fs::remove_dir(&self.dir);
@@ -218,35 +220,35 @@ impl JournalWriter {
         }
     }
 
-    /// Each step is repeated by itself: after the commit, the journal of the whole cannot be divided again.
-    fn divide(&mut self, job: DivisionJob, shards: usize, others: &WriterChannels) -> OpenedParts {
+    /// Each step is repeated by itself: after the commit, the journal of the undivided group cannot be divided again.
+    fn divide(&mut self, job: DivisionJob, shards: usize, others: &WriterChannels) -> OpenedSubgroups {
         let (began, data_dir) = (Instant::now(), &self.disk.data_dir.clone());
         self.close(others);
-        let needed = self.retry_until_written(|whole| {
-            division::build_journals(data_dir, &whole.catalog, |part| job.checkpoint(part))
+        let needed = self.retry_until_written(|undivided| {
+            division::build_journals(data_dir, &undivided.catalog, |subgroup| job.checkpoint(subgroup))
         });
-        // The job holds the sessions of the whole, whose memory the parts need.
+        // The job holds the sessions of the undivided group, whose memory the subgroups need.
         drop(job);
         self.retry_until_written(|_| layout::publish_groups(data_dir));
-        self.retry_until_written(|whole| layout::commit_division(&whole.catalog));
-        self.retry_until_written(|whole| layout::finish_division(data_dir, &whole.catalog));
-        let mut parts = self.retry_until_written(|_| OpenedParts::open(data_dir, shards));
-        parts.needed = needed;
+        self.retry_until_written(|undivided| layout::commit_division(&undivided.catalog));
+        self.retry_until_written(|undivided| layout::finish_division(data_dir, &undivided.catalog));
+        let mut subgroups = self.retry_until_written(|_| OpenedSubgroups::open(data_dir, shards));
+        subgroups.needed = needed;
         tracing::info!(time = ?began.elapsed(), "the journal of the replicated sessions is divided into twelve");
-        parts
+        subgroups
     }
 
-    fn unite(&mut self, parts: Vec<Sender<Vec<JournalJob>>>, import: Option<Fork>, others: &WriterChannels) {
+    fn unite(&mut self, subgroups: Vec<Sender<Vec<JournalJob>>>, import: Option<Fork>, others: &WriterChannels) {
         let (signal, all_ended) = mpsc::channel();
-        parts.into_iter().for_each(move |part| _ = part.send(vec![JournalJob::SignalEnd(signal.clone())]));
+        subgroups.into_iter().for_each(move |subgroup| _ = subgroup.send(vec![JournalJob::SignalEnd(signal.clone())]));
         let _ = all_ended.recv();
         let data_dir = self.disk.data_dir.clone();
-        for part in SessionGroups::PARTS.iter() {
-            others.wait_for_checkpoint_thread(part);
-            self.disk.set_catalog(part, None);
-            let dir = layout::journal_dir(&data_dir, part);
+        for subgroup in SessionGroups::SUBGROUPS.iter() {
+            others.wait_for_checkpoint_thread(subgroup);
+            self.disk.set_catalog(subgroup, None);
+            let dir = layout::journal_dir(&data_dir, subgroup);
             if let Some(fork) = import.filter(|_| dir.exists()) {
-                self.retry_until_written(|_| imports::set_aside_for_import(&data_dir, &dir, part, fork));
+                self.retry_until_written(|_| imports::set_aside_for_import(&data_dir, &dir, subgroup, fork));
                 let _ = others.imports.send(());
             }
         }

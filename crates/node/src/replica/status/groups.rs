@@ -11,7 +11,7 @@ use crate::status::{GroupStatus, MoveStage, ReplicaStatus};
 /// Maximum number of queues in [`ReplicaStatus::largest_queues`].
 const LARGEST_MAX: usize = 10;
 
-/// The fields that the status of one group has in common with that of the whole.
+/// The fields that the status of one group has in common with that of the undivided group.
 pub(super) fn shared_fields(own: &ReplicaStatus) -> GroupStatus {
     GroupStatus {
         role: own.role,

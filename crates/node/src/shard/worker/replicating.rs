@@ -9,7 +9,7 @@ pub(super) use control::replica::REPLICA_ROUTES;
 use control::replica::ReplicaEffect;
 
 use super::*;
-use crate::replica::{OpenedParts, ReplicaThread, ReplicaTurn};
+use crate::replica::{OpenedSubgroups, ReplicaThread, ReplicaTurn};
 use crate::shard::message::{ClientCommand, ShardCommand};
 use crate::status::ReplicaStatus;
 
@@ -75,9 +75,9 @@ impl Worker {
         self.execute_replica_effects(now);
     }
 
-    pub(super) fn finish_division(&mut self, parts: OpenedParts, wipes: u64, now: Now) {
-        if let Some(parts) = self.host.as_mut().and_then(|host| host.journal.finish_division(parts, wipes)) {
-            self.send_to_replica(ReplicaMessage::Divided(parts), now);
+    pub(super) fn finish_division(&mut self, subgroups: OpenedSubgroups, wipes: u64, now: Now) {
+        if let Some(subgroups) = self.host.as_mut().and_then(|host| host.journal.finish_division(subgroups, wipes)) {
+            self.send_to_replica(ReplicaMessage::Divided(subgroups), now);
         }
     }
 

@@ -7,8 +7,11 @@ use crate::world::World;
 
 pub fn are_right(world: &World) -> Verdict {
     for (n, host) in world.hosts.iter().enumerate() {
-        for (group, seat) in host.replicas().iter().flat_map(|all| all.seats()).filter(|(group, _)| group.is_part()) {
-            let stray = seat.sessions().client_ids().find(|id| SessionGroup::part_for(id.as_bytes()) != group);
+        for (group, participant) in
+            host.replicas().iter().flat_map(|all| all.participants()).filter(|(group, _)| group.is_subgroup())
+        {
+            let stray =
+                participant.sessions().client_ids().find(|id| SessionGroup::subgroup_for(id.as_bytes()) != group);
             require(stray.is_none(), Check::Homes, || format!("group {group} on n{n} has the session {stray:?}"))?;
         }
     }

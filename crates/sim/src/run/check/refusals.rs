@@ -90,7 +90,8 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let topics = || messages.iter().map(|number| &run.history.message(*number).topic);
     let is_subscriber = |it: &&Device| it.filters.keys().any(|filter| topics().any(|topic| matches(filter, topic)));
     let clients = run.devices.iter().filter(is_subscriber).chain([&run.devices[n]]);
-    let mut groups = clients.map(|it| SessionGroup::part_for(it.client.id.as_bytes())).chain([SessionGroup::WHOLE]);
+    let mut groups =
+        clients.map(|it| SessionGroup::subgroup_for(it.client.id.as_bytes())).chain([SessionGroup::UNDIVIDED]);
     let needs_any = own.down.is_recent(now)
         || topics().any(|topic| topic.starts_with("late/") || (run.sink.is_some() && Rule::selects(topic)));
     let lacks_quorum = groups.any(|group| own.no_quorum[group.index()].is_recent(now))

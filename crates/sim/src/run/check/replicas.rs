@@ -9,9 +9,9 @@ use crate::world::World;
 /// The replicas of a group, each with the index of its last applied entry. Guests have none.
 fn replicas_of(world: &World, group: SessionGroup) -> impl Iterator<Item = (&Replica, u64)> {
     world.hosts.iter().enumerate().filter_map(move |(n, host)| {
-        let seat = host.replicas()?.seat(group)?;
-        let report = seat.metrics(world.log_clock(n))?.group;
-        (report.role != Role::Guest).then_some((seat, report.applied))
+        let participant = host.replicas()?.participant(group)?;
+        let report = participant.metrics(world.log_clock(n))?.group;
+        (report.role != Role::Guest).then_some((participant, report.applied))
     })
 }
 
@@ -24,15 +24,15 @@ fn groups(world: &World) -> SessionGroups {
 pub fn is_at_rest(world: &World) -> bool {
     let rests = |group: SessionGroup| {
         let all: Vec<_> = replicas_of(world, group).collect();
-        all.len() >= if group.is_part() { 1 } else { world.hosts.len() }
-            && all.iter().all(|(seat, applied)| seat.sessions().queued() == 0 && *applied == all[0].1)
+        all.len() >= if group.is_subgroup() { 1 } else { world.hosts.len() }
+            && all.iter().all(|(participant, applied)| participant.sessions().queued() == 0 && *applied == all[0].1)
     };
     world.hosts.iter().all(|host| host.disk.journals.set_aside.is_empty()) && groups(world).iter().all(rests)
 }
 
 pub fn relays_are_empty(world: &World) -> Verdict {
     groups(world).iter().try_for_each(|group| {
-        let len = replicas_of(world, group).map(|(seat, _)| seat.sessions().relayed_len()).max();
+        let len = replicas_of(world, group).map(|(participant, _)| participant.sessions().relayed_len()).max();
         require(len == Some(0), Check::Replicas, || format!("the relay queues of group {group} keep {len:?} messages"))
     })
 }
@@ -40,8 +40,9 @@ pub fn relays_are_empty(world: &World) -> Verdict {
 /// To be called while they are at rest.
 pub fn are_equal(world: &World) -> Verdict {
     groups(world).iter().try_for_each(|group| {
-        let states: Vec<_> =
-            replicas_of(world, group).map(|(seat, _)| seat.sessions().image().into_comparable_pieces()).collect();
+        let states: Vec<_> = replicas_of(world, group)
+            .map(|(participant, _)| participant.sessions().image().into_comparable_pieces())
+            .collect();
         require(states.iter().all(|state| *state == states[0]), Check::Replicas, || {
             format!("the same entries gave different states in group {group}")
         })

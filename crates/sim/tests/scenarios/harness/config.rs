@@ -80,14 +80,14 @@ impl Config {
         (self.zone.max_mqueue_len, self.zone.max_mqueue_bytes, self.alone_after_ms) = (Some(1_000), None, None);
     }
 
-    /// Keeps one session group in any case, for a story about the whole.
+    /// Keeps one session group in any case, for a story about the undivided group.
     pub fn undivided(&mut self) {
         self.session_groups = 1;
     }
 
     /// Has twelve session groups in any case.
     pub fn divided(&mut self) {
-        self.session_groups = SessionGroup::PARTS;
+        self.session_groups = SessionGroup::SUBGROUPS;
     }
 
     /// Removes a member that has been absent for 3 s.

@@ -337,34 +337,35 @@ impl Node {
         self.host(key_of).expect("the node has run")
     }
 
-    /// The groups in which it has a seat; none while it is down.
+    /// The groups in which it has a participant; none while it is down.
     pub fn groups(&self) -> SessionGroups {
         self.host(|host| host.replicas().map(Replicas::groups)).unwrap_or_default()
     }
 
     pub fn is_divided(&self) -> bool {
-        self.groups() == SessionGroups::PARTS
+        self.groups() == SessionGroups::SUBGROUPS
     }
 
-    /// All is zero if the node is down, or has no seat in this group.
-    pub fn seat(&self, group: SessionGroup) -> ReplicaMetrics {
+    /// All is zero if the node is down, or has no participant in this group.
+    pub fn participant(&self, group: SessionGroup) -> ReplicaMetrics {
         let world = self.stage.world();
         metrics_of(&world, self.number, group).unwrap_or_default()
     }
 
-    /// The metrics of the whole. With twelve groups it has their sums, and the report of [`main_group`].
+    /// The metrics of the undivided group. With twelve groups it has their sums, and the report of [`main_group`].
     pub fn replica(&self) -> ReplicaMetrics {
         if !self.is_divided() {
-            return self.seat(SessionGroup::WHOLE);
+            return self.participant(SessionGroup::UNDIVIDED);
         }
         let world = self.stage.world();
-        let mut all = ReplicaMetrics { sessions: 0, queued: 0, queued_bytes: 0, dropped: 0, ..self.seat(main_group()) };
-        for part in SessionGroups::PARTS.iter() {
-            let own = self.seat(part);
+        let mut all =
+            ReplicaMetrics { sessions: 0, queued: 0, queued_bytes: 0, dropped: 0, ..self.participant(main_group()) };
+        for subgroup in SessionGroups::SUBGROUPS.iter() {
+            let own = self.participant(subgroup);
             // The sizes that a guest knows are up to a second old.
-            let server = world.hosts.iter().position(|host| own.server.is_some() && key_of(host) == own.server);
-            let server = server.and_then(|server| metrics_of(&world, server, part));
-            let sizes = server.as_ref().unwrap_or(&own);
+            let upstream = world.hosts.iter().position(|host| own.upstream.is_some() && key_of(host) == own.upstream);
+            let upstream = upstream.and_then(|upstream| metrics_of(&world, upstream, subgroup));
+            let sizes = upstream.as_ref().unwrap_or(&own);
             (all.sessions, all.queued) = (all.sessions + sizes.sessions, all.queued + sizes.queued);
             (all.queued_bytes, all.dropped) = (all.queued_bytes + sizes.queued_bytes, all.dropped + own.dropped);
             all.is_waiting |= own.is_waiting;
@@ -481,7 +482,7 @@ fn key_of(host: &Host) -> Option<NodeKey> {
 }
 
 fn metrics_of(world: &World, node: usize, group: SessionGroup) -> Option<ReplicaMetrics> {
-    world.hosts[node].replicas()?.seat(group)?.metrics(world.log_clock(node))
+    world.hosts[node].replicas()?.participant(group)?.metrics(world.log_clock(node))
 }
 
 /// The node that answers for an offline session when an operator asks `node`. With twelve groups that may be any other one.

@@ -92,16 +92,16 @@ fn a_publisher_of_many_broadcasts_is_slowed_and_others_wait_for_few_of_them() {
 #[test]
 fn broadcasts_wait_for_a_node_that_applies_them_more_slowly_than_the_quorum() {
     // The broadcasts have to outlast the 400 ms in which a lag is noticed.
-    let nodes = quorum_with(3, |config| (config.session_groups, config.slice) = (SessionGroup::PARTS, 3));
+    let nodes = quorum_with(3, |config| (config.session_groups, config.slice) = (SessionGroup::SUBGROUPS, 3));
     nodes[2].configure(|config| config.slice = 1);
     nodes[2].stop();
     nodes[2].start();
     nodes.is_healthy();
     nodes.is_at_rest();
-    let is_follower = |part: &SessionGroup| nodes.leader_of(*part) != 2;
-    let part = SessionGroups::PARTS.iter().find(is_follower).unwrap();
-    (0..32).for_each(|n| absent(&nodes[0], &id_in(part, &format!("crowd{n}")), "all", 1));
-    absent(&nodes[0], &id_in(part, "device"), "t", 1);
+    let is_follower = |subgroup: &SessionGroup| nodes.leader_of(*subgroup) != 2;
+    let subgroup = SessionGroups::SUBGROUPS.iter().find(is_follower).unwrap();
+    (0..32).for_each(|n| absent(&nodes[0], &id_in(subgroup, &format!("crowd{n}")), "all", 1));
+    absent(&nodes[0], &id_in(subgroup, "device"), "t", 1);
     let mut bystander = nodes[2].client("bystander");
     assert_eq!(broadcast(&nodes[0], "publisher", 200)(), [Reason::Success; 200]);
     let began = nodes.now();

@@ -14,9 +14,9 @@ fn undivided(count: usize) -> Cluster {
     quorum_with(count, Config::undivided)
 }
 
-/// One client id in each part.
+/// One client id in each subgroup.
 fn ids(name: &str) -> Vec<String> {
-    SessionGroups::PARTS.iter().map(|part| id_in(part, name)).collect()
+    SessionGroups::SUBGROUPS.iter().map(|subgroup| id_in(subgroup, name)).collect()
 }
 
 /// A publisher of QoS 2 with a persistent session, and its messages that are not acknowledged yet.
@@ -71,7 +71,7 @@ fn clients_stay_connected_under_qos_2_load_and_get_each_message_once_in_order() 
         let mut publisher = Publisher::on(&nodes[count - 1]);
         (0..5).for_each(|_| publisher.send());
         publisher.is_acknowledged();
-        // These messages are in flight across the division, and are acknowledged with tokens of the whole.
+        // These messages are in flight across the division, and are acknowledged with tokens of the undivided group.
         assert_eq!(consumers[0].texts(2), ["1", "2"]);
         let began = nodes.now();
         nodes[0].divide().unwrap();
@@ -89,22 +89,23 @@ fn clients_stay_connected_under_qos_2_load_and_get_each_message_once_in_order() 
 }
 
 #[test]
-fn each_session_is_in_one_part_whose_replicas_are_equal_and_the_surplus_is_deleted() {
+fn each_session_is_in_one_subgroup_whose_replicas_are_equal_and_the_surplus_is_deleted() {
     let nodes = undivided(6);
     (0..60).for_each(|n| absent(&nodes[n % 6], &format!("device-{n}"), "t", 1));
     publish(&nodes[0], 1..=3);
     nodes.divide();
     nodes.is_at_rest();
     let mut count = 0;
-    for part in SessionGroups::PARTS.iter() {
-        let holders = Vec::from_iter(nodes.iter().filter(|node| node.seat(part).group.role != Role::Guest));
-        let image =
-            |node: &Node| node.inspect(|all| all.seat(part).unwrap().sessions().image().into_comparable_pieces());
+    for subgroup in SessionGroups::SUBGROUPS.iter() {
+        let holders = Vec::from_iter(nodes.iter().filter(|node| node.participant(subgroup).group.role != Role::Guest));
+        let image = |node: &Node| {
+            node.inspect(|all| all.participant(subgroup).unwrap().sessions().image().into_comparable_pieces())
+        };
         assert_eq!(holders.len(), 3);
-        assert!(holders.iter().all(|node| image(node) == image(holders[0])), "{part}");
+        assert!(holders.iter().all(|node| image(node) == image(holders[0])), "{subgroup}");
         holders[0].inspect(|all| {
-            for id in all.seat(part).unwrap().sessions().client_ids() {
-                assert_eq!(SessionGroup::part_for(id.as_bytes()), part);
+            for id in all.participant(subgroup).unwrap().sessions().client_ids() {
+                assert_eq!(SessionGroup::subgroup_for(id.as_bytes()), subgroup);
                 count += 1;
             }
         });
@@ -228,7 +229,7 @@ fn a_node_that_misses_the_end_confirms_its_committed_requests_and_repeats_none()
 }
 
 #[test]
-fn a_node_that_misses_the_end_acknowledges_no_message_that_the_whole_has_skipped() {
+fn a_node_that_misses_the_end_acknowledges_no_message_that_the_undivided_group_has_skipped() {
     let nodes = undivided(3);
     absent(&nodes[0], "device", "t", 2);
     let patient = |zone: &mut config::Zone| zone.session_quorum_wait = Some(std::time::Duration::from_secs(60));
@@ -330,7 +331,7 @@ fn a_division_needs_disk_space_for_a_copy_of_each_broadcast_in_each_group() {
 }
 
 #[test]
-fn a_node_that_still_writes_its_journals_passes_no_subscription_of_the_parts() {
+fn a_node_that_still_writes_its_journals_passes_no_subscription_of_the_subgroups() {
     let nodes = undivided(3);
     let mut publisher = nodes[2].client("publisher");
     nodes[2].slow_syncs(5);
@@ -345,7 +346,7 @@ fn a_node_that_still_writes_its_journals_passes_no_subscription_of_the_parts() {
 }
 
 #[test]
-fn a_node_that_opens_its_parts_long_before_the_others_refuses_nobody() {
+fn a_node_that_opens_its_subgroups_long_before_the_others_refuses_nobody() {
     let nodes = undivided(3);
     absent(&nodes[0], "device", "t", 1);
     let mut publisher = nodes[0].client("publisher");
@@ -464,7 +465,7 @@ fn an_import_that_begins_again_on_a_guest_repeats_no_message() {
     nodes[4].join(&nodes[0]);
     are_merged(&nodes, 36);
     nodes.is_at_rest();
-    assert!(SessionGroups::PARTS.iter().any(|part| nodes[4].seat(part).group.role == Role::Guest));
+    assert!(SessionGroups::SUBGROUPS.iter().any(|subgroup| nodes[4].participant(subgroup).group.role == Role::Guest));
     nodes[4].repeat_imports();
     nodes.until("all is imported again", || !nodes[4].has_import());
     assert_eq!(nodes[0].replica().queued, 36);

@@ -107,7 +107,7 @@ fn a_power_cut_of_all_nodes_loses_no_acknowledged_message() {
 #[test]
 fn after_a_power_cut_no_node_without_a_quorum_acknowledges_a_message_that_misses_the_last_subscription() {
     let nodes = quorum_with(4, Config::undivided);
-    let voters = nodes.voters_of(SessionGroup::WHOLE);
+    let voters = nodes.voters_of(SessionGroup::UNDIVIDED);
     let other = (0..nodes.len()).find(|node| !voters.contains(node)).unwrap();
     let mut consumer = device(&nodes[0], "device");
     consumer.subscribe("t", 1);

@@ -1,4 +1,4 @@
-//! Nodes that have no replica of a session group, and get its notices from a server.
+//! Nodes that have no replica of a session group, and get its notices from an upstream.
 
 use std::time::Duration;
 
@@ -19,15 +19,16 @@ fn with_guest(set: impl FnOnce(&mut Config)) -> Cluster {
 
 /// The index of the node that serves the last one.
 #[track_caller]
-fn server(nodes: &Cluster) -> usize {
-    let find = || nodes.iter().position(|node| node.runs() && Some(node.key()) == nodes[3].seat(main_group()).server);
+fn upstream(nodes: &Cluster) -> usize {
+    let find =
+        || nodes.iter().position(|node| node.runs() && Some(node.key()) == nodes[3].participant(main_group()).upstream);
     nodes.until("the guest has a server", || find().is_some());
     find().unwrap()
 }
 
 /// The index of a replica that neither serves the guest nor leads.
 fn bystander(nodes: &Cluster) -> usize {
-    (1..3).find(|n| *n != server(nodes)).unwrap()
+    (1..3).find(|n| *n != upstream(nodes)).unwrap()
 }
 
 fn own_id(name: &str) -> String {
@@ -44,8 +45,8 @@ fn a_guest_serves_a_session_with_its_backlog_and_keeps_no_message() {
     publish(&nodes[1], 1..=3);
     gets(&nodes[3], &mut client, 1..=3);
     assert!(nodes[0].journal_has(&large(30)[..10]) && !nodes[3].journal_has(&large(30)[..10]));
-    assert_eq!(nodes[server(&nodes)].seat(main_group()).guests, [nodes[3].key()]);
-    nodes.until("the guest knows the totals", || nodes[3].seat(main_group()).sessions == 1);
+    assert_eq!(nodes[upstream(&nodes)].participant(main_group()).guests, [nodes[3].key()]);
+    nodes.until("the guest knows the totals", || nodes[3].participant(main_group()).sessions == 1);
 }
 
 #[test]
@@ -59,17 +60,18 @@ fn a_guest_prefers_the_replica_in_its_rack() {
     nodes.wait(500);
     nodes.release_frames();
     nodes.is_healthy();
-    let servers: Vec<_> = SessionGroups::PARTS.iter().filter_map(|part| nodes[4].seat(part).server).collect();
-    assert!(!servers.is_empty() && servers.iter().all(|key| *key == nodes[1].key()));
+    let upstreams: Vec<_> =
+        SessionGroups::SUBGROUPS.iter().filter_map(|subgroup| nodes[4].participant(subgroup).upstream).collect();
+    assert!(!upstreams.is_empty() && upstreams.iter().all(|key| *key == nodes[1].key()));
 }
 
 #[test]
-fn a_change_of_server_loses_and_repeats_nothing_and_disconnects_nobody() {
+fn a_change_of_upstream_loses_and_repeats_nothing_and_disconnects_nobody() {
     for end in [Node::kill as fn(&Node), Node::freeze] {
         let nodes = with_guest(|_| {});
         let mut client = device(&nodes[3], "device");
         client.subscribe("t", 2);
-        let (old, mut publisher) = (server(&nodes), nodes[bystander(&nodes)].client("publisher"));
+        let (old, mut publisher) = (upstream(&nodes), nodes[bystander(&nodes)].client("publisher"));
         (1..=10).for_each(|number| publisher.publish("t", &number.to_string(), 2));
         // The guest misses these deliveries.
         nodes.delay_frames(old, 3);
@@ -77,7 +79,7 @@ fn a_change_of_server_loses_and_repeats_nothing_and_disconnects_nobody() {
         end(&nodes[old]);
         (16..=20).for_each(|number| publisher.publish("t", &number.to_string(), 2));
         assert_eq!(client.texts(20), (1..=20).map(|number| number.to_string()).collect::<Vec<_>>());
-        assert_ne!(server(&nodes), old);
+        assert_ne!(upstream(&nodes), old);
         nodes.release_frames();
         assert_eq!(client.packet_within(3_000).filter(|packet| !matches!(packet, Packet::Ack(..))), None);
         client.ping();
@@ -85,11 +87,11 @@ fn a_change_of_server_loses_and_repeats_nothing_and_disconnects_nobody() {
 }
 
 #[test]
-fn a_change_of_server_in_the_middle_of_an_entry_delivers_it_once() {
+fn a_change_of_upstream_in_the_middle_of_an_entry_delivers_it_once() {
     let nodes = with_guest(|config| config.slice = 1);
     let mut clients: Vec<Client> = (0..30).map(|n| device(&nodes[3], &own_id(&format!("crowd{n}")))).collect();
     clients.iter_mut().for_each(|client| _ = client.subscribe("t", 1));
-    let (old, other) = (server(&nodes), bystander(&nodes));
+    let (old, other) = (upstream(&nodes), bystander(&nodes));
     let mut publisher = nodes[other].client("publisher");
     publisher.send_publish("t", "1", 1);
     nodes.until("a part is queued", || nodes[old].replica().queued > 10);
@@ -100,9 +102,9 @@ fn a_change_of_server_in_the_middle_of_an_entry_delivers_it_once() {
 }
 
 #[test]
-fn a_read_goes_on_at_another_server_whose_addresses_differ() {
+fn a_read_goes_on_at_another_upstream_whose_addresses_differ() {
     let nodes = with_guest(|_| {});
-    let (old, other) = (server(&nodes), bystander(&nodes));
+    let (old, other) = (upstream(&nodes), bystander(&nodes));
     absent(&nodes[0], "device", "t", 1);
     publish_large(&nodes[0], 1..=40);
     // A replica that begins with a snapshot stores the messages elsewhere.
@@ -115,7 +117,7 @@ fn a_read_goes_on_at_another_server_whose_addresses_differ() {
     }
     let mut client = resumed(&nodes[3], "device");
     gets_large(&mut client, 1..=2);
-    nodes[server(&nodes)].kill();
+    nodes[upstream(&nodes)].kill();
     gets_large(&mut client, 3..=40);
     assert_eq!(nodes[3].dropped(broker::DropReason::Damaged) + nodes[other].replica().dropped, 0);
 }
@@ -123,7 +125,7 @@ fn a_read_goes_on_at_another_server_whose_addresses_differ() {
 #[test]
 fn a_will_that_a_guest_has_missed_reaches_its_subscribers_once() {
     let nodes = with_guest(|_| {});
-    let (old, other) = (server(&nodes), bystander(&nodes));
+    let (old, other) = (upstream(&nodes), bystander(&nodes));
     let mut wills = watcher(&nodes[3], "wills/#");
     let leave =
         |name: &str| drop(nodes[other].connect(&own_id(name)).expiry(600).will(&format!("wills/{name}"), name).open());
@@ -138,19 +140,19 @@ fn a_will_that_a_guest_has_missed_reaches_its_subscribers_once() {
 }
 
 #[test]
-fn work_that_has_left_its_queue_for_a_guest_survives_the_server() {
+fn work_that_has_left_its_queue_for_a_guest_survives_the_upstream() {
     let nodes = with_guest(|_| {});
     let other = bystander(&nodes);
     absent(&nodes[other], "device", "$share/g/t", 1);
     publish(&nodes[other], 1..=20);
-    let (old, mut member) = (server(&nodes), nodes[3].client("member"));
+    let (old, mut member) = (upstream(&nodes), nodes[3].client("member"));
     // The guest asks for the work at the next offer. The answer is lost.
     nodes.iter().for_each(Node::hold_syncs);
     member.subscribe("$share/g/t", 1);
     nodes.wait(300);
     nodes.delay_frames(old, 3);
     nodes.iter().for_each(Node::release_syncs);
-    nodes.until("the work has left its queue", || nodes[other].seat(main_group()).queued == 0);
+    nodes.until("the work has left its queue", || nodes[other].participant(main_group()).queued == 0);
     assert_eq!(member.message_within(0), None);
     nodes[old].kill();
     gets_each_once(&mut member, 1..=20);
@@ -161,12 +163,14 @@ fn work_that_has_left_its_queue_for_a_guest_survives_the_server() {
 fn a_guest_becomes_a_replica_and_a_guest_again_while_its_clients_stay() {
     let nodes = with_guest(|_| {});
     let mut clients: Vec<Client> =
-        SessionGroups::PARTS.iter().map(|part| device(&nodes[3], &id_in(part, "d"))).collect();
+        SessionGroups::SUBGROUPS.iter().map(|subgroup| device(&nodes[3], &id_in(subgroup, "d"))).collect();
     clients.iter_mut().for_each(|client| _ = client.subscribe("t", 1));
     let (mut publisher, mut next) = (nodes[3].client("publisher"), 0);
     let mut flows_until_guest_of = |count: usize| {
         let began = nodes.now();
-        while nodes[3].inspect(|all| all.seats().filter(|(_, seat)| seat.is_guest()).count()) != count {
+        while nodes[3].inspect(|all| all.participants().filter(|(_, participant)| participant.is_guest()).count())
+            != count
+        {
             next += 1;
             publisher.publish("t", &next.to_string(), 1);
             clients.iter_mut().for_each(|client| assert_eq!(client.message().text, next.to_string()));
@@ -211,24 +215,24 @@ fn a_clean_start_on_a_guest_ends_each_of_many_sessions() {
 }
 
 #[test]
-fn a_clean_start_on_a_guest_ends_the_session_although_its_server_is_silent() {
+fn a_clean_start_on_a_guest_ends_the_session_although_its_upstream_is_silent() {
     let nodes = with_guest(|_| {});
     absent(&nodes[3], "device", "t", 1);
-    // The guest must still hear the leader, so it first gets another server.
+    // The guest must still hear the leader, so it first gets another upstream.
     nodes.delay_frames(0, 3);
     nodes.until("another replica serves the guest", || {
-        nodes[3].seat(main_group()).server.is_some_and(|it| it != nodes[0].key())
+        nodes[3].participant(main_group()).upstream.is_some_and(|it| it != nodes[0].key())
     });
     nodes.release_frames();
     nodes.wait(500);
-    assert_ne!(server(&nodes), 0);
-    nodes.delay_frames(server(&nodes), 3);
+    assert_ne!(upstream(&nodes), 0);
+    nodes.delay_frames(upstream(&nodes), 3);
     assert!(!nodes[3].client("device").is_present);
     assert_eq!(nodes[0].replica().sessions, 0);
 }
 
 #[test]
-fn a_guest_learns_of_full_queues_from_each_server() {
+fn a_guest_learns_of_full_queues_from_each_upstream() {
     let nodes = with_guest(|config| {
         (config.zone.max_mqueue_len, config.zone.mqueue_overflow) = (Some(3), OverflowPolicy::Refuse)
     });
@@ -236,9 +240,9 @@ fn a_guest_learns_of_full_queues_from_each_server() {
     publish(&nodes[3], 1..=3);
     let answer = || nodes[3].client("publisher").try_publish("t", "4", 1);
     assert_eq!(answer(), Reason::QuotaExceeded);
-    let (old, other) = (server(&nodes), bystander(&nodes));
+    let (old, other) = (upstream(&nodes), bystander(&nodes));
     nodes[old].kill();
-    assert_ne!(server(&nodes), old);
+    assert_ne!(upstream(&nodes), old);
     assert_eq!(answer(), Reason::QuotaExceeded);
     let mut client = resumed(&nodes[other], "device");
     assert_eq!(client.texts(3), ["1", "2", "3"]);
@@ -262,7 +266,7 @@ fn the_memory_of_a_guest_causes_no_shortage_in_its_group() {
 fn a_suback_waits_until_a_guest_has_the_route() {
     let nodes = with_guest(|_| {});
     let (mut client, mut publisher) = (device(&nodes[0], "device"), nodes[3].client("publisher"));
-    nodes.delay_frames(server(&nodes), 3);
+    nodes.delay_frames(upstream(&nodes), 3);
     client.send_subscribe("t", 1);
     assert_eq!(client.packet_within(300), None);
     nodes.release_frames();
@@ -310,7 +314,7 @@ fn a_guest_that_returns_in_time_keeps_the_will_of_a_clean_session_from_being_pub
 }
 
 #[test]
-fn a_guest_that_starts_without_any_server_acknowledges_nothing_that_misses_a_session() {
+fn a_guest_that_starts_without_any_upstream_acknowledges_nothing_that_misses_a_session() {
     for (filter, topic) in [("$share/g/t", "t"), ("$things/#", "$things/1")] {
         let nodes = with_guest(|_| {});
         absent(&nodes[0], "device", filter, 1);
@@ -337,7 +341,7 @@ fn a_starting_guest_admits_clients_only_when_its_shards_know_the_shared_groups()
     nodes.start_together(&[3]);
     // The first turn gives the shards the catch-all routes.
     nodes.wait(1);
-    assert!(!nodes[3].seat(main_group()).has_routes);
+    assert!(!nodes[3].participant(main_group()).has_routes);
     nodes.finish_start_without_routes(3, 2_000);
     nodes[3].client(&own_id("publisher")).publish("t", "1", 1);
     assert_eq!(resumed(&nodes[0], "device").message_within(5_000).map(|message| message.text), Some("1".into()));

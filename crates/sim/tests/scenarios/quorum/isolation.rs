@@ -8,7 +8,7 @@ fn a_group_without_a_quorum_refuses_only_its_own_sessions_and_their_topics() {
     let (lost, voters) = (main_group(), nodes.voters_of(main_group()));
     let dead = &voters[..2];
     let survives = |group: &SessionGroup| !dead.iter().all(|n| nodes.voters_of(*group).contains(n));
-    let intact = SessionGroups::PARTS.iter().find(survives).expect("the groups have different voters");
+    let intact = SessionGroups::SUBGROUPS.iter().find(survives).expect("the groups have different voters");
     let guest = (0..nodes.len()).find(|n| !voters.contains(n)).unwrap();
     let (id_lost, id_intact) = (id_in(lost, "sink"), id_in(intact, "sink"));
     absent(&nodes[guest], &id_lost, "lost", 1);

@@ -5,8 +5,8 @@ use super::*;
 /// Publishes on a node that knows of a subscription only that it lacks one. Returns the payload that the subscriber gets.
 fn published_on_a_lagging_node(set: fn(&mut Config), topic: &str) -> Option<String> {
     let nodes = quorum_with(3, set);
-    let leader = nodes.leader_of(if nodes[0].is_divided() { part_of_device() } else { SessionGroup::WHOLE });
-    let (lagging, id) = ((leader + 1) % 3, id_in(part_of_device(), "device"));
+    let leader = nodes.leader_of(if nodes[0].is_divided() { subgroup_of_device() } else { SessionGroup::UNDIVIDED });
+    let (lagging, id) = ((leader + 1) % 3, id_in(subgroup_of_device(), "device"));
     let (mut client, mut publisher) = (device(&nodes[leader], &id), nodes[lagging].client("publisher"));
     nodes.delay_frames(leader, lagging);
     client.send_subscribe(topic, 1);
@@ -19,7 +19,7 @@ fn published_on_a_lagging_node(set: fn(&mut Config), topic: &str) -> Option<Stri
     resumed(&nodes[leader], &id).message_within(2_000).map(|message| message.text)
 }
 
-fn part_of_device() -> SessionGroup {
+fn subgroup_of_device() -> SessionGroup {
     SessionGroup::from_index(1).unwrap()
 }
 
@@ -35,8 +35,8 @@ fn the_catch_all_route_also_takes_a_topic_that_begins_with_a_dollar_sign() {
 /// Makes a node lag for longer than the SUBACK of a shared subscription waits. Returns the index of the leader, the lagging node,
 /// and the client id of the absent member.
 fn lagging_behind_a_member(nodes: &Cluster) -> (usize, usize, String) {
-    let leader = nodes.leader_of(if nodes[0].is_divided() { part_of_device() } else { SessionGroup::WHOLE });
-    let (lagging, id) = ((leader + 1) % 3, id_in(part_of_device(), "device"));
+    let leader = nodes.leader_of(if nodes[0].is_divided() { subgroup_of_device() } else { SessionGroup::UNDIVIDED });
+    let (lagging, id) = ((leader + 1) % 3, id_in(subgroup_of_device(), "device"));
     let mut member = device(&nodes[leader], &id);
     nodes.delay_frames(leader, lagging);
     member.send_subscribe("$share/g/t", 2);

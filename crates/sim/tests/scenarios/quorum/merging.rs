@@ -87,7 +87,7 @@ fn a_message_for_many_sessions_is_imported_once_for_each_group() {
     nodes[1].client("publisher").publish("t", &"x".repeat(900_000), 1);
     nodes[1].join(&nodes[0]);
     are_merged(&nodes, 20);
-    let sizes = Vec::from_iter(nodes[0].groups().iter().map(|group| nodes[0].seat(group).group.journal_bytes));
+    let sizes = Vec::from_iter(nodes[0].groups().iter().map(|group| nodes[0].participant(group).group.journal_bytes));
     assert!(sizes.iter().max().is_some_and(|most| (900_000..2_000_000).contains(most)), "{sizes:?}");
 }
 

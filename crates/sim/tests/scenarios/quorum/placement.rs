@@ -16,13 +16,13 @@ fn cluster_of(members: usize, count: usize, set: impl Fn(&mut Config)) -> Cluste
     nodes
 }
 
-/// Leaves a session in each part behind.
-fn absent_in_all_parts(node: &Node) {
-    SessionGroups::PARTS.iter().for_each(|part| absent(node, &id_in(part, "device"), "t", 1));
+/// Leaves a session in each subgroup behind.
+fn absent_in_all_subgroups(node: &Node) {
+    SessionGroups::SUBGROUPS.iter().for_each(|subgroup| absent(node, &id_in(subgroup, "device"), "t", 1));
 }
 
-fn resumed_in_all_parts(node: &Node) -> Vec<Client> {
-    SessionGroups::PARTS.iter().map(|part| resumed(node, &id_in(part, "device"))).collect()
+fn resumed_in_all_subgroups(node: &Node) -> Vec<Client> {
+    SessionGroups::SUBGROUPS.iter().map(|subgroup| resumed(node, &id_in(subgroup, "device"))).collect()
 }
 
 #[track_caller]
@@ -33,7 +33,7 @@ fn all_get(node: &Node, mut clients: Vec<Client>, numbers: RangeInclusive<u32>) 
 }
 
 fn roles(node: &Node) -> Vec<Role> {
-    SessionGroups::PARTS.iter().map(|part| node.seat(part).group.role).collect()
+    SessionGroups::SUBGROUPS.iter().map(|subgroup| node.participant(subgroup).group.role).collect()
 }
 
 fn replica_count(node: &Node) -> usize {
@@ -41,7 +41,8 @@ fn replica_count(node: &Node) -> usize {
 }
 
 fn count_events(nodes: &Cluster, is_it: impl Fn(&Event) -> bool) -> usize {
-    let of_node = |node: &Node| Vec::from_iter(SessionGroups::PARTS.iter().flat_map(|part| node.events_in(part)));
+    let of_node =
+        |node: &Node| Vec::from_iter(SessionGroups::SUBGROUPS.iter().flat_map(|subgroup| node.events_in(subgroup)));
     nodes.iter().flat_map(of_node).filter(is_it).count()
 }
 
@@ -57,8 +58,8 @@ fn no_history_was_replaced(nodes: &Cluster) {
 #[test]
 fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_stay_connected() {
     let nodes = cluster_of(3, 6, |_| {});
-    absent_in_all_parts(&nodes[0]);
-    let (clients, before, mut last) = (resumed_in_all_parts(&nodes[0]), copies(&nodes), 0);
+    absent_in_all_subgroups(&nodes[0]);
+    let (clients, before, mut last) = (resumed_in_all_subgroups(&nodes[0]), copies(&nodes), 0);
     let mut publish_next = || {
         last += 1;
         publish(&nodes[0], last..=last);
@@ -75,7 +76,7 @@ fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_
         node.leave();
         publish_next();
     }
-    assert_eq!(roles(&nodes[0]), [Role::Leader; SessionGroup::PARTS]);
+    assert_eq!(roles(&nodes[0]), [Role::Leader; SessionGroup::SUBGROUPS]);
     all_get(&nodes[0], clients, 1..=45);
     no_history_was_replaced(&nodes);
 }
@@ -83,7 +84,7 @@ fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_
 #[test]
 fn all_groups_survive_the_loss_of_a_rack_and_get_their_third_replica_back() {
     let nodes = cluster_of(6, 6, Config::cleaning);
-    absent_in_all_parts(&nodes[0]);
+    absent_in_all_subgroups(&nodes[0]);
     publish(&nodes[0], 1..=2);
     let lost = [&nodes[0], &nodes[3]];
     lost.iter().for_each(|node| node.cut_power());
@@ -95,20 +96,21 @@ fn all_groups_survive_the_loss_of_a_rack_and_get_their_third_replica_back() {
     [0, 1, 3].into_iter().for_each(|n| _ = nodes[n].start());
     nodes.wait(1_000);
     nodes.is_at_rest();
-    for part in SessionGroups::PARTS.iter() {
-        let mut racks: Vec<&str> = nodes.voters_of(part).into_iter().map(|n| RACKS[n]).collect();
+    for subgroup in SessionGroups::SUBGROUPS.iter() {
+        let mut racks: Vec<&str> = nodes.voters_of(subgroup).into_iter().map(|n| RACKS[n]).collect();
         racks.sort_unstable();
         assert_eq!(racks, ["a", "b", "c"]);
     }
-    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=6);
+    all_get(&nodes[0], resumed_in_all_subgroups(&nodes[0]), 1..=6);
     no_history_was_replaced(&nodes);
 }
 
 #[test]
 fn a_restart_moves_only_leaders() {
     let nodes = cluster_of(6, 6, |_| {});
-    absent_in_all_parts(&nodes[0]);
-    let layout = || (copies(&nodes), Vec::from_iter(SessionGroups::PARTS.iter().map(|part| nodes.voters_of(part))));
+    absent_in_all_subgroups(&nodes[0]);
+    let layout =
+        || (copies(&nodes), Vec::from_iter(SessionGroups::SUBGROUPS.iter().map(|subgroup| nodes.voters_of(subgroup))));
     let before = layout();
     for (n, end) in [(0, Node::stop as fn(&Node)), (1, Node::kill)] {
         end(&nodes[n]);
@@ -119,18 +121,18 @@ fn a_restart_moves_only_leaders() {
         assert!(roles(&nodes[n]).contains(&Role::Leader));
     }
     assert_eq!(layout(), before);
-    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 0..=1);
+    all_get(&nodes[0], resumed_in_all_subgroups(&nodes[0]), 0..=1);
 }
 
 #[test]
 fn the_last_node_has_all_groups_after_the_others_have_stopped() {
     let nodes = cluster_of(6, 6, |_| {});
-    absent_in_all_parts(&nodes[0]);
+    absent_in_all_subgroups(&nodes[0]);
     for (number, stopping) in (1..).zip([&[0, 1][..], &[2], &[3, 4]]) {
         nodes.stop_together(stopping);
         publish(&nodes[5], number..=number);
     }
-    all_get(&nodes[5], resumed_in_all_parts(&nodes[5]), 1..=3);
+    all_get(&nodes[5], resumed_in_all_subgroups(&nodes[5]), 1..=3);
     no_history_was_replaced(&nodes);
 }
 
@@ -138,18 +140,18 @@ fn the_last_node_has_all_groups_after_the_others_have_stopped() {
 fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
     const RATE: u64 = 2_000_000;
     let nodes = cluster_of(3, 4, |config| config.move_rate = Some(RATE));
-    // These parts are among the first that move.
-    let parts: Vec<SessionGroup> = SessionGroups::PARTS.iter().skip(10).collect();
-    parts.iter().for_each(|part| absent(&nodes[0], &id_in(*part, "device"), "t", 1));
+    // These subgroups are among the first that move.
+    let subgroups: Vec<SessionGroup> = SessionGroups::SUBGROUPS.iter().skip(10).collect();
+    subgroups.iter().for_each(|subgroup| absent(&nodes[0], &id_in(*subgroup, "device"), "t", 1));
     publish_large(&nodes[0], 1..=10);
     nodes[3].join(&nodes[0]);
-    let copying = |part: &SessionGroup| {
-        let moves = nodes[1].seat(*part).group.moves;
+    let copying = |subgroup: &SessionGroup| {
+        let moves = nodes[1].participant(*subgroup).group.moves;
         moves.into_iter().find(|it| it.stage == MoveStage::Copying && it.bytes > 0)
     };
     for victims in [&[3][..], &[0], &[0, 1, 2, 3]] {
-        nodes.until("a copy is under way", || parts.iter().any(|part| copying(part).is_some()));
-        let under_way: Vec<_> = parts.iter().filter_map(copying).collect();
+        nodes.until("a copy is under way", || subgroups.iter().any(|subgroup| copying(subgroup).is_some()));
+        let under_way: Vec<_> = subgroups.iter().filter_map(copying).collect();
         let [copy] = under_way[..] else { panic!("one copy at a time: {under_way:?}") };
         assert_eq!((copy.from, copy.to), (Some(nodes[0].key()), nodes[3].key()));
         assert!(copy.total >= RATE && copy.bytes < copy.total, "{copy:?}");
@@ -158,12 +160,14 @@ fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
         victims.iter().for_each(|n| _ = nodes[*n].start());
     }
     let began = nodes.now();
-    nodes.until("the replicas have moved", || parts.iter().all(|part| nodes[0].seat(*part).group.role == Role::Guest));
+    nodes.until("the replicas have moved", || {
+        subgroups.iter().all(|subgroup| nodes[0].participant(*subgroup).group.role == Role::Guest)
+    });
     assert!(nodes.now() - began >= 1_000, "a copy of 2 MB takes a second");
     assert!(nodes[3].journal_has("<00000001>"));
     nodes.until("the old replicas are cleared", || !nodes[0].journal_has("<00000001>"));
     nodes[1].kill();
-    parts.iter().for_each(|part| gets_large(&mut resumed(&nodes[0], &id_in(*part, "device")), 1..=10));
+    subgroups.iter().for_each(|subgroup| gets_large(&mut resumed(&nodes[0], &id_in(*subgroup, "device")), 1..=10));
     no_history_was_replaced(&nodes);
 }
 
@@ -175,7 +179,7 @@ fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_message
     });
     nodes.is_at_rest();
     nodes.iter().for_each(|node| node.limit_disk(22_000_000));
-    let ids: Vec<String> = SessionGroups::PARTS.iter().map(|part| id_in(part, "device")).collect();
+    let ids: Vec<String> = SessionGroups::SUBGROUPS.iter().map(|subgroup| id_in(subgroup, "device")).collect();
     let mut publisher = nodes[0].client("publisher");
     for id in &ids {
         absent(&nodes[0], id, id, 1);
@@ -183,16 +187,18 @@ fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_message
     }
     nodes[3].kill();
     nodes[3].is_cleaned_away();
-    let lacks_room =
-        |node: &Node| SessionGroups::PARTS.iter().any(|part| node.seat(part).group.unfit_snapshot.is_some());
+    let lacks_room = |node: &Node| {
+        SessionGroups::SUBGROUPS.iter().any(|subgroup| node.participant(subgroup).group.unfit_snapshot.is_some())
+    };
     nodes.wait(15_000);
-    let queued = |part| nodes[..3].iter().map(|node| node.seat(part).queued).min();
-    assert_eq!(Vec::from_iter(SessionGroups::PARTS.iter().map(queued)), [Some(7); SessionGroup::PARTS]);
+    let queued = |subgroup| nodes[..3].iter().map(|node| node.participant(subgroup).queued).min();
+    assert_eq!(Vec::from_iter(SessionGroups::SUBGROUPS.iter().map(queued)), [Some(7); SessionGroup::SUBGROUPS]);
     assert!(nodes[..3].iter().any(lacks_room));
 
     nodes[..3].iter().for_each(|node| node.limit_disk(100_000_000));
-    nodes
-        .until("each node has all groups", || nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::PARTS));
+    nodes.until("each node has all groups", || {
+        nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::SUBGROUPS)
+    });
     assert!(!nodes[..3].iter().any(lacks_room));
     ids.iter().for_each(|id| gets_large(&mut resumed(&nodes[0], id), 1..=7));
 }
@@ -203,28 +209,31 @@ fn the_replicas_of_a_dead_node_wait_for_memory_instead_of_displacing_messages() 
     nodes.is_at_rest();
     // The queues of nine groups take 3,600 bytes, and those of twelve 4,800.
     nodes.iter().for_each(|node| node.limit_memory(4_600));
-    absent_in_all_parts(&nodes[0]);
+    absent_in_all_subgroups(&nodes[0]);
     publish(&nodes[0], 1..=20);
     nodes[3].kill();
     nodes[3].force_out();
     nodes.wait(6_000);
-    let queued = |part| nodes[..3].iter().map(|node| node.seat(part).queued).min();
-    assert_eq!(Vec::from_iter(SessionGroups::PARTS.iter().map(queued)), [Some(20); SessionGroup::PARTS]);
+    let queued = |subgroup| nodes[..3].iter().map(|node| node.participant(subgroup).queued).min();
+    assert_eq!(Vec::from_iter(SessionGroups::SUBGROUPS.iter().map(queued)), [Some(20); SessionGroup::SUBGROUPS]);
     assert!(nodes[..3].iter().all(|node| replica_count(node) == 10));
-    assert!(SessionGroups::PARTS.iter().any(|part| nodes[0].seat(part).group.unfit_snapshot.is_some()));
+    assert!(
+        SessionGroups::SUBGROUPS.iter().any(|subgroup| nodes[0].participant(subgroup).group.unfit_snapshot.is_some())
+    );
 
     nodes[..3].iter().for_each(|node| node.limit_memory(100_000));
-    nodes
-        .until("each node has all groups", || nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::PARTS));
-    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=20);
+    nodes.until("each node has all groups", || {
+        nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::SUBGROUPS)
+    });
+    all_get(&nodes[0], resumed_in_all_subgroups(&nodes[0]), 1..=20);
 }
 
-/// Three nodes with a queue in each part that drops nothing. The memory of the last one is used up at 8,000 bytes.
+/// Three nodes with a queue in each subgroup that drops nothing. The memory of the last one is used up at 8,000 bytes.
 fn with_small_node(log_bytes: u64) -> Cluster {
     let nodes = cluster_of(3, 3, |config| {
         (config.zone.mqueue_overflow, config.log_bytes, config.slice) = (config::OverflowPolicy::Refuse, log_bytes, 4);
     });
-    absent_in_all_parts(&nodes[0]);
+    absent_in_all_subgroups(&nodes[0]);
     nodes[2].limit_memory(4_000);
     nodes
 }
@@ -245,8 +254,8 @@ fn a_node_gives_up_the_replicas_that_have_outgrown_its_memory_while_it_was_away(
             assert!(used <= 12_000, "{used} bytes with a log of {log_bytes}");
             nodes.now() >= end
         });
-        resumed_in_all_parts(&nodes[2]).iter_mut().for_each(|client| gets_each_once(client, 1..=100));
-        nodes.until("the node has its replicas again", || replica_count(&nodes[2]) == SessionGroup::PARTS);
+        resumed_in_all_subgroups(&nodes[2]).iter_mut().for_each(|client| gets_each_once(client, 1..=100));
+        nodes.until("the node has its replicas again", || replica_count(&nodes[2]) == SessionGroup::SUBGROUPS);
         no_history_was_replaced(&nodes);
     }
 }
@@ -256,14 +265,14 @@ fn the_return_of_a_small_node_costs_no_queue_its_oldest_messages() {
     // The queues take 24,000 bytes. For the larger node each of them is small.
     for bytes in [4_000, 16_000] {
         let nodes = cluster_of(3, 3, |config| config.slice = 4);
-        absent_in_all_parts(&nodes[0]);
+        absent_in_all_subgroups(&nodes[0]);
         nodes[2].limit_memory_with_reserve(bytes);
         nodes[2].kill();
         publish(&nodes[0], 1..=100);
         nodes[2].start();
         nodes.wait(6_000);
-        assert!(replica_count(&nodes[2]) < SessionGroup::PARTS);
-        all_get(&nodes[0], resumed_in_all_parts(&nodes[2]), 1..=100);
+        assert!(replica_count(&nodes[2]) < SessionGroup::SUBGROUPS);
+        all_get(&nodes[0], resumed_in_all_subgroups(&nodes[2]), 1..=100);
     }
 }
 
@@ -297,22 +306,22 @@ fn a_node_that_is_short_of_memory_keeps_the_replicas_that_a_quorum_needs() {
     publish(&nodes[0], 1..=100);
     nodes[1].kill();
     nodes.heal();
-    resumed_in_all_parts(&nodes[0]).iter_mut().for_each(|client| gets_each_once(client, 1..=100));
-    assert_eq!(replica_count(&nodes[2]), SessionGroup::PARTS);
+    resumed_in_all_subgroups(&nodes[0]).iter_mut().for_each(|client| gets_each_once(client, 1..=100));
+    assert_eq!(replica_count(&nodes[2]), SessionGroup::SUBGROUPS);
 }
 
 #[test]
 fn a_node_without_room_delays_no_copy_for_another_node_and_the_placement_rests() {
     for small in [1, 2] {
         let nodes = cluster_of(1, 3, |_| {});
-        absent_in_all_parts(&nodes[0]);
+        absent_in_all_subgroups(&nodes[0]);
         publish(&nodes[0], 1..=20);
         nodes[small].limit_memory(100);
         nodes[1..].iter().for_each(|node| node.join(&nodes[0]));
         nodes.wait(4_000);
-        assert_eq!([small, 3 - small].map(|at| replica_count(&nodes[at])), [0, SessionGroup::PARTS]);
+        assert_eq!([small, 3 - small].map(|at| replica_count(&nodes[at])), [0, SessionGroup::SUBGROUPS]);
         let layout = || {
-            let reports = SessionGroups::PARTS.iter().map(|part| nodes[0].seat(part).group);
+            let reports = SessionGroups::SUBGROUPS.iter().map(|subgroup| nodes[0].participant(subgroup).group);
             Vec::from_iter(reports.map(|it| (it.term, it.voters, it.learners, it.wanted)))
         };
         let before = (layout(), copies(&nodes));
@@ -320,14 +329,14 @@ fn a_node_without_room_delays_no_copy_for_another_node_and_the_placement_rests()
             nodes.wait(500);
             assert_eq!((layout(), copies(&nodes)), before);
         }
-        all_get(&nodes[small], resumed_in_all_parts(&nodes[small]), 1..=20);
+        all_get(&nodes[small], resumed_in_all_subgroups(&nodes[small]), 1..=20);
     }
 }
 
 #[test]
 fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
     let nodes = cluster_of(3, 6, |config| config.move_rate = Some(4_000_000));
-    absent_in_all_parts(&nodes[0]);
+    absent_in_all_subgroups(&nodes[0]);
     publish_large(&nodes[0], 1..=3);
     for old in 0..3 {
         nodes[old].kill();
@@ -336,7 +345,7 @@ fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
         let roles = roles(&nodes[old + 3]);
         assert!(roles.iter().all(|role| matches!(role, Role::Leader | Role::Voter)), "{roles:?}");
     }
-    resumed_in_all_parts(&nodes[5]).iter_mut().for_each(|client| gets_large(client, 1..=3));
+    resumed_in_all_subgroups(&nodes[5]).iter_mut().for_each(|client| gets_large(client, 1..=3));
     no_history_was_replaced(&nodes);
 }
 
@@ -344,20 +353,23 @@ fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
 fn a_hand_over_on_slow_disks_takes_one_election() {
     for sync_ms in [300, 600] {
         let nodes = cluster_of(3, 6, |_| {});
-        absent_in_all_parts(&nodes[0]);
+        absent_in_all_subgroups(&nodes[0]);
         nodes.iter().for_each(|node| node.slow_syncs(sync_ms));
         publish(&nodes[0], 1..=8);
         let mut publisher = nodes[0].client("publisher");
         nodes[3..].iter().for_each(|node| node.join(&nodes[0]));
-        let mut led_at = [nodes.now(); SessionGroup::PARTS];
+        let mut led_at = [nodes.now(); SessionGroup::SUBGROUPS];
         while nodes.iter().any(|node| replica_count(node) != 6) {
             publisher.send_publish("t", "load", 1);
             nodes.wait(300);
-            for (part, led_at) in SessionGroups::PARTS.iter().zip(&mut led_at) {
-                if nodes.iter().any(|node| node.seat(part).group.role == Role::Leader) {
+            for (subgroup, led_at) in SessionGroups::SUBGROUPS.iter().zip(&mut led_at) {
+                if nodes.iter().any(|node| node.participant(subgroup).group.role == Role::Leader) {
                     *led_at = nodes.now();
                 }
-                assert!(nodes.now() - *led_at <= 3 * sync_ms, "group {part} has no leader with syncs of {sync_ms} ms");
+                assert!(
+                    nodes.now() - *led_at <= 3 * sync_ms,
+                    "group {subgroup} has no leader with syncs of {sync_ms} ms"
+                );
             }
             assert!(nodes.now() < 200 * sync_ms, "the moves end");
         }
@@ -368,14 +380,19 @@ fn a_hand_over_on_slow_disks_takes_one_election() {
 fn a_returning_node_leads_again_only_when_it_has_applied_most_of_the_log() {
     let nodes = cluster_of(3, 3, |_| {});
     let (other, slow) = (&nodes[0], &nodes[2]);
-    for part in SessionGroups::PARTS.iter() {
-        (0..6).for_each(|n| absent(other, &id_in(part, &format!("device-{n}-")), "t", 1));
+    for subgroup in SessionGroups::SUBGROUPS.iter() {
+        (0..6).for_each(|n| absent(other, &id_in(subgroup, &format!("device-{n}-")), "t", 1));
     }
     slow.kill();
     publish(other, 1..=600);
     slow.configure(|config| config.slice = 1);
     nodes.start_together(&[2]);
-    let led = || SessionGroups::PARTS.iter().map(|part| slow.seat(part).group).find(|it| it.role == Role::Leader);
+    let led = || {
+        SessionGroups::SUBGROUPS
+            .iter()
+            .map(|subgroup| slow.participant(subgroup).group)
+            .find(|it| it.role == Role::Leader)
+    };
     nodes.until("the node leads again", || led().is_some());
     let applied = led().unwrap().applied;
     assert!(applied >= 600 - 256, "it leads with {applied} applied entries");

@@ -394,7 +394,7 @@ fn a_will_that_waits_for_a_group_without_a_quorum_keeps_the_time_of_its_connecti
     let (first, second) = (running[0], running[1]);
     let survives =
         |group: &SessionGroup| nodes.voters_of(*group).iter().filter(|n| running[1..].contains(n)).count() > 1;
-    let intact = SessionGroups::PARTS.iter().find(survives).expect("the groups have different voters");
+    let intact = SessionGroups::SUBGROUPS.iter().find(survives).expect("the groups have different voters");
     absent(&nodes[second], &id_in(main_group(), "sink"), "state", 1);
     let old = online(&nodes[first], &id_in(intact, "old"), 0);
     nodes.wait(1_000);

@@ -24,7 +24,7 @@ fn an_acknowledged_message_reaches_a_subscription_that_ends_before_the_relay() {
         if subscribes_again {
             subscriber.subscribe(filter, 2).unsubscribe(filter);
         }
-        assert_eq!(nodes[far].seat(target).queued, 0, "the message is still on its way");
+        assert_eq!(nodes[far].participant(target).queued, 0, "the message is still on its way");
         publisher.publish("t", "after", 2);
         nodes.release_frames();
         assert_eq!(drain(&mut [subscriber]), ["before"], "{filter}, again: {subscribes_again}");
@@ -46,7 +46,7 @@ fn an_ended_subscription_is_in_the_image_and_serves_no_later_session() {
         subscriber.unsubscribe("t");
         subscriber.close();
         nodes[far].inspect(|all| {
-            let sessions = all.seat(target).unwrap().sessions();
+            let sessions = all.participant(target).unwrap().sessions();
             let (pieces, mut loader) = (sessions.image().into_comparable_pieces(), sessions.loader());
             let mut copy = broker::replica::Sessions::new(1, 0);
             let moves = consensus::AddressMap::default();
@@ -60,7 +60,9 @@ fn an_ended_subscription_is_in_the_image_and_serves_no_later_session() {
         }
         near.iter().for_each(|node| _ = nodes[*node].start());
         nodes.until("the message is relayed", || {
-            near.iter().all(|node| nodes[*node].seat(source).queued == 0 && !nodes[*node].seat(source).is_waiting)
+            near.iter().all(|node| {
+                nodes[*node].participant(source).queued == 0 && !nodes[*node].participant(source).is_waiting
+            })
         });
         assert_eq!(drain(&mut [resumed(&nodes[far], &to)]).len(), usize::from(!begins_anew));
     }
@@ -80,7 +82,7 @@ fn across_a_split_only_the_messages_before_the_unsuback_reach_the_subscription()
         nodes.wait(1);
         publisher.publish("t", "after", 2);
         nodes.heal();
-        nodes.until("both are relayed", || nodes[nodes.leader_of(source)].seat(source).queued == 0);
+        nodes.until("both are relayed", || nodes[nodes.leader_of(source)].participant(source).queued == 0);
         assert_eq!(drain(&mut [subscriber]), ["before"], "{wait_ms} ms");
     }
 }
@@ -122,7 +124,7 @@ fn a_record_of_a_qos_2_message_is_in_the_group_of_its_key_at_the_pubrec() {
     assert_eq!(publisher.packet_within(500), None);
     far.iter().for_each(|node| nodes[*node].release_syncs());
     assert_eq!(publisher.answer(id), Reason::Success);
-    assert_eq!([nodes[nodes.leader_of(target)].seat(target).queued, node.seat(source).queued], [1, 0]);
+    assert_eq!([nodes[nodes.leader_of(target)].participant(target).queued, node.participant(source).queued], [1, 0]);
 }
 
 #[test]
@@ -138,9 +140,9 @@ fn records_of_one_publisher_keep_their_order_whatever_their_qos() {
             publisher.send_publish("t", "record", qos);
         }
         nodes.wait(300);
-        assert_eq!(nodes[far].seat(target).queued, 0, "{qos:?}");
+        assert_eq!(nodes[far].participant(target).queued, 0, "{qos:?}");
         nodes.release_frames();
-        nodes.until("both records arrive", || nodes[far].seat(target).queued == 2);
+        nodes.until("both records arrive", || nodes[far].participant(target).queued == 2);
     }
 }
 
@@ -156,7 +158,7 @@ fn a_record_survives_with_the_packet_identifier_of_its_message() {
     nodes[home].kill();
     nodes.release_frames();
     resumed(&nodes[far], &from).begin_exchange(id, true, "t", "1");
-    nodes.until("the record arrives", || nodes[far].seat(target).queued == 1);
+    nodes.until("the record arrives", || nodes[far].participant(target).queued == 1);
 }
 
 #[test]
@@ -216,7 +218,7 @@ fn a_qos_2_message_with_a_record_waits_for_an_election_in_the_group_of_its_publi
     record_into(&nodes, target);
     let mut publisher = device(node, &id_in(source, "from"));
     nodes[nodes.leader_of(source)].kill();
-    node.until("the group has no leader", || node.seat(source).is_waiting);
+    node.until("the group has no leader", || node.participant(source).is_waiting);
     assert_eq!(publisher.try_publish("t", "1", 2), Reason::Success);
-    assert_eq!(node.seat(target).queued, 1);
+    assert_eq!(node.participant(target).queued, 1);
 }

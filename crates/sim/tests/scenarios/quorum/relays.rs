@@ -12,7 +12,7 @@ fn divided(count: usize) -> Cluster {
     quorum_with(count, Config::divided)
 }
 
-fn part(index: usize) -> SessionGroup {
+fn subgroup(index: usize) -> SessionGroup {
     SessionGroup::from_index(index).unwrap()
 }
 
@@ -26,10 +26,10 @@ pub(super) fn apart_with(set: impl Fn(&mut Config)) -> (Cluster, SessionGroup, S
         config.divided();
         set(config);
     });
-    let voters = nodes.voters_of(part(1));
+    let voters = nodes.voters_of(subgroup(1));
     let is_apart = |other: &SessionGroup| nodes.voters_of(*other).iter().all(|node| !voters.contains(node));
-    let target = SessionGroups::PARTS.iter().find(is_apart).expect("six nodes have two sets of voters");
-    (nodes, part(1), target)
+    let target = SessionGroups::SUBGROUPS.iter().find(is_apart).expect("six nodes have two sets of voters");
+    (nodes, subgroup(1), target)
 }
 
 fn publish_once(publisher: &mut Client, numbers: RangeInclusive<u32>) {
@@ -41,7 +41,7 @@ fn numbers(all: RangeInclusive<u32>) -> Vec<String> {
 }
 
 fn relayed(node: &Node, source: SessionGroup) -> u64 {
-    node.inspect(|replicas| replicas.seat(source).map_or(0, |seat| seat.sessions().relayed_len()))
+    node.inspect(|replicas| replicas.participant(source).map_or(0, |participant| participant.sessions().relayed_len()))
 }
 
 fn member(node: &Node, group: SessionGroup, qos: u8) -> Client {
@@ -60,10 +60,10 @@ pub(super) fn drain(clients: &mut [Client]) -> Vec<String> {
 #[test]
 fn a_qos_2_message_reaches_each_group_and_one_member_once_although_it_is_repeated() {
     let nodes = divided(3);
-    let ids = Vec::from_iter(SessionGroups::PARTS.iter().map(|part| id_in(part, "to")));
+    let ids = Vec::from_iter(SessionGroups::SUBGROUPS.iter().map(|subgroup| id_in(subgroup, "to")));
     ids.iter().for_each(|id| absent(&nodes[1], id, "t", 2));
-    let mut members = [2, 3].map(|index| member(&nodes[2], part(index), 2));
-    let from = id_in(part(1), "from");
+    let mut members = [2, 3].map(|index| member(&nodes[2], subgroup(index), 2));
+    let from = id_in(subgroup(1), "from");
     let mut publisher = device(&nodes[0], &from);
     publisher.begin_exchange(7, false, "t", "1");
     publisher.begin_exchange(8, false, "t", &large(2));
@@ -79,7 +79,7 @@ fn a_qos_2_message_reaches_each_group_and_one_member_once_although_it_is_repeate
     let mut shared = drain(&mut members);
     shared.sort_by_key(|text| all.iter().position(|it| it == text));
     assert!(shared == all);
-    assert_eq!((relayed(&nodes[1], part(1)), nodes[1].replica().sessions), (0, 15));
+    assert_eq!((relayed(&nodes[1], subgroup(1)), nodes[1].replica().sessions), (0, 15));
 }
 
 #[test]
@@ -112,8 +112,9 @@ fn two_leaders_that_relay_the_same_items_repeat_no_message() {
     publish_once(&mut publisher, 1..=5);
     let others = Vec::from_iter(nodes.voters_of(source).into_iter().filter(|node| *node != old));
     nodes[old].freeze();
-    nodes
-        .until("another node leads", || others.iter().any(|node| nodes[*node].seat(source).group.role == Role::Leader));
+    nodes.until("another node leads", || {
+        others.iter().any(|node| nodes[*node].participant(source).group.role == Role::Leader)
+    });
     nodes.wait(300);
     nodes[old].thaw();
     far.iter().for_each(|node| nodes[*node].release_syncs());
@@ -142,8 +143,8 @@ fn a_new_generation_of_the_source_repeats_no_old_item_and_hides_no_new_one() {
     near[1..].iter().for_each(|node| nodes[*node].force_out());
     nodes[near[0]].start();
     nodes.until("the source goes on", || {
-        let seat = nodes[far[0]].seat(source);
-        seat.group.generation > nodes[far[0]].seat(target).group.generation && !seat.is_waiting
+        let participant = nodes[far[0]].participant(source);
+        participant.group.generation > nodes[far[0]].participant(target).group.generation && !participant.is_waiting
     });
     publish_once(&mut device(&nodes[far[0]], &from), 7..=9);
     assert_eq!(drain(&mut [resumed(&nodes[far[1]], &to)]), numbers(1..=9));
@@ -156,7 +157,7 @@ fn a_target_without_a_quorum_refuses_only_its_topics_and_gets_what_was_acknowled
     let is_neighbour = |other: &SessionGroup| *other != source && nodes.voters_of(*other) == near;
     let (to, node) = (id_in(target, "to"), &nodes[near[0]]);
     absent(node, &to, "t", 2);
-    let mut neighbour = device(node, &id_in(SessionGroups::PARTS.iter().find(is_neighbour).unwrap(), "neighbour"));
+    let mut neighbour = device(node, &id_in(SessionGroups::SUBGROUPS.iter().find(is_neighbour).unwrap(), "neighbour"));
     neighbour.subscribe("other", 2);
     let mut publisher = device(node, &id_in(source, "from"));
     far[1..].iter().for_each(|node| nodes[*node].kill());
@@ -165,9 +166,9 @@ fn a_target_without_a_quorum_refuses_only_its_topics_and_gets_what_was_acknowled
     assert_eq!(publisher.try_publish("t", "refused", 2), Reason::QuotaExceeded);
     assert_eq!((relayed(node, source), node.dropped(DropReason::NoQuorum)), (3, 1));
     absent(node, &id_in(source, "both"), "t", 2);
-    let queued = node.seat(source).queued;
+    let queued = node.participant(source).queued;
     assert_eq!(node.client(&id_in(source, "clean")).try_publish("t", "refused", 2), Reason::QuotaExceeded);
-    assert_eq!(node.seat(source).queued, queued, "no group gets a QoS 2 message that one of them refuses");
+    assert_eq!(node.participant(source).queued, queued, "no group gets a QoS 2 message that one of them refuses");
     let began = nodes.now();
     publisher.publish("other", "flows", 2);
     drop(node.connect(&id_in(source, "dying")).expiry(600).will("other", "will").open());
@@ -236,14 +237,14 @@ fn a_relayed_message_and_a_will_wait_for_direct_messages_that_are_delayed() {
 fn a_will_reaches_each_kind_of_subscriber_and_each_shared_group_once() {
     for dies in [false, true] {
         let nodes = divided(3);
-        let mut plain = Vec::from([1, 2, 12].map(|index| device(&nodes[1], &id_in(part(index), "plain"))));
+        let mut plain = Vec::from([1, 2, 12].map(|index| device(&nodes[1], &id_in(subgroup(index), "plain"))));
         plain.push(nodes[2].client("clean"));
         plain.iter_mut().for_each(|client| _ = client.subscribe("t", 1));
-        let mut members = [1, 2, 3].map(|index| member(&nodes[2], part(index), 1));
+        let mut members = [1, 2, 3].map(|index| member(&nodes[2], subgroup(index), 1));
         let mut others =
-            [(device(&nodes[1], &id_in(part(4), "far")), "$share/far/t"), (nodes[1].client("memory"), "$queue/t")];
+            [(device(&nodes[1], &id_in(subgroup(4), "far")), "$share/far/t"), (nodes[1].client("memory"), "$queue/t")];
         others.iter_mut().for_each(|(client, filter)| _ = client.subscribe(filter, 1));
-        let client = nodes[0].connect(&id_in(part(1), "dying")).expiry(600).will("t", "gone").open();
+        let client = nodes[0].connect(&id_in(subgroup(1), "dying")).expiry(600).will("t", "gone").open();
         if dies {
             nodes[0].kill();
         }
@@ -253,16 +254,16 @@ fn a_will_reaches_each_kind_of_subscriber_and_each_shared_group_once() {
             assert_eq!(drain(&mut [client]), ["gone"]);
         }
         assert_eq!(drain(&mut members), ["gone"]);
-        assert_eq!(relayed(&nodes[1], part(1)), 0);
+        assert_eq!(relayed(&nodes[1], subgroup(1)), 0);
     }
 }
 
 #[test]
 fn a_will_that_is_due_before_a_starting_node_has_its_routes_reaches_all_groups() {
     let node = &divided(1)[0];
-    let ids = [(2, "t"), (7, "t"), (3, GROUP)].map(|(index, filter)| (id_in(part(index), "to"), filter));
+    let ids = [(2, "t"), (7, "t"), (3, GROUP)].map(|(index, filter)| (id_in(subgroup(index), "to"), filter));
     ids.iter().for_each(|(id, filter)| absent(node, id, filter, 1));
-    let _client = node.connect(&id_in(part(1), "dying")).expiry(600).will("t", "gone").open();
+    let _client = node.connect(&id_in(subgroup(1), "dying")).expiry(600).will("t", "gone").open();
     node.kill();
     node.start_without_routes(8_000);
     ids.iter().for_each(|(id, _)| assert_eq!(drain(&mut [resumed(node, id)]), ["gone"], "{id}"));
@@ -292,11 +293,11 @@ fn waiting_work_moves_to_an_idle_member_of_another_group_unless_the_strategy_bin
             config.divided();
             config.settings.shared_strategy = strategy;
         });
-        let id = id_in(part(1), "stuck");
+        let id = id_in(subgroup(1), "stuck");
         let mut stuck = nodes[0].connect(&id).expiry(600).property(Property::ReceiveMax(1)).open();
         stuck.subscribe(GROUP, 1).acknowledge_by_hand();
         publish(&nodes[0], 1..=40);
-        let mut idle = [member(&nodes[0], part(2), 1)];
+        let mut idle = [member(&nodes[0], subgroup(2), 1)];
         nodes.wait(4_000);
         let mut got = drain(&mut idle);
         assert_eq!(got.len(), if moves { 38 } else { 0 });
@@ -311,7 +312,7 @@ fn waiting_work_moves_to_an_idle_member_of_another_group_unless_the_strategy_bin
 fn the_work_of_a_last_member_that_leaves_its_group_survives_a_power_cut_at_any_moment() {
     for (ends_session, ms) in [false, true].into_iter().flat_map(|ends| [0, 2, 5, 250].map(|ms| (ends, ms))) {
         let nodes = divided(1);
-        let (node, id, heir) = (&nodes[0], id_in(part(1), "gone"), id_in(part(2), "heir"));
+        let (node, id, heir) = (&nodes[0], id_in(subgroup(1), "gone"), id_in(subgroup(2), "heir"));
         let mut gone = node.connect(&id).expiry(600).property(Property::ReceiveMax(1)).open();
         gone.subscribe(GROUP, 1).acknowledge_by_hand();
         publish(node, 1..=20);
@@ -345,8 +346,8 @@ fn an_import_keeps_equal_messages_on_their_way_to_another_group() {
     let nodes = Cluster::apart_with(4, Config::divided);
     nodes[1..3].iter().for_each(|node| node.join(&nodes[0]));
     let led_by = |node: usize| {
-        let leads = |group: &SessionGroup| nodes[node].seat(*group).group.role == Role::Leader;
-        SessionGroups::PARTS.iter().find(leads)
+        let leads = |group: &SessionGroup| nodes[node].participant(*group).group.role == Role::Leader;
+        SessionGroups::SUBGROUPS.iter().find(leads)
     };
     nodes.is_at_rest();
     let (source, target) = (led_by(0).unwrap(), led_by(1).unwrap());
@@ -358,7 +359,7 @@ fn an_import_keeps_equal_messages_on_their_way_to_another_group() {
     for id in [(); 3].map(|()| publisher.send_publish("t", "same", 2)) {
         assert_eq!(publisher.answer(id), Reason::Success);
     }
-    assert_eq!((relayed(&nodes[2], source), nodes[2].seat(target).queued), (3, 0));
+    assert_eq!((relayed(&nodes[2], source), nodes[2].participant(target).queued), (3, 0));
     nodes[2].join(&nodes[3]);
     nodes.until("all is imported", || !nodes[2].has_import());
     nodes[2].repeat_imports();
@@ -369,7 +370,7 @@ fn an_import_keeps_equal_messages_on_their_way_to_another_group() {
 #[test]
 fn a_node_that_misses_the_end_of_the_division_still_sends_the_will_of_a_clean_session() {
     let nodes = quorum_with(3, Config::undivided);
-    let ids = [(1, "t"), (7, "t"), (3, GROUP)].map(|(index, filter)| (id_in(part(index), "to"), filter));
+    let ids = [(1, "t"), (7, "t"), (3, GROUP)].map(|(index, filter)| (id_in(subgroup(index), "to"), filter));
     ids.iter().for_each(|(id, filter)| absent(&nodes[0], id, filter, 1));
     let client = nodes[2].connect("clean").will("t", "gone").open();
     nodes.wait(200);
@@ -407,7 +408,7 @@ fn acknowledged_messages_reach_a_small_group_while_another_one_has_used_up_the_m
     let (nodes, source, target) = apart_with(|config| config.zone.mqueue_overflow = config::OverflowPolicy::Refuse);
     let (near, far) = (&nodes[nodes.leader_of(source)], nodes.voters_of(target));
     let is_neighbour = |other: &SessionGroup| *other != target && nodes.voters_of(*other) == far;
-    absent(near, &id_in(SessionGroups::PARTS.iter().find(is_neighbour).unwrap(), "large"), "t", 1);
+    absent(near, &id_in(SessionGroups::SUBGROUPS.iter().find(is_neighbour).unwrap(), "large"), "t", 1);
     publish(near, 1..=100);
     let mut consumer = device(near, &id_in(target, "consumer"));
     consumer.subscribe("small", 2);

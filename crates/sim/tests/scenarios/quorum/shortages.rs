@@ -118,7 +118,7 @@ fn restarts_with_a_peak_of_memory_drop_nothing_although_some_messages_arrive() {
         node.start();
         send(node, last - 9..=last);
         nodes.wait(12_000);
-        assert!(node.groups().iter().any(|group| node.seat(group).group.shortage.is_some()));
+        assert!(node.groups().iter().any(|group| node.participant(group).group.shortage.is_some()));
         node.limit_memory(1 << 30);
         nodes.is_healthy();
     }
@@ -227,8 +227,8 @@ fn delayed_messages_are_refused_only_for_a_large_backlog_or_as_one() {
 fn a_large_group_is_shortened_again_when_small_groups_take_the_memory_that_it_has_freed() {
     let nodes = Cluster::with(1, |config| config.divided());
     let node = &nodes[0];
-    for part in SessionGroups::PARTS.iter() {
-        absent(node, &id_in(part, "device"), if part == SessionGroup::FIRST { "t" } else { "all" }, 1);
+    for subgroup in SessionGroups::SUBGROUPS.iter() {
+        absent(node, &id_in(subgroup, "device"), if subgroup == SessionGroup::FIRST { "t" } else { "all" }, 1);
     }
     node.limit_memory(20_000);
     publish(node, 1..=700);
@@ -236,7 +236,7 @@ fn a_large_group_is_shortened_again_when_small_groups_take_the_memory_that_it_ha
     for (broadcasts, kept) in [(28, 525), (20, 394)] {
         (0..broadcasts).for_each(|_| publisher.publish("all", "news", 1));
         nodes.wait(500);
-        assert_eq!(node.seat(SessionGroup::FIRST).queued, kept);
+        assert_eq!(node.participant(SessionGroup::FIRST).queued, kept);
     }
     assert_eq!(shortened(&nodes), 700 - 394);
 }
@@ -246,8 +246,8 @@ fn small_groups_stop_growing_and_lose_nothing_when_the_memory_of_one_node_is_use
     let nodes = quorum_with(3, Config::divided);
     let large = nodes[0].connect(&id_in(SessionGroup::FIRST, "large")).expiry(600);
     large.zone(|zone| zone.mqueue_overflow = OverflowPolicy::Refuse).open().subscribe("t", 1).acknowledge_by_hand();
-    let small = SessionGroups::PARTS.without(SessionGroup::FIRST.into());
-    small.iter().for_each(|part| absent(&nodes[0], &id_in(part, "small"), "all", 1));
+    let small = SessionGroups::SUBGROUPS.without(SessionGroup::FIRST.into());
+    small.iter().for_each(|subgroup| absent(&nodes[0], &id_in(subgroup, "small"), "all", 1));
     publish(&nodes[0], 1..=700);
     // The memory of this node is used up at twice the limit.
     nodes[2].limit_memory(20_000);

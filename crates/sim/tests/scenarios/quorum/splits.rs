@@ -69,10 +69,10 @@ fn a_leader_that_was_cut_off_and_leads_again_ends_no_connection_on_other_nodes()
 }
 
 #[test]
-fn the_voters_of_a_part_do_not_wait_for_a_leader_that_has_stepped_down() {
+fn the_voters_of_a_subgroup_do_not_wait_for_a_leader_that_has_stepped_down() {
     let (nodes, group) = (quorum_with(3, Config::divided), main_group());
     let old = nodes.leader_of(group);
-    let leads = |node: usize| nodes[node].seat(group).group.role == consensus::Role::Leader;
+    let leads = |node: usize| nodes[node].participant(group).group.role == consensus::Role::Leader;
     (0..3).filter(|node| *node != old).for_each(|node| nodes.delay_frames(node, old));
     nodes.until("the leader misses its quorum", || !leads(old));
     let began = nodes.now();

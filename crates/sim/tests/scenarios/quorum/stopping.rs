@@ -67,10 +67,12 @@ fn a_node_that_has_stopped_keeps_its_vote_while_the_others_are_a_quorum() {
 fn a_divided_node_hands_over_each_group_with_one_election_although_syncs_are_slow() {
     let nodes = quorum_with(2, Config::divided);
     nodes.is_at_rest();
-    let terms = || SessionGroups::PARTS.iter().map(|part| nodes[1].seat(part).group.term);
+    let terms = || SessionGroups::SUBGROUPS.iter().map(|subgroup| nodes[1].participant(subgroup).group.term);
     let before: Vec<u64> = terms().collect();
     nodes.iter().for_each(|node| node.slow_syncs(400));
     nodes[0].stop();
     assert!(terms().zip(&before).all(|(now, before)| now <= before + 1), "{before:?} {:?}", Vec::from_iter(terms()));
-    assert!(SessionGroups::PARTS.iter().all(|part| nodes[1].seat(part).group.voters == [nodes[1].key()]));
+    assert!(
+        SessionGroups::SUBGROUPS.iter().all(|subgroup| nodes[1].participant(subgroup).group.voters == [nodes[1].key()])
+    );
 }

@@ -64,7 +64,7 @@ fn messages_that_flow_during_the_switch_come_once_and_in_order() {
 #[test]
 fn messages_that_another_group_relays_during_the_switch_come_once_and_in_order() {
     let nodes = quorum_with(4, Config::divided);
-    let id = id_in(SessionGroups::PARTS.iter().find(|group| *group != main_group()).unwrap(), "publisher");
+    let id = id_in(SessionGroups::SUBGROUPS.iter().find(|group| *group != main_group()).unwrap(), "publisher");
     absent(&nodes[0], "device", "t", 2);
     absent(&nodes[0], &id, "unused", 1);
     (0..4).for_each(|number| switch(&nodes, number));

@@ -9,8 +9,8 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::access::{Operation, WillQuery};
-use crate::common::ending::ConnectionEndCause;
-use crate::common::info::ConnId;
+use crate::base::ending::ConnectionEndCause;
+use crate::base::info::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
 use crate::effects::{

@@ -12,8 +12,8 @@ use mqtt::packet::{
 use mqtt::{Now, Properties, Property, QoS, Reason, Version};
 
 use super::Harness;
-use crate::common::ending::ConnectionEndCause;
-use crate::common::info::ConnId;
+use crate::base::ending::ConnectionEndCause;
+use crate::base::info::ConnId;
 use crate::{ConnInfo, Endpoint, Gateway};
 
 /// A connection of a test.

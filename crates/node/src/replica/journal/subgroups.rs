@@ -1,4 +1,4 @@
-//! The journals of the parts on their way from the disk to the replicas, and the bytes that each of them needs.
+//! The journals of the subgroups on their way from the disk to the replicas, and the bytes that each of them needs.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use consensus::Recovery;
 use store::segments::Segments;
 
 /// The journals of the twelve groups, as they were read from the disk.
-pub struct OpenedParts {
+pub struct OpenedSubgroups {
     pub(super) journals: Vec<(Segments, Recovery<Sessions>)>,
     /// After a division: the bytes that each journal needs of the files that all share.
     pub(super) needed: Vec<LiveBytes>,
