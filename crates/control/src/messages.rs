@@ -61,6 +61,7 @@ impl ShardInput {
 }
 
 /// A notification from a shard to the control thread, which handles the notifications of each shard in order.
+#[derive(Debug)]
 pub enum ShardNotification {
     /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it (`None`).
     /// It may come again with another demand.

@@ -13,6 +13,7 @@ impl World {
     }
 
     pub(super) fn control_message(&mut self, host: usize, shard: usize, note: ShardNotification) {
+        self.log(|| format!("n{host}.{shard}: {note:?}"));
         self.control(host, |control| control.handle_shard_notification(shard, note));
     }
 
