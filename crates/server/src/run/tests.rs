@@ -95,7 +95,9 @@ fn sessions_without_a_socket_count_for_their_listener_and_end_with_a_drain() {
         let clients = [connect(node, b'a').await, connect(node, b'b').await];
         assert_eq!(open(node).err(), Some(mqtt::Reason::ServerBusy));
         assert_eq!(node.query_all_shards(|view| view.gauges().connections).await.iter().sum::<u64>(), 2);
-        node.drain(Duration::from_secs(4)).await;
+        for shard in 0..node.shard_count() {
+            lifecycle::LifecycleDriver::drain_shard(node, shard).await;
+        }
         for client in clients {
             assert_eq!(client.receive().await, Err(Closed));
         }
