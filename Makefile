@@ -7,7 +7,7 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-all test-sample test-quick test-rust test-groups test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard bench-guard-all sim chaos stories docs site
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-all test-sample test-quick test-rust test-groups test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard bench-guard-all sim sim-planted chaos stories docs site
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
@@ -152,6 +152,10 @@ chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=3 
 soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; reports to target/soak
 	@tools/setup.sh lab
 	@tools/soak.sh
+
+sim-planted: ## plants faults in a copy of the sources, which the checks of the simulation have to catch; ONLY="a b" picks some
+	@tools/setup.sh build
+	@tools/planted.sh $(ONLY)
 
 fuzz: ## each fuzz target until it has used SECONDS=n of a processor; ONLY="rules websocket" picks crates or targets; SEED=n repeats; KEEP=1 keeps what was found
 	@tools/setup.sh fuzz

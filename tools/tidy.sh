@@ -137,6 +137,7 @@ while IFS= read -r line; do fault "not version $version: $line"; done < <(
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
 node tools/cycles.mjs || fault "circles of imports or calls differ from their limits (listed above)"
+tools/planted.sh --check || fault "the planted faults do not fit the sources (see above)"
 node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done

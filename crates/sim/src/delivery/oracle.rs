@@ -133,7 +133,8 @@ impl Oracle {
             [&mut self.finished, &mut self.rejected, &mut self.dropped].map(std::mem::take);
         assert_eq!(
             (stats.delivered, stats.rejected, stats.dropped),
-            (finished - rejected - dropped, rejected, dropped)
+            (finished - rejected - dropped, rejected, dropped),
+            "the counters match the effects"
         );
     }
 }
