@@ -94,7 +94,7 @@ groups)
 	enqueue tests/stories/*.sh tests/lab/{chaos,disk-full-start,disk-reserve,stall,static}.sh
 	targets=(--lib --bins --tests) filter=(-- quorum::)
 	;;
-quick) targets=(--lib --test scenarios) ;;
+quick) targets=(--lib --test scenarios --test seeds --test resources) ;;
 sinks) targets=(--lib --bins --tests) filter=(-- --include-ignored sinks::) ;;
 install | stored | clients | lab | stories | upgrade | containers)
 	if (($#)); then pick "${@/#/$what/}"; else pick "$what"; fi

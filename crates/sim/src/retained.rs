@@ -17,6 +17,14 @@ pub struct RetainedStore {
     pub now: Now,
 }
 
+impl RetainedStore {
+    pub fn write_to_disk(&mut self, message: &mqtt::Message, stamp: Stamp) {
+        self.clock.observe(stamp, self.now);
+        let value = (!message.view().payload.is_empty()).then(|| message.as_bytes().to_vec());
+        self.unsynced.push((message.topic_bytes().to_vec(), stamp, value));
+    }
+}
+
 impl Records for RetainedStore {
     fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         Records::stamp(&self.retained, key)

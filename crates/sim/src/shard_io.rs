@@ -11,7 +11,7 @@ use broker::{
     Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
     Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
 };
-use cluster::{Incarnation, Now, Origin, Records};
+use cluster::{Incarnation, Now};
 use control::{Control, Driver, ShardInput, ShardNotification};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -284,13 +284,14 @@ impl PeerEffects for ShardEffects<'_> {
 impl StorageEffects for ShardEffects<'_> {
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let view = message.view();
-        let (key, value) = (view.topic.as_bytes(), (!view.payload.is_empty()).then_some(message.as_bytes()));
-        let held = self.retained_stamp(view.topic);
-        if at.is_some() && held >= at {
-            return (Completion::Over, None);
-        }
-        let stamp = at.unwrap_or_else(|| self.next_stamp().advanced_past(held.unwrap_or_default()));
-        self.control.driver_mut().store.apply(key, stamp, value, Origin::Local);
+        let stamp = at.unwrap_or_else(|| self.next_stamp());
+        let store = &mut self.control.driver_mut().store;
+        let written = match at {
+            Some(_) => store.retained.write_at(message, stamp).map(|is_written| is_written.then_some(stamp)),
+            None => store.retained.write(message, stamp).map(Some),
+        };
+        let Ok(Some(stamp)) = written else { return (Completion::Over, None) };
+        store.write_to_disk(message, stamp);
         if self.control.has_peers() {
             self.io.to_control.push(ShardNotification::Retained { topic: view.topic.into(), stamp });
         }
@@ -307,10 +308,9 @@ impl StorageEffects for ShardEffects<'_> {
     }
 
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
-        let view = message.view();
-        if self.control.driver().store.retained.stamp(view.topic).is_none_or(|held| held < stamp) {
-            let value = (!view.payload.is_empty()).then_some(message.as_bytes());
-            self.control.driver_mut().store.apply(view.topic.as_bytes(), stamp, value, Origin::Peer);
+        let store = &mut self.control.driver_mut().store;
+        if store.retained.put(message, stamp) {
+            store.write_to_disk(message, stamp);
         }
     }
 
