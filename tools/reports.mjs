@@ -31,6 +31,8 @@ const EXEMPT = [
   /^emqx(_ctl)? |^(DEALLOCATE|DO|SELECT|SET) |successfully\.$|^Listener restarted/,
   // Texts that a connector looks for in the errors of its server.
   /^ERR |^index row$|^in ts|^, with args|^: probably due|^Function not found$|^limit exceeded$/,
+  // The measures against a shortage of memory, which only the log file names.
+  /^(new clients|all messages) are refused$|^messages of QoS 0 are dropped$|^the largest sessions are ended$/,
   // The head of a file, and the answer to a load balancer.
   /^## |^not available: /,
   // An attribute of a protobuf field, and the issuer of a certificate.
@@ -101,7 +103,7 @@ function wordsOf(file, pattern) {
 }
 
 const reasons = [
-  ...wordsOf("broker/src/observers/event.rs", /Cause::.* => "(\w+)"/g),
+  ...wordsOf("broker/src/base/ending.rs", /Cause::.* => "(\w+)"/g),
   ...wordsOf("mqtt/src/reason.rs", /= 0x[89A]\w, "(\w+)"/g),
 ];
 for (const word of reasons) if (!entries.includes(word)) faults.push(`a reason to end a connection: no Chinese for "${word}"`);
