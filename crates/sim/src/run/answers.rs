@@ -149,11 +149,8 @@ impl Run<'_> {
         self.history.connection_mut(attempt).cause = Some(cause);
         self.world.log(|| format!("attempt {attempt} is closed: {cause:?}"));
         let host = self.history.connections[&attempt].host;
-        if cause == ConnectionEndCause::Stopping
-            && self.troubles.hosts[host].is_removed
-            && !self.world.is_departing(host)
-        {
-            // The node has heard of its removal. It gets its new identity only after the wipe.
+        if cause == ConnectionEndCause::Stopping && self.changes_cluster(host) && !self.world.is_departing(host) {
+            // The node joins, or has heard of its removal. It gets its new identity only after the wipe.
             self.troubles.hosts[host].note_wipe(self.world.now);
         }
         if matches!(cause, ConnectionEndCause::NoQuorum | ConnectionEndCause::Refused(_)) {

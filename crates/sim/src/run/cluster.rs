@@ -17,6 +17,11 @@ use crate::world::AfterStop;
 const STUCK_MS: u64 = 4_000;
 
 impl Run<'_> {
+    /// True if a node joins the cluster, or an operator has removed it.
+    pub(super) fn changes_cluster(&self, host: usize) -> bool {
+        self.joins.contains_key(&host) || self.troubles.hosts[host].is_removed
+    }
+
     pub(super) fn start(&mut self, host: usize) {
         if !self.is_retired[host] {
             self.world.start(host);
