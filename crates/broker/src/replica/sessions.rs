@@ -51,6 +51,7 @@ use readers::AbsentReader;
 
 /// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
 const MACHINE_VERSION_3: u8 = 3;
+const MACHINE_VERSION_4: u8 = 4;
 /// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
@@ -179,7 +180,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`].
-    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_3;
+    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_4;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
     pub const SLICE: u64 = 8_192;
@@ -244,6 +245,10 @@ impl Sessions {
 
     pub(super) fn has_version_3(&self) -> bool {
         self.counters.machine_version >= MACHINE_VERSION_3
+    }
+
+    pub fn has_version_4(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_4
     }
 
     pub fn supports_extensions(&self) -> bool {

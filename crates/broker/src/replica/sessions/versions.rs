@@ -3,6 +3,8 @@
 //! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
 //! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
 //! messages (ADR 0060 to 0062, 0094).
+//!
+//! Version 4 keeps that layout too, so that release 0.4 can read its checkpoints.
 
 use consensus::NodeKey;
 
