@@ -26,13 +26,16 @@ pub struct Ports {
 }
 
 impl Ports {
+    /// Tests replace these ports of dashboards in the files that they write, so none of them may stand for itself.
+    const REPLACED: std::ops::Range<u16> = 18_080..18_100;
+
     pub fn take() -> Self {
         let start = std::process::id() % 2000;
         for i in 0..2000 {
             let base = 10_000 + ((start + i) % 2000) as u16 * 10;
             let name = SocketAddr::from_abstract_name(format!("flockmq-test-ports-{base}")).expect("the name is short");
             let Ok(lock) = UnixDatagram::bind_addr(&name) else { continue };
-            let free = |p| TcpListener::bind((Ipv4Addr::UNSPECIFIED, p)).is_ok();
+            let free = |p| !Self::REPLACED.contains(&p) && TcpListener::bind((Ipv4Addr::UNSPECIFIED, p)).is_ok();
             if (base..base + 10).all(free) {
                 return Self { base, _lock: lock };
             }
