@@ -232,6 +232,8 @@ export const cluster = {
   "Another program has its port, or it has no valid certificate.": "端口被其他程序占用，或没有有效的证书。",
   "End the other program, or correct the certificate: the listener opens by itself.":
     "结束另一个程序或更正证书：监听器会自动打开。",
+  "A changed TLS file is invalid": "更改后的 TLS 文件无效",
+  "The listener uses the old file, and stays closed after a restart.": "监听器仍使用旧文件，重启后将保持关闭。",
   "A certificate expires": "证书即将过期",
   "Devices refuse the connection when it has expired.": "证书过期后，设备会拒绝连接。",
   "Replace its files. The node reads them by itself.": "替换证书文件，节点会自动读取。",

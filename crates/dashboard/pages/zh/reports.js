@@ -193,6 +193,7 @@ export const reports = {
   "of a publisher not retained, as a limit of the retainer is reached": "未被保留：已达保留消息的限制",
 
   // Alarms of a node.
+  "{id} still uses an old TLS file: {+why}": "{id} 仍在使用旧的 TLS 文件：{+why}",
   "{id} is closed: {+why}": "{id} 已关闭：{+why}",
   "{id} on {address} is closed: {+why}. It opens when that is mended": "{address} 上的 {id} 已关闭：{+why}。问题解决后自动开启",
   "{+why}. It opens when the port is free": "{+why}。端口空闲后自动开启",

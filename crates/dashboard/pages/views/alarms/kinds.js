@@ -223,6 +223,12 @@ function kinds() {
       todo: t("Replace its files. The node reads them by itself."),
       more: listeners,
     },
+    tls_file_invalid: {
+      title: t("A changed TLS file is invalid"),
+      text: t("The listener uses the old file, and stays closed after a restart."),
+      todo: t("Replace its files. The node reads them by itself."),
+      more: listeners,
+    },
     backup_failed: {
       title: t("A scheduled backup has failed"),
       text: t("The node tries again within 5 minutes."),
