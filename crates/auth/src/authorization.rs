@@ -175,6 +175,12 @@ impl AccessControl {
         }
     }
 
+    /// True if the ACL at delivery lets a client read no topic of a filter.
+    pub fn denies_all_of(&self, request: &AclRequest, grant: Option<&Grant>, filter: &str, qos: mqtt::QoS) -> bool {
+        let (sources, who) = (self.sources.load(), request.subject(grant));
+        sources.read_rules(&who).is_some_and(|rules| !rules.allow_any_of(filter, qos))
+    }
+
     /// Returns the rule that decides about an operation, in words. Back ends are not asked again.
     pub fn deciding_rule(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> String {
         if login_grant_verdict(who, operation, topic).is_some() {

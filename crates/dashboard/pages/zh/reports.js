@@ -194,6 +194,7 @@ export const reports = {
 
   // Alarms of a node.
   "{id} still uses an old TLS file: {+why}": "{id} 仍在使用旧的 TLS 文件：{+why}",
+  "The client may read no topic of this shared filter.": "客户端无权读取此共享过滤器的任何主题。",
   "{id} is closed: {+why}": "{id} 已关闭：{+why}",
   "{id} on {address} is closed: {+why}. It opens when that is mended": "{address} 上的 {id} 已关闭：{+why}。问题解决后自动开启",
   "{+why}. It opens when the port is free": "{+why}。端口空闲后自动开启",
