@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, Verdict};
+use broker::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
 use config::{HOOK_SOURCE, Zone};
 use platform::background::with_cpu_yields;
 
@@ -175,10 +175,9 @@ impl AccessControl {
         }
     }
 
-    /// True if the ACL at delivery lets a client read no topic of a filter.
-    pub fn denies_all_of(&self, request: &AclRequest, grant: Option<&Grant>, filter: &str, qos: mqtt::QoS) -> bool {
-        let (sources, who) = (self.sources.load(), request.subject(grant));
-        sources.read_rules(&who).is_some_and(|rules| !rules.allow_any_of(filter, qos))
+    /// Returns the rules by which the ACL at delivery decides for a client.
+    pub fn read_rules(&self, request: &AclRequest, grant: Option<&Grant>) -> Option<ReadRules> {
+        self.sources.load().read_rules(&request.subject(grant))
     }
 
     /// Returns the rule that decides about an operation, in words. Back ends are not asked again.

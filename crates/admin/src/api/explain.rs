@@ -263,7 +263,11 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
             acl_request(node, attempt, vec![(Operation::Receive { qos }, filter.to_owned())], zone).await;
         if !mqtt::topic::has_wildcard(filter) {
             steps.extend(node.access_control().explain_acl(query, grant).await);
-        } else if node.access_control().denies_all_of(&query, grant.as_deref(), filter, qos) {
+        } else if node
+            .access_control()
+            .read_rules(&query, grant.as_deref())
+            .is_some_and(|rules| !rules.allow_any_of(filter, qos))
+        {
             steps.push(deny_step(DecisionSource::Zone, "The client may read no topic of this shared filter."));
         }
     }

@@ -143,6 +143,11 @@ impl Shard {
         self.session_changed(slot, Changed::Header);
     }
 
+    /// Counts messages that still waited in a gateway when their sessions ended.
+    pub fn count_gateway_drops(&mut self, count: usize, fx: &mut impl Effects) {
+        self.record_drops(None, count, DropReason::Expired, fx);
+    }
+
     /// Counts a message that a gateway has dropped. The gateway knows only its topic and its QoS.
     fn record_gateway_drop(&mut self, slot: u32, topic: &str, qos: QoS, loss: LossReason, fx: &mut impl Effects) {
         let reason = match loss {
