@@ -252,7 +252,7 @@ impl SubscriptionIndex {
         RouteChange::Shared { key: Arc::clone(key), count }
     }
 
-    /// Lists all routes. Routes that the temporary catch-all route `#` cannot replace come first.
+    /// Lists all routes. Shared groups and filters with `$` come first, as incomplete routes serve them worst.
     pub fn all_routes(&self) -> VecDeque<RouteChange> {
         let groups =
             self.groups.iter().map(|(key, of)| RouteChange::Shared { key: Arc::clone(key), count: of.count() });

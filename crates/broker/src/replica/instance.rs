@@ -29,7 +29,7 @@ use super::shortage::ShortageState;
 use super::sweep::{QueueMetrics, Sweep, TopQueues};
 use crate::base::session_group::SessionGroup;
 use crate::collections::shrink::Shrink;
-use crate::routing::routes::Change;
+use crate::routing::routes::{Change, RouteKnowledge};
 use crate::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 
 /// Maximum number of nearly full queues that the metrics name.
@@ -205,7 +205,7 @@ impl Replica {
         let routes = match self.mode {
             _ if self.session_group.is_subgroup() => route_feed::forget_routes(self.session_group),
             ReplicaMode::Off => Vec::new(),
-            _ => vec![route_feed::catch_all_route(self.session_group)],
+            _ => vec![Change::Knowledge(self.session_group, RouteKnowledge::Awaited)],
         };
         let (old, mut empty) = (self.group.machine(), self.group.machine().new_empty_like());
         let refusing = old.refusing.keys().chain(self.remote.guest.iter().flat_map(|guest| &guest.refusing));
@@ -333,7 +333,6 @@ impl Replica {
         self.serve_consumers(now);
         self.publish_id_filters(now);
         let routes = self.next_route_changes(now);
-        self.notify_lack_of_routes(now);
         let imported = self.handle_applied_proposals(now);
         effects.append(&mut self.group.take_effects());
         if self.session_group.is_subgroup() {

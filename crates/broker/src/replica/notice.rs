@@ -16,6 +16,7 @@ use super::request::{AttachmentToken, ConnAddress, Subscription};
 use crate::base::session_group::SessionGroup;
 use crate::base::will_time::ConnectionEnd;
 use crate::routing::groups::PassStep;
+use crate::routing::routes::RouteKnowledge;
 use crate::{ConnectionEndCause, DropReason, SessionChange};
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
@@ -62,8 +63,8 @@ pub(crate) enum Notice {
     /// Bloom filters of the client ids with a session and with a will copy. `None` means that any client id may have a
     /// session.
     Ids(Option<[IdFilter; 2]>),
-    /// True while a guest has no routes of its group, because no upstream has answered during its start.
-    LacksRoutes(bool),
+    /// The state of the routes that the shard sees in `Interest`, for the admission of messages.
+    Knowledge(RouteKnowledge),
     Scarcity(ShortageRefusal),
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),

@@ -5,7 +5,6 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use crate::replica::SessionGroups;
 use crate::routing::groups::{CandidateDestination, GroupTargets, group_key};
 use crate::routing::routes::{Destination, DestinationInterest, Interest, split_shared_filter};
 use crate::routing::subscriptions::Subscriptions;
@@ -19,19 +18,6 @@ const STICKY_MAX: usize = 100_000;
 #[inline]
 pub(crate) fn routing_versions(subscriptions: &Subscriptions, interest: &Interest) -> (u64, u64) {
     (subscriptions.version() + 1, interest.version() + 1)
-}
-
-/// The session groups whose catch-all route stands in for a topic that begins with `$`, which the filter `#` does not match.
-#[cold]
-fn groups_with_catch_all_for(topic: &str, interest: &Interest) -> SessionGroups {
-    let mut groups = SessionGroups::NONE;
-    if !topic.starts_with("$SYS/") {
-        interest.matches("any", |_, share| match share.destination.session_group() {
-            Some(group) if share.destination == Destination::log_unknown(group) => groups.insert(group),
-            _ => {}
-        });
-    }
-    groups
 }
 
 /// Look-up results that a shard caches for all its publishers together.
@@ -128,8 +114,6 @@ impl Subscriptions {
                     logs.plain.insert(group);
                     if share.destination == Destination::log(group) {
                         logs.with_qos0.insert(group);
-                    } else if share.destination == Destination::log_unknown(group) {
-                        logs.unknown.insert(group);
                     }
                 }
             }
@@ -151,10 +135,8 @@ impl Subscriptions {
                 }
             }
         });
-        if topic.starts_with('$') {
-            logs.unknown = groups_with_catch_all_for(topic, interest);
-            logs.plain = logs.plain.union(logs.unknown);
-        }
+        logs.unknown = interest.knowledge().incomplete_for(topic);
+        logs.plain = logs.plain.union(logs.unknown);
         if !logs.plain.is_empty() {
             logs.any = logs.any.union(logs.plain);
             if logs.with_qos0.is_empty() { absent } else { &mut *destinations }.push(Destination::LOG);

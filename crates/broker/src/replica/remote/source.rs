@@ -38,7 +38,7 @@ impl Replica {
         sessions.filters.changes = None;
         self.remote.guest = Some(Box::new(GuestState {
             refusing: sessions.refusing.keys().cloned().collect(),
-            routes: self.feed.is_exact().then(Default::default),
+            routes: self.feed.is_current().then(Default::default),
             subscribed_in: self.feed.in_force,
             served_at: now.at,
             had_replica: self.feed.was_complete,

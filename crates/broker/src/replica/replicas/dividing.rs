@@ -22,9 +22,9 @@ use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::ProposalOrigin;
 use crate::replica::notice::{Notice, Notices, ReplicaMode};
 use crate::replica::request::{Extension, Request, RequestBatch};
-use crate::replica::route_feed::catch_all_route;
+use crate::replica::route_feed::forget_routes;
 use crate::replica::sessions::Sessions;
-use crate::routing::routes::{Change, Destination};
+use crate::routing::routes::{Change, RouteKnowledge};
 use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, SECOND_VOTER_MS, TELL_MS};
 
 /// Maximum bytes of the frames for subgroups that arrive before this node has opened them. They are kept because a lost request
@@ -49,7 +49,7 @@ pub(super) struct LocalDivision {
     shards: Vec<(DivisionAck, Vec<RequestBatch>)>,
     early_envelopes: VecDeque<(NodeKey, Bytes)>,
     early_bytes: usize,
-    /// The time at which this node adds the catch-all route, see [`LATE_OPENING_MS`]; `u64::MAX` once it has done so.
+    /// The time at which this node stops trusting its routes, see [`LATE_OPENING_MS`]; `u64::MAX` once it has done so.
     late_at: Option<u64>,
     /// True if the connections survive the division: the shards have seen all entries of the undivided group, and it has
     /// confirmed all their requests.
@@ -114,7 +114,7 @@ impl Replicas {
         self.notify_shards(|| Notice::Divided);
         self.division.stage = DivisionStage::Divided;
         // A subgroup takes all QoS 1 and 2 messages from its first turn on, until it has its routes.
-        self.routes.push(SessionGroups::NONE, routes_of_undivided_removed());
+        self.routes.push(SessionGroups::NONE, forget_routes(SessionGroup::UNDIVIDED));
     }
 
     pub(super) fn submit_after_begin(&mut self, mut batch: RequestBatch, now: Now) {
@@ -164,7 +164,8 @@ impl Replicas {
         }
         if self.division.has_begun() && self.division.late_at.is_some_and(|at| at <= now.at) {
             self.division.late_at = Some(u64::MAX);
-            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::UNDIVIDED)]);
+            self.routes
+                .push(SessionGroups::NONE, vec![Change::Knowledge(SessionGroup::UNDIVIDED, RouteKnowledge::Awaited)]);
         }
         match (self.division.stage, ending) {
             (DivisionStage::Undivided, _) => self.divide_if_unused(now),
@@ -250,7 +251,8 @@ impl Replicas {
         self.copy_answers.append(&mut undivided.take_copy_answers());
         self.buffer_answers.append(&mut undivided.abandon_buffer_queries());
         if job.is_none() {
-            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::UNDIVIDED)]);
+            self.routes
+                .push(SessionGroups::NONE, vec![Change::Knowledge(SessionGroup::UNDIVIDED, RouteKnowledge::Awaited)]);
         }
         if !self.division.keeps_connections {
             self.notify_shards(|| Notice::Reset);
@@ -310,7 +312,7 @@ impl Replicas {
             .all(|participant| participant.has_routes() && participant.mode == ReplicaMode::Ready);
         if are_open || now.at >= self.division.since + OLD_ROUTES_MS {
             self.division.stage = DivisionStage::Divided;
-            self.routes.push(SessionGroups::NONE, routes_of_undivided_removed());
+            self.routes.push(SessionGroups::NONE, forget_routes(SessionGroup::UNDIVIDED));
         }
     }
 
@@ -341,9 +343,4 @@ impl Replicas {
         let notices = (0..self.shards).map(|shard| (shard, Notices::new(SessionGroup::UNDIVIDED, vec![notice()])));
         self.out.notices.extend(notices);
     }
-}
-
-fn routes_of_undivided_removed() -> Vec<Change> {
-    let destinations = [Destination::LOG, Destination::LOG_ACKNOWLEDGED, Destination::LOG_UNKNOWN];
-    destinations.map(|destination| Change::Forget { destination }).into()
 }

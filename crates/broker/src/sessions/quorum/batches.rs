@@ -110,10 +110,10 @@ impl RaftOutbox {
         self.push_session_change(slot, SessionUpdate::Retained { message, options, since });
     }
 
-    /// Keeps a message that takes a catch-all route until this node has the routes of all earlier subscriptions.
+    /// Keeps a message until this node has the routes of all earlier subscriptions.
     pub(in crate::sessions) fn keep_for_missed_groups(&mut self, message: &MessageRef<'_>, targets: &Targets) {
         let (unknown, all) = (self.resolve(targets.logs.unknown), targets.logs.plain);
-        let is_refused = unknown.iter().any(|group| self[group].lacks_routes);
+        let is_refused = unknown.iter().any(|group| self[group].is_unavailable());
         if unknown.is_empty() || !self.has_raft_log() || self.is_full(all) || is_refused {
             return;
         }

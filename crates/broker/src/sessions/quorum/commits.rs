@@ -101,7 +101,7 @@ impl Shard {
         }
     }
 
-    /// Gives a message that took the catch-all route to the shared groups that are known by now.
+    /// Gives a kept message to the shared groups that are known by now.
     fn serve_missed_groups(&mut self, key: KeptKey, group: SessionGroup, now: Now, fx: &mut impl Effects) {
         let Some(mut kept) = self.sessions.outbox.missed.end_wait(key, group.into()) else { return };
         if kept.answer.is_some_and(|(_, ticket)| !self.tickets.has_pending_waits(ticket)) {

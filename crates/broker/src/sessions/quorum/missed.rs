@@ -1,4 +1,4 @@
-//! The messages that take a catch-all route. That route reaches only plain subscribers, as a shard chooses the members of shared
+//! The messages of a node whose routes are not current. They reach only plain subscribers, as a shard chooses the members of shared
 //! groups. So the shard keeps such a message until it has the routes of all earlier subscriptions, and then gives it to the shared
 //! groups that it has missed. The acknowledgement waits for both. The limits of the outboxes bound these messages.
 

@@ -135,7 +135,7 @@ impl Shard {
             Notice::Refusing(filter, refuses) => outbox[group].set_filter_refused(filter, refuses, self.rng.next()),
             Notice::FullBuffers(ids) => outbox.full_buffers = ids,
             Notice::Ids(ids) => outbox[group].ids = ids,
-            Notice::LacksRoutes(lacks) => outbox[group].lacks_routes = lacks,
+            Notice::Knowledge(knowledge) => outbox[group].knowledge = knowledge,
             Notice::Unwanted(true) if outbox.groups().contains(group) => outbox.switch_back.wanted.insert(group),
             Notice::Unwanted(_) => outbox.switch_back.wanted.remove(group),
             other => debug_assert!(matches!(other, Notice::History { .. }), "no arm takes {other:?}"),

@@ -11,13 +11,13 @@ use super::feed::{FetchRequester, fill_in_message};
 use super::relay_state::{RelayTransfer, TransferStep};
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::replica::SessionGroup;
 use crate::replica::admission::ShortageRefusal;
 use crate::replica::item::Delivery;
 use crate::replica::relay::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
-use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::frame::HOPS_MAX;
 use crate::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
-use crate::routing::routes::{Destination, Interest};
+use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
 
@@ -124,7 +124,7 @@ impl Shard {
         offer: &RelayOffer,
         fx: &mut impl Effects,
     ) -> Option<TransferStep> {
-        let (target, unknown) = (offer.target, groups_with_unknown_routes(fx.interest()));
+        let (target, unknown) = (offer.target, self.sessions.outbox.resolve(fx.interest().knowledge().incomplete()));
         let (mut targets, mut end, mut weight, mut has_proposed) = (Targets::default(), None, 0, false);
         let is_one_message = |a: &Delivery, b: &Delivery| target != source && a.item.stored == b.item.stored;
         for items in offer.items.chunk_by(is_one_message) {
@@ -185,7 +185,7 @@ impl Shard {
         source: SessionGroup,
         next: &Delivery,
         targets: &Targets,
-        (lacks_routes, waits): (bool, bool),
+        (is_incomplete, waits): (bool, bool),
         fx: &mut impl Effects,
     ) -> bool {
         let key_of = |group: &GroupTargets| shared_key(&group.name, &group.filter);
@@ -195,7 +195,7 @@ impl Shard {
                 let token = if let MemberSelector::Sticky(token) = pick { token } else { self.rng.next() };
                 match group.map(|group| (self.choose_session_group(group, token), key_of(group))) {
                     Some((Some(target), key)) => vec![(target, key)],
-                    _ if lacks_routes => return false,
+                    _ if is_incomplete => return false,
                     Some((None, key)) => {
                         next.message.iter().for_each(|message| self.redispatch_to_group(&key, message, HOPS_MAX, fx));
                         Vec::new()
@@ -255,15 +255,4 @@ fn items_to_deliver(
         recipients => Some((item.position, recipients, None)),
     };
     items.iter().filter_map(describe).collect()
-}
-
-/// The subgroups whose routes this node lacks, so that they have the catch-all route.
-pub(super) fn groups_with_unknown_routes(interest: &Interest) -> SessionGroups {
-    let mut unknown = SessionGroups::NONE;
-    interest.matches("any", |_, share| match share.destination.session_group() {
-        Some(SessionGroup::UNDIVIDED) => unknown = SessionGroups::SUBGROUPS,
-        Some(subgroup) if share.destination == Destination::log_unknown(subgroup) => unknown.insert(subgroup),
-        _ => {}
-    });
-    unknown
 }

@@ -339,7 +339,7 @@ fn a_starting_guest_admits_clients_only_when_its_shards_know_the_shared_groups()
     absent(&nodes[0], "device", "$share/g/t", 1);
     nodes[3].kill();
     nodes.start_together(&[3]);
-    // The first turn gives the shards the catch-all routes.
+    // The first turn tells the shards that the routes are awaited.
     nodes.wait(1);
     assert!(!nodes[3].participant(main_group()).has_routes);
     nodes.finish_start_without_routes(3, 2_000);

@@ -1,4 +1,4 @@
-//! A node that lacks subscriptions sends its messages to the Raft log by the catch-all route.
+//! A node that lacks subscriptions sends all messages of QoS 1 and 2 to the Raft log.
 
 use super::*;
 
@@ -24,9 +24,9 @@ fn subgroup_of_device() -> SessionGroup {
 }
 
 #[test]
-fn the_catch_all_route_also_takes_a_topic_that_begins_with_a_dollar_sign() {
+fn a_lagging_node_also_keeps_a_topic_that_begins_with_a_dollar_sign() {
     for set in [Config::undivided, Config::divided] {
-        for topic in ["things/1", "$things/1"] {
+        for topic in ["things/1", "$things/1", "$SYS/brokers/1"] {
             assert_eq!(published_on_a_lagging_node(set, topic).as_deref(), Some("1"), "{topic}");
         }
     }
