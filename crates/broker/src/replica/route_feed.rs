@@ -5,6 +5,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use consensus::CommitOutlook;
+
 use super::filters::{Demand, RouteChange};
 use crate::base::session_group::SessionGroup;
 use crate::routing::routes::{Change, Destination, RouteKnowledge};
@@ -22,6 +24,7 @@ pub(super) struct RouteFeed {
     pub in_force: u64,
     /// The knowledge in the last changes; `None` before the first ones.
     knowledge: Option<RouteKnowledge>,
+    reaches_quorum: Option<bool>,
     /// True once the first route changes have reached the shards.
     pub has_begun: bool,
     /// True once the shards have had all routes.
@@ -36,6 +39,7 @@ pub(super) fn forget_routes(group: SessionGroup) -> Vec<Change> {
         Change::Forget { destination: Destination::log(group) },
         Change::Forget { destination: Destination::log_acknowledged(group) },
         Change::Knowledge(group, RouteKnowledge::Current),
+        Change::Quorum { group, is_reachable: true },
     ]
 }
 
@@ -65,7 +69,7 @@ impl RouteFeed {
         routes: Option<&mut VecDeque<RouteChange>>,
         is_anew: bool,
         subscribed_in: u64,
-        source: RouteKnowledge,
+        (source, outlook): (RouteKnowledge, Option<CommitOutlook>),
     ) -> Vec<Change> {
         debug_assert!(self.is_idle(), "only one list of route changes is in flight");
         let (mut changes, group, is_missing) = (Vec::new(), self.group, routes.is_none());
@@ -91,6 +95,10 @@ impl RouteFeed {
         };
         if self.knowledge.replace(knowledge) != Some(knowledge) {
             changes.push(Change::Knowledge(group, knowledge));
+        }
+        let is_reachable = outlook != Some(CommitOutlook::NoQuorum);
+        if self.reaches_quorum.replace(is_reachable) != Some(is_reachable) {
+            changes.push(Change::Quorum { group, is_reachable });
         }
         let entry = if is_complete { subscribed_in } else { self.in_force };
         if changes.is_empty() {

@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::base::session_group::SessionGroup;
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
 pub(crate) use crate::collections::stable_hash::stable_hash;
@@ -337,6 +337,7 @@ pub(crate) struct GroupTargets {
 pub(crate) struct CandidateDestination {
     pub(crate) node_key: u64,
     pub(crate) destination: Destination,
+    /// Zero if the members are passed over, as their session group has no quorum.
     pub(crate) count: GroupCount,
     /// The id of the group on this shard; `None` for other destinations.
     pub(crate) own: Option<u32>,
@@ -351,6 +352,11 @@ impl GroupTargets {
         let someone_online = self.candidates.iter().any(|c| c.count.online > 0);
         let count = move |c: &CandidateDestination| if someone_online { c.count.online } else { c.count.members };
         self.candidates.iter().map(move |c| (c, u64::from(count(c)))).filter(|(_, count)| *count > 0)
+    }
+
+    /// The session groups that may get a message for this shared group.
+    pub(crate) fn session_groups(&self) -> SessionGroups {
+        self.candidates.iter().filter(|c| c.count.members > 0).filter_map(|c| c.destination.session_group()).collect()
     }
 
     /// Returns the candidate for `destination`, if that destination has an eligible member.

@@ -54,7 +54,7 @@ impl Replica {
                     (filters.changes.as_mut(), is_anew)
                 }
             };
-            changes = self.feed.next_changes(routes, is_anew, subscribed_in, source);
+            changes = self.feed.next_changes(routes, is_anew, subscribed_in, (source, self.outlook));
         }
         let applied = self.subscribed_in().max(self.doubtful_subscription);
         let progress = MarkedEntryProgress { applied, in_force: self.feed.in_force };

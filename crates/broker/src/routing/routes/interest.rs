@@ -49,6 +49,8 @@ pub enum Change {
     NodeKey { destination: Destination, key: u64 },
     /// Says whether the routes of a session group are current.
     Knowledge(SessionGroup, RouteKnowledge),
+    /// Says whether this node can expect commits of a session group.
+    Quorum { group: SessionGroup, is_reachable: bool },
 }
 
 impl Change {
@@ -218,6 +220,8 @@ impl Interest {
                 }
             }
             Change::Knowledge(group, knowledge) => self.knowledge.set_routes(*group, *knowledge),
+            Change::Quorum { group, is_reachable: true } => self.knowledge.without_quorum.remove(*group),
+            Change::Quorum { group, is_reachable: false } => self.knowledge.without_quorum.insert(*group),
             Change::Forget { destination } => self.remove_destination(*destination),
             Change::NodeKey { destination, key } => match self.node_keys.binary_search_by_key(destination, |k| k.0) {
                 Ok(at) => self.node_keys[at].1 = *key,

@@ -23,6 +23,8 @@ pub enum RouteKnowledge {
 pub(crate) struct GroupKnowledge {
     incomplete: SessionGroups,
     behind: SessionGroups,
+    /// The groups whose quorum this node does not reach.
+    pub without_quorum: SessionGroups,
 }
 
 impl GroupKnowledge {

@@ -43,10 +43,9 @@ impl KeptMessage {
     /// Adds a delivery for each shared group with replicated members that lacks the message.
     pub fn serve(&mut self, targets: &Targets, deliveries: &mut Vec<MissedDelivery>) {
         for group in &targets.groups {
-            let logs: SessionGroups = group.candidates.iter().filter_map(|it| it.destination.session_group()).collect();
-            if !logs.is_empty() && !self.served.contains(&group.key) {
+            if group.candidates.iter().any(|it| it.destination.is_log()) && !self.served.contains(&group.key) {
                 self.served.push(group.key);
-                self.repeated_in = self.repeated_in.union(logs);
+                self.repeated_in = self.repeated_in.union(group.session_groups());
                 deliveries.push((shared_key(&group.name, &group.filter), self.message.clone()));
             }
         }
