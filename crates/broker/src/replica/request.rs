@@ -278,7 +278,7 @@ pub(crate) enum WillRequest<'a> {
     /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
     /// The connection has ended at this [`crate::base::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
-    /// groups have the will. Only subgroups get this request.
+    /// groups have the will.
     Ended { id: &'a str, stamp: u64, time: u64 },
 }
 

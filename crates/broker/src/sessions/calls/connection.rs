@@ -72,7 +72,7 @@ impl Shard {
         debug_assert!(self.clients[slot].is_connected(), "a connection ends once");
         forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
         let (outbox, client) = (&mut self.sessions.outbox, &self.clients[slot]);
-        let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping);
+        let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping, fx);
         let staged = outbox.staged_count;
         if client.will.is_some() {
             self.stamp_will_end(slot, fx);

@@ -84,7 +84,7 @@ impl Shard {
     pub(super) fn finish_routed_wait(
         &mut self,
         group: SessionGroup,
-        CommitWait { slot, serial, then, .. }: CommitWait,
+        CommitWait { batch, slot, serial, then, .. }: CommitWait,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -96,13 +96,13 @@ impl Shard {
                 self.sessions.outbox.resume(of_client, group, serial);
                 self.resume_if_connected(slot, of_client, now, fx);
             }
-            AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, now, fx),
+            AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, batch, now, fx),
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
         }
     }
 
     /// Gives a kept message to the shared groups that are known by now.
-    fn serve_missed_groups(&mut self, key: KeptKey, group: SessionGroup, now: Now, fx: &mut impl Effects) {
+    fn serve_missed_groups(&mut self, key: KeptKey, group: SessionGroup, batch: u64, now: Now, fx: &mut impl Effects) {
         let Some(mut kept) = self.sessions.outbox.missed.end_wait(key, group.into()) else { return };
         if kept.answer.is_some_and(|(_, ticket)| !self.tickets.has_pending_waits(ticket)) {
             return;
@@ -111,7 +111,10 @@ impl Shard {
         self.look_up_targets(&mut targets, kept.message.view().topic, fx);
         kept.serve(&targets, &mut deliveries);
         self.deliver_missed(deliveries, fx);
-        let Some((DeferredAck { slot, serial, ack, .. }, ticket)) = kept.answer else { return };
+        let Some((DeferredAck { slot, serial, ack, .. }, ticket)) = kept.answer else {
+            let second = (!kept.repeated_in.is_empty()).then(|| self.sessions.outbox.latest_position(kept.repeated_in));
+            return self.sessions.outbox[group].second_commits.extend(second.map(|position| (batch, position)));
+        };
         let conn = self.clients.conn_with_serial(slot, serial);
         for group in self.sessions.outbox.resolve(kept.repeated_in).iter().filter(|_| conn.is_some()) {
             let ticket = self.tickets.add_hold(Some(ticket));

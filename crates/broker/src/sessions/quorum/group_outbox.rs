@@ -14,6 +14,7 @@ use crate::replica::SessionGroup;
 use crate::replica::admission::{FilterSums, ShortageRefusal, WeightLimits};
 use crate::replica::division::DivisionAck;
 use crate::replica::id_filter::IdFilter;
+use crate::replica::log_position::LogPosition;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::patience::QuorumWaitPolicy;
 use crate::replica::request::{RequestBatch, withdraw_refused};
@@ -100,6 +101,8 @@ pub(crate) struct GroupOutbox {
     /// the routes.
     pub(super) waits: VecDeque<CommitWait>,
     pub(super) unrouted: VecDeque<CommitWait>,
+    /// The batches whose messages have missed shared groups, each with the position of the requests that make up for it.
+    pub(super) second_commits: VecDeque<(u64, LogPosition)>,
 }
 
 /// The state of the group.

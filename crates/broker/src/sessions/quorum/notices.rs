@@ -38,6 +38,7 @@ impl Shard {
         self.feed_touched_mailboxes(fx);
         self.answer_pings(now, fx);
         self.advance_relays(now, fx);
+        self.sessions.outbox.end_second_commits();
         self.sessions.outbox.remove_ended_will_copies(false);
     }
 

@@ -84,3 +84,34 @@ fn a_lagging_node_acknowledges_a_message_only_when_a_quorum_has_it_for_the_share
         gets(&nodes[leader], &mut resumed(&nodes[leader], &id), 1..=1);
     }
 }
+
+/// The index of the node that [`lagging_behind_a_member`] holds back.
+fn next_to_lag(nodes: &Cluster) -> usize {
+    (nodes.leader_of(if nodes[0].is_divided() { subgroup_of_device() } else { SessionGroup::UNDIVIDED }) + 1) % 3
+}
+
+/// Lets a lagging node commit its requests, and kills it before its shards have the new routes.
+fn crash_before_the_routes(nodes: &Cluster, lagging: usize) {
+    nodes.finish_start_without_routes(lagging, 5_000);
+    nodes.release_frames();
+    nodes.wait(2_500);
+    nodes[lagging].kill();
+}
+
+#[test]
+fn a_shared_group_gets_the_will_and_the_delayed_message_of_a_lagging_node_that_crashes() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = quorum_with(3, set);
+        let mut client = nodes[next_to_lag(&nodes)].connect("clean").will("t", "will").open();
+        client.publish("$delayed/3/t", "delayed", 1);
+        nodes.wait(200);
+        let (leader, lagging, id) = lagging_behind_a_member(&nodes);
+        drop(client);
+        crash_before_the_routes(&nodes, lagging);
+        nodes.wait(12_000);
+        let mut member = resumed(&nodes[leader], &id);
+        let mut texts = Vec::from_iter(std::iter::from_fn(|| Some(member.message_within(1_000)?.text)));
+        texts.sort();
+        assert_eq!(texts, ["delayed", "will"]);
+    }
+}
