@@ -96,6 +96,13 @@ impl Shard {
                 self.sessions.outbox.resume(of_client, group, serial);
                 self.resume_if_connected(slot, of_client, now, fx);
             }
+            AfterCommit::Dispatch(publish) => {
+                self.sessions.outbox.resume(serial, group, serial);
+                if self.clients.conn_with_serial(slot, serial).is_some() {
+                    self.publish_when_routed(publish, now, fx);
+                    self.resume_if_connected(slot, serial, now, fx);
+                }
+            }
             AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, batch, now, fx),
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
         }

@@ -144,7 +144,7 @@ impl GroupOutbox {
     }
 
     #[inline]
-    pub(super) fn is_unavailable(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         self.knowledge == RouteKnowledge::Unavailable
     }
 

@@ -8,6 +8,7 @@ use mqtt::session::AckTicket;
 use smallvec::SmallVec;
 
 use crate::effects::Ticket;
+use crate::observers::review::UnroutedPublish;
 use crate::replica::SessionGroup;
 use crate::replica::log_position::LogPosition;
 use crate::sessions::quorum::missed::KeptKey;
@@ -59,6 +60,8 @@ pub(crate) enum AfterCommit {
     Read(u64),
     /// Give a message to the shared groups that it has missed, when all nodes have applied the batch.
     MissedGroups(KeptKey),
+    /// Continue with a PUBLISH, when this node has the routes of all earlier subscriptions.
+    Dispatch(Box<UnroutedPublish>),
     /// Continue to move a session into the Raft log.
     Adopt,
 }
@@ -71,6 +74,7 @@ impl AfterCommit {
             | AfterCommit::Adopt
             | AfterCommit::ReleaseApplied(_)
             | AfterCommit::Read(_)
+            | AfterCommit::Dispatch(_)
             | AfterCommit::MissedGroups(_) => true,
             // In a subgroup the UNSUBACK waits too. A node that has not seen the end of the subscription still relays messages to
             // it.

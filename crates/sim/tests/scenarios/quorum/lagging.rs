@@ -115,3 +115,17 @@ fn a_shared_group_gets_the_will_and_the_delayed_message_of_a_lagging_node_that_c
         assert_eq!(texts, ["delayed", "will"]);
     }
 }
+
+#[test]
+fn a_shared_group_gets_a_qos_2_message_that_is_repeated_after_the_crash_of_a_lagging_node() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = quorum_with(3, set);
+        let mut old = device(&nodes[next_to_lag(&nodes)], "publisher");
+        let (leader, lagging, id) = lagging_behind_a_member(&nodes);
+        let packet_id = old.send_publish("t", "1", 2);
+        crash_before_the_routes(&nodes, lagging);
+        resumed(&nodes[leader], "publisher").begin_exchange(packet_id, true, "t", "1");
+        nodes.wait(3_000);
+        gets(&nodes[leader], &mut resumed(&nodes[leader], &id), 1..=1);
+    }
+}
