@@ -146,6 +146,13 @@ pub(crate) enum RelayRequest<'a> {
         target: SessionGroup,
         message: Raw<'a>,
     },
+    /// Like `Return`, while the leader lacks the routes of `target`. If no session here takes the message, it waits in the relay
+    /// queue for that group, which may have members. Needs state machine version 4.
+    ReturnOrRelay {
+        history: u32,
+        position: u64,
+        target: SessionGroup,
+    },
 }
 
 /// The receivers of an item of a relay queue.
@@ -344,6 +351,7 @@ pub(crate) struct RelayOffer {
     pub items: Vec<Delivery>,
     /// The number of earlier offers that began with the same item.
     pub attempt: u32,
+    pub has_version_4: bool,
 }
 
 #[cfg(test)]

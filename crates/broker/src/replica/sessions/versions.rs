@@ -5,6 +5,7 @@
 //! messages (ADR 0060 to 0062, 0094).
 //!
 //! Version 4 keeps that layout too, so that release 0.4 can read its checkpoints.
+//! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
 
 use consensus::NodeKey;
 

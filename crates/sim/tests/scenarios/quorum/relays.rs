@@ -421,3 +421,31 @@ fn acknowledged_messages_reach_a_small_group_while_another_one_has_used_up_the_m
     assert_eq!(consumer.texts(2), ["1", "2"]);
     assert_eq!(near.client("late").try_publish("small", "new", 1), Reason::QuotaExceeded);
 }
+
+#[test]
+fn a_message_for_members_in_an_unknown_group_holds_up_no_other_shared_group() {
+    let (nodes, source, unknown) = apart();
+    let (near, far) = (nodes.voters_of(source), nodes.voters_of(unknown));
+    let (home, ending) = (&nodes[near[0]], id_in(source, "member"));
+    let mut first = member(home, source, 1);
+    first.acknowledge_by_hand();
+    publish(home, 1..=3);
+    // A session keeps the messages of a shared group that it has left, until it ends.
+    first.unsubscribe(GROUP);
+    first.close();
+    nodes.wait(500);
+    absent(home, &id_in(unknown, "heir"), GROUP, 1);
+    nodes.iter().for_each(Node::kill);
+    nodes.start_together(&near);
+    nodes.wait(5_000);
+    let mut monitor = device(home, &id_in(source, "monitor"));
+    monitor.subscribe("$share/monitors/wills", 1);
+    home.client(&ending).close();
+    drop(home.connect(&id_in(source, "dying")).expiry(600).will("wills", "gone").open());
+    assert_eq!(monitor.message_within(5_000).map(|message| message.text).as_deref(), Some("gone"));
+    nodes.start_together(&far);
+    nodes.is_healthy();
+    let mut heir = resumed(home, &id_in(unknown, "heir"));
+    gets_each_once(&mut heir, 1..=3);
+    assert_eq!(heir.message_within(4_000), None);
+}
