@@ -20,7 +20,11 @@ impl Replica {
             Event::Installed { is_sequel: false, .. } | Event::Discarded => !is_guest,
             event => *event == Event::Diverged,
         });
-        let is_installed = !is_guest && events().any(|event| matches!(event, Event::Installed { .. }));
+        let has_snapshot = events().any(|event| matches!(event, Event::Installed { .. }));
+        if let Some(guest) = self.remote.guest.as_mut().filter(|_| has_snapshot) {
+            guest.snapshot_index = self.group.applied_index();
+        }
+        let is_installed = !is_guest && has_snapshot;
         if is_replaced || !self.supports_extensions() {
             self.consumers.invalidate_cursors();
         }
