@@ -44,10 +44,12 @@ impl Notices {
         Notices::new(source, vec![Notice::Refusing(RelayLimit::Full.filter(target).into(), is_full)])
     }
 
-    /// For tests: loses the answers `AskAgain`, as a snapshot does that replaces their entries.
+    /// For tests: loses the answers `AskAgain`, as a snapshot does that replaces their entries. A look-up has no entry.
     #[doc(hidden)]
     pub fn remove_ask_again(&mut self) {
-        self.list.retain(|notice| !matches!(notice, Notice::Answer(_, AttachAnswer::AskAgain { .. })));
+        if self.list.iter().any(|notice| matches!(notice, Notice::Confirmed(_))) {
+            self.list.retain(|notice| !matches!(notice, Notice::Answer(_, AttachAnswer::AskAgain { .. })));
+        }
     }
 }
 

@@ -67,6 +67,8 @@ pub(crate) enum SessionProbe {
     Queue,
     /// Asks for the owner of the session. The address in this look-up has no slot.
     Owner,
+    /// Asks when the latest connection of the session began. An upstream gets this look-up as `Owner`.
+    Rival,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

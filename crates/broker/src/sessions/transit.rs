@@ -81,6 +81,8 @@ pub(super) struct AttachingSession {
     /// Maximum number of inflight messages of the connection.
     pub(super) window: u16,
     pub(super) probe: SessionProbe,
+    /// True while the last request is a [`SessionProbe::Rival`].
+    pub(super) awaits_rival: bool,
     pub(super) restriction: TakeoverRestriction,
 }
 

@@ -5,10 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use broker::SessionDurability;
 use consensus::Role;
-use mqtt::Reason;
 use sim::excuses::defects;
 
-use crate::harness::{Client, Cluster, Config, Node, Packet};
+use crate::harness::{Client, Cluster, Config, Node};
 use crate::quorum::{absent, device, pairs, placement, presence, publish, resumed, watcher};
 
 const DEFECTS: &str = include_str!("../../../../docs/dev/defects.md");
@@ -268,22 +267,6 @@ fn a_node_that_joins_during_a_sync_gets_its_copy() {
         nodes.lose_frames_to(1, false);
         nodes.wait(30_000);
         assert_eq!(nodes[1].role(), Role::Voter, "{:?}", nodes[1].replica().group);
-    });
-}
-
-#[test]
-fn a_connect_outlasts_a_snapshot_while_another_node_is_down() {
-    fails(defects::WAITING_CONNECT.sentence, "ServerUnavailable", || {
-        let nodes = undivided(4);
-        nodes.cut(&[3]);
-        nodes.wait(12_000);
-        nodes.delay_frames(0, 2);
-        nodes[2].lose_requests_to_ask_again();
-        device(&nodes[0], "device").close();
-        let mut client = nodes[2].connect("device").expiry(600).send();
-        nodes.wait(1_500);
-        nodes.release_frames();
-        assert_eq!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
     });
 }
 

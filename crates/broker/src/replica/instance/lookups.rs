@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use consensus::{Blob, BlobContents, NodeKey, Now};
+use mqtt::Epoch;
 
 use crate::delayed::Key;
 use crate::replica::copies::DelayedCopyAnswer;
@@ -11,6 +12,7 @@ use crate::replica::notice::{AttachAnswer, Notice};
 use crate::replica::remote::state::{Caller, PendingCall};
 use crate::replica::remote::wire::{Call, Reply};
 use crate::replica::request::{ConnAddress, SessionProbe};
+use crate::replica::session::connected_at;
 
 impl Replica {
     /// False if a client id surely has no session in this group.
@@ -42,6 +44,10 @@ impl Replica {
     pub(super) fn start_probe(&mut self, address: ConnAddress, id: &Arc<str>, probe: SessionProbe, now: Now) {
         let caller = if probe == SessionProbe::Owner { Caller::Owner(address) } else { Caller::Probe(address) };
         let reply = match &self.remote.guest {
+            None if probe == SessionProbe::Rival => self.probe(self.node, id, SessionProbe::Owner, now),
+            Some(_) if probe == SessionProbe::Rival => {
+                return self.call_upstream(Call::Probe(id.to_string(), SessionProbe::Owner), caller, now);
+            }
             None => self.probe(self.node, id, probe, now),
             Some(_) if probe != SessionProbe::Owner && self.is_incomplete(now) => Reply::MayExist(true),
             Some(guest)
@@ -116,6 +122,10 @@ impl Replica {
         match (caller, reply) {
             (Caller::Probe(to), Reply::MayExist(false)) => {
                 sessions.notify_shard(to.shard, Notice::Answer(to, AttachAnswer::NoSession))
+            }
+            (Caller::Probe(to), Reply::Owner(facts)) => {
+                let rival_at = Some(connected_at(&facts).unwrap_or(Epoch(0)));
+                sessions.notify_shard(to.shard, Notice::Answer(to, AttachAnswer::AskAgain { rival_at }))
             }
             (Caller::Owner(to), Reply::Owner(facts)) => {
                 sessions.notify_shard(to.shard, Notice::Owner(to.serial, facts))

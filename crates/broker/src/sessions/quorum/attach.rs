@@ -98,9 +98,16 @@ impl Shard {
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
         let restriction = client.takeover_restriction(self.settings.session_owner);
-        client.state =
-            Transit::Attaching(AttachingSession { waiting, serial: 0, since: now, window, probe, restriction })
-                .into_state();
+        client.state = Transit::Attaching(AttachingSession {
+            waiting,
+            serial: 0,
+            since: now,
+            window,
+            probe,
+            awaits_rival: false,
+            restriction,
+        })
+        .into_state();
         if probe == SessionProbe::Session
             && (self.sessions.outbox.should_replicate(client) || self.sessions.outbox.has_pending_release(&client.id))
         {

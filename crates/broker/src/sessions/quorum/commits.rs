@@ -37,17 +37,8 @@ impl Shard {
             (AfterCommit::Attach, _) if !self.has_raft_log() => {
                 self.on_attach_answer(group, slot, serial, AttachAnswer::NoSession, now, fx)
             }
-            (AfterCommit::Attach, _) => {
-                // The answer to the attach request was lost in a Raft snapshot. Retry only if this CONNECT is still the
-                // newest: after a reset, a second attach would publish the will of the first attach.
-                match self.attaching_state(slot, serial).map(|attaching| attaching.since) {
-                    Some(since) if self.is_still_newest(slot, since, None, now) => {
-                        self.on_attach_answer(group, slot, serial, AttachAnswer::AskAgain { rival_at: None }, now, fx)
-                    }
-                    Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
-                    None => {}
-                }
-            }
+            // The answer to the attach request was lost in a Raft snapshot.
+            (AfterCommit::Attach, _) => self.judge_waiting_connect(slot, serial, None, now, fx),
             (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_ack_wait(ticket, Reason::Success, fx),
             (AfterCommit::Ack { kind, id }, Some(_)) => {
                 self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)

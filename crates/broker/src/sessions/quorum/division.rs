@@ -16,7 +16,7 @@ use super::wait::{AfterCommit, CommitWait};
 use crate::effects::Effects;
 use crate::replica::division::DivisionAck;
 use crate::replica::notice::ReplicaMode;
-use crate::replica::request::Extension;
+use crate::replica::request::{Extension, SessionProbe};
 use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
@@ -125,7 +125,7 @@ impl Shard {
             if let Some(Transit::Attaching(state)) = self.clients[slot].state.transit()
                 && !attaching.contains(&state.serial)
             {
-                self.send_probe(slot, state.probe);
+                self.send_probe(slot, if state.awaits_rival { SessionProbe::Rival } else { state.probe });
             }
         }
     }

@@ -89,3 +89,17 @@ fn the_last_of_several_connects_that_wait_for_an_election_gets_the_session() {
     nodes[1].start();
     assert!(matches!(second.packet(), Packet::Connack { reason: Reason::Success, .. }));
 }
+
+#[test]
+fn a_connect_outlasts_a_snapshot_while_another_node_is_down() {
+    let nodes = quorum(4);
+    nodes.cut(&[3]);
+    nodes.wait(12_000);
+    nodes.delay_frames(0, 2);
+    nodes[2].lose_requests_to_ask_again();
+    device(&nodes[0], "device").close();
+    let mut client = nodes[2].connect("device").expiry(600).send();
+    nodes.wait(1_500);
+    nodes.release_frames();
+    assert_eq!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
+}
