@@ -41,6 +41,20 @@ pub(crate) enum Frame<'a> {
     Dismiss(Dismissal),
     /// The undivided log has ended with this committed entry.
     Ended(LogEnd),
+    /// Precedes each status to the receiver of a snapshot. The answer is `Received` or `Lost`. Release 0.4 ignores it.
+    Sent(SentParts),
+    /// The receiver lacks a part of this attempt, or has dropped it.
+    Lost {
+        attempt: u64,
+    },
+}
+
+/// The progress of the sender of a snapshot. Frames keep their order, so a part that has not arrived before this is lost.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct SentParts {
+    pub attempt: u64,
+    pub index: u64,
+    pub parts: u64,
 }
 
 /// True for the frame with which a snapshot begins. Two groups of a node must not get such frames at the same time, or both

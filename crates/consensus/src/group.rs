@@ -125,6 +125,8 @@ pub struct Group<M: Machine, T> {
     /// The last term in which this process has led.
     own_term: u64,
     incoming: Option<IncomingSnapshot<M::Loader>>,
+    /// The sender and the attempt of a snapshot whose loss is not reported yet.
+    lost_snapshot: Option<(NodeKey, u64)>,
     /// The time since which this node, the survivor with the longest log, is due to restart the Raft log without quorum.
     heir_since: Option<u64>,
     countdown: Option<AloneCountdown>,
@@ -186,6 +188,7 @@ impl<M: Machine, T> Group<M, T> {
             leadership: None,
             own_term: 0,
             incoming: None,
+            lost_snapshot: None,
             heir_since: None,
             countdown: None,
             torn_id: None,
@@ -327,7 +330,7 @@ impl<M: Machine, T> Group<M, T> {
             }
             Frame::Dismiss(dismissal) if is_placed => self.receive_dismissal(&dismissal, now),
             Frame::Ended(end) => self.learn_end(&end, now),
-            Frame::Raft(..) | Frame::Propose(..) | Frame::Snapshot { .. } if self.is_over() => {}
+            Frame::Raft(..) | Frame::Propose(..) | Frame::Snapshot { .. } | Frame::Sent(_) if self.is_over() => {}
             Frame::Raft(group, message) if self.is_part_of(group, now) => {
                 self.receive_raft_message(from, &message, bytes, now)
             }
@@ -339,6 +342,8 @@ impl<M: Machine, T> Group<M, T> {
             }
             Frame::Snapshot { index, number, part } => self.receive_snapshot_part(from, index, number, part, now),
             Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
+            Frame::Sent(sent) => self.check_sent_parts(from, sent, now),
+            Frame::Lost { attempt } => self.end_lost_snapshot(from, attempt, now),
             Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
             Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
             Frame::Status(..) | Frame::PlacedStatus(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
@@ -391,6 +396,7 @@ impl<M: Machine, T> Group<M, T> {
         self.advance_loads(now);
         self.send_snapshots(now);
         self.confirm_snapshot_parts(now);
+        self.report_lost_snapshot(now);
         self.trim_log();
         self.write_checkpoint(now);
         self.reads.end_turn(&mut self.journal, now, &mut self.out);

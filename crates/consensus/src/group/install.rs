@@ -8,13 +8,13 @@ use super::Group;
 use crate::capacity::{EARLY_RESERVES, SMALL_REPLICA_SHARE};
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
-use crate::frame::{Frame, SnapshotPart};
+use crate::frame::{Frame, SentParts, SnapshotPart};
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
-use crate::timing::{DECLINE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
-use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
+use crate::timing::{DECLINE_MS, REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
+use crate::{AddressMap, Effect, Event, Fork, Machine, MemberState, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
 
@@ -35,6 +35,15 @@ pub(super) struct IncomingSnapshot<L> {
     progress_at: u64,
 }
 
+impl<L> IncomingSnapshot<L> {
+    /// Tells the sender how many parts are on disk.
+    fn confirm(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let frame = Frame::Received { index: self.head.index, parts: self.parts - self.unconfirmed.len() as u64 };
+        out.push(Effect::Send(self.from, codec::encode(&frame)));
+        self.progress_at = now.at;
+    }
+}
+
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn receive_snapshot_part(
         &mut self,
@@ -47,9 +56,7 @@ impl<M: Machine, T> Group<M, T> {
         if !matches!(part, SnapshotPart::Piece(_) | SnapshotPart::Extents(_)) {
             self.finish_entry(now);
         }
-        let is_next =
-            |it: &mut IncomingSnapshot<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
-        let incoming = match (part, self.incoming.take_if(is_next)) {
+        let incoming = match (part, self.take_incoming_without_gap(from, index, number)) {
             (SnapshotPart::Begin { head, ancestors, bytes }, _) if number == 0 => {
                 self.begin_snapshot_receipt(from, head, ancestors, bytes, now)
             }
@@ -77,6 +84,43 @@ impl<M: Machine, T> Group<M, T> {
             incoming.unconfirmed.push_back(self.journal.end);
             self.incoming = Some(IncomingSnapshot { parts: number + 1, progress_at: now.at, ..incoming });
         }
+    }
+
+    /// Takes the snapshot of a sender that has sent so many parts. A snapshot that lacks one of them is dropped.
+    fn take_incoming_without_gap(
+        &mut self,
+        from: NodeKey,
+        index: u64,
+        parts: u64,
+    ) -> Option<IncomingSnapshot<M::Loader>> {
+        self.incoming.take_if(|it| it.from == from).filter(|it| (it.head.index, it.parts) == (index, parts))
+    }
+
+    /// Decides whether a frame of a snapshot got lost, wherever that has happened (ADR 0111).
+    pub(super) fn check_sent_parts(&mut self, from: NodeKey, sent: SentParts, now: Now) {
+        let Some(mut incoming) = self.take_incoming_without_gap(from, sent.index, sent.parts) else {
+            return self.lost_snapshot = Some((from, sent.attempt));
+        };
+        if self.capacity.is_writable {
+            incoming.confirm(now, &mut self.out);
+        }
+        self.incoming = Some(incoming);
+    }
+
+    /// Reports a loss once this node would take another snapshot. Raft has confirmed an installed one by then.
+    pub(super) fn report_lost_snapshot(&mut self, now: Now) {
+        if let Some((sender, attempt)) = self.lost_snapshot
+            && !self.is_too_busy_for_snapshot()
+            && now.at >= self.placed.declines_until
+            && self.engine.as_ref().is_none_or(RaftEngine::is_idle)
+        {
+            self.lost_snapshot = None;
+            self.out.push(Effect::Send(sender, codec::encode(&Frame::Lost { attempt })));
+        }
+    }
+
+    fn is_too_busy_for_snapshot(&self) -> bool {
+        self.checkpoints.is_required() || self.capacity.holds_old_state || self.placed.others.is_receiving
     }
 
     /// The disk space that a snapshot of `bytes` has to leave free. A node takes no further replica that causes a shortage,
@@ -113,7 +157,7 @@ impl<M: Machine, T> Group<M, T> {
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
         let stays = Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
-        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state || self.placed.others.is_receiving {
+        if stays || self.is_too_busy_for_snapshot() {
             return None;
         }
         if self.engine.is_none() && self.journal.is_used {
@@ -218,15 +262,17 @@ impl<M: Machine, T> Group<M, T> {
         let before = incoming.unconfirmed.len();
         incoming.unconfirmed.retain(|end| !self.journal.is_synced(*end));
         let left = incoming.unconfirmed.len();
-        // Also confirm without progress, so that a slow disk does not make the sender restart the snapshot.
+        // Also confirm without progress, so that a slow disk does not make a sender of release 0.4 restart the snapshot.
         if left < before
             || (left > 0 && now.at >= incoming.progress_at + SNAPSHOT_KEEPALIVE_MS && self.capacity.is_writable)
         {
-            let frame = Frame::Received { index: incoming.head.index, parts: incoming.parts - left as u64 };
-            self.out.push(Effect::Send(incoming.from, codec::encode(&frame)));
-            incoming.progress_at = now.at;
+            incoming.confirm(now, &mut self.out);
         }
-        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + SNAPSHOT_TIMEOUT_MS);
+        // A sender has given up if its statuses come without its progress. The silence of a running one is only a delay.
+        let silence = self.peers.silence_ms(incoming.from, now.at);
+        let is_slow = self.peers.member_state(incoming.from) == MemberState::Running && silence < REPLACE_MS;
+        let delay = if is_slow { silence } else { 0 };
+        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + delay + SNAPSHOT_TIMEOUT_MS);
     }
 
     /// True if a later generation has all entries that this replica has applied, so that the node has seen nothing else.

@@ -132,6 +132,7 @@ impl<M: Machine, T> Group<M, T> {
             } else {
                 Frame::Status(status, status.tail)
             };
+            self.out.extend(self.sent_parts(node).map(|sent| Effect::Send(node, codec::encode(&Frame::Sent(sent)))));
             self.out.push(Effect::Send(node, codec::encode(&frame)));
             self.out.extend(end.clone().map(|frame| Effect::Send(node, frame)));
         }

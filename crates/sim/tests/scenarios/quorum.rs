@@ -12,6 +12,7 @@ mod guests;
 mod isolation;
 mod lagging;
 mod limits;
+mod lost_frames;
 mod members;
 mod merged_fields;
 mod merging;
