@@ -237,6 +237,8 @@ impl<M: Machine, T> Group<M, T> {
         import.into_iter().for_each(|fork| self.set_aside_for_import(fork));
         self.clear_journal();
         self.journal.is_used = false;
+        // The answer to a running sync may arrive while the node has no group.
+        self.journal.mark_synced(self.journal.end);
         let recovery = Recovery { journal: self.journal, salvaged: self.proposals.salvaged, ..Recovery::new(empty, 0) };
         (recovery, self.out)
     }

@@ -106,7 +106,6 @@ pub mod defects {
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",
             BEHIND_MOVE: "A `memory` or `local` session that moves while a data lane to its old node is disconnected loses the messages in that lane.",
             LOCAL_EXPIRY: "A `local` session expires early if the wall clock jumps ahead during its absence, and its node then restarts.",
-            STUCK_JOIN: "A node that joins during a sync of its journal takes its disk for stuck.",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
             MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",

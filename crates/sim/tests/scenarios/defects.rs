@@ -4,7 +4,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use broker::SessionDurability;
-use consensus::Role;
 use sim::excuses::defects;
 
 use crate::harness::{Client, Cluster, Config, Node};
@@ -250,23 +249,6 @@ fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
         nodes.start_together(&[0, 1]);
         nodes.is_healthy();
         assert!(!device(&nodes[0], "device").is_present, "the session has ended");
-    });
-}
-
-#[test]
-fn a_node_that_joins_during_a_sync_gets_its_copy() {
-    fails(defects::STUCK_JOIN.sentence, "is_stuck: true", || {
-        let nodes = Cluster::apart_with(2, Config::undivided);
-
-        nodes[1].slow_syncs(100);
-        let _client = nodes[1].connect("device").expiry(600).send();
-        nodes.wait(10);
-        nodes.lose_frames_to(1, true);
-        nodes[1].begin_join(&nodes[0]);
-        nodes.wait(2_500);
-        nodes.lose_frames_to(1, false);
-        nodes.wait(30_000);
-        assert_eq!(nodes[1].role(), Role::Voter, "{:?}", nodes[1].replica().group);
     });
 }
 

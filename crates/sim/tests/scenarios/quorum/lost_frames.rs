@@ -80,3 +80,16 @@ fn a_snapshot_goes_on_although_its_frames_or_their_answers_take_seconds() {
         });
     }
 }
+
+#[test]
+fn a_node_that_joins_during_a_sync_gets_its_copy() {
+    let nodes = Cluster::apart_with(2, Config::undivided);
+    nodes[1].slow_syncs(100);
+    let _client = nodes[1].connect("device").expiry(600).send();
+    nodes.wait(10);
+    nodes.lose_frames_to(1, true);
+    nodes[1].begin_join(&nodes[0]);
+    nodes.wait(2_500);
+    nodes.lose_frames_to(1, false);
+    nodes.until("the node votes", || nodes[1].role() == Role::Voter);
+}
