@@ -156,7 +156,10 @@ impl<M: Machine, T> Group<M, T> {
         total: u64,
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
-        let stays = Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
+        // Only the status of the sender tells whether clients have used its history.
+        let is_unknown = self.id().is_some_and(|own| own != head.group) && !self.is_superseded(now);
+        let stays =
+            is_unknown || Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
         if stays || self.is_too_busy_for_snapshot() {
             return None;
         }

@@ -7,7 +7,7 @@ use broker::SessionDurability;
 use sim::excuses::defects;
 
 use crate::harness::{Client, Cluster, Config, Node};
-use crate::quorum::{absent, device, pairs, placement, presence, publish, resumed, watcher};
+use crate::quorum::{absent, device, placement, presence, publish, resumed, watcher};
 
 const DEFECTS: &str = include_str!("../../../../docs/dev/defects.md");
 
@@ -304,12 +304,5 @@ fn a_device_that_dies_behind_a_split_is_offline_although_old_frames_arrive() {
 fn a_node_whose_links_return_in_turn_takes_no_snapshot_that_exceeds_its_memory() {
     fails("takes a snapshot that exceeds its memory", "the node declines a copy", || {
         placement::return_to_a_large_snapshot(Cluster::heal)
-    });
-}
-
-#[test]
-fn the_idle_side_of_a_split_never_replaces_the_history_of_the_busy_one() {
-    fails("an unused history can replace the used one", "persistent: Some(Closed)", || {
-        (0..16).for_each(|round| pairs::split_with_one_busy_side(round, Cluster::heal))
     });
 }

@@ -18,7 +18,7 @@ mod merged_fields;
 mod merging;
 mod order;
 mod packet_ids;
-pub mod pairs;
+mod pairs;
 pub mod placement;
 pub mod presence;
 mod relay_order;

@@ -172,7 +172,12 @@ fn a_split_and_its_end_disconnect_nobody_on_the_only_side_with_traffic() {
     split_with_one_busy_side(0, Cluster::heal_at_once);
 }
 
-pub fn split_with_one_busy_side(round: u64, heal: fn(&Cluster)) {
+#[test]
+fn the_idle_side_of_a_split_never_replaces_the_history_of_the_busy_one() {
+    (0..16).for_each(|round| split_with_one_busy_side(round, Cluster::heal));
+}
+
+fn split_with_one_busy_side(round: u64, heal: fn(&Cluster)) {
     for (busy, has_quiet_client) in [(0, false), (1, false), (0, true), (1, true)] {
         let nodes = pair_with(|config| config.seed += round);
         // A client whose will the other side has published would have to reconnect.
