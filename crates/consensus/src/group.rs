@@ -275,7 +275,7 @@ impl<M: Machine, T> Group<M, T> {
     where
         T: ProposalTag,
     {
-        let is_for_client = tag.is_for_client() && !bytes.is_empty();
+        let is_for_client = tag.is_for_client(&bytes) && !bytes.is_empty();
         self.proposals.push(Some(tag), self.seen_index(), bytes, is_for_client);
     }
 

@@ -21,7 +21,7 @@ use super::id_filter::IdFilter;
 use super::notice::{Notice, Notices, ReplicaMode};
 use super::remote::state::Remote;
 use super::remote::wire::{self, Call};
-use super::request::{Extension, RequestBatch, has_subscription, withdraw_refused};
+use super::request::{Extension, RequestBatch, has_only_node_reports, has_subscription, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
 use super::sessions::Sessions;
@@ -51,14 +51,11 @@ pub(super) enum ProposalOrigin {
 }
 
 impl ProposalTag for ProposalOrigin {
-    fn is_for_client(&self) -> bool {
-        matches!(
-            self,
-            ProposalOrigin::Shard { .. }
-                | ProposalOrigin::Import
-                | ProposalOrigin::Copies { .. }
-                | ProposalOrigin::Buffer { .. }
-        )
+    fn is_for_client(&self, proposal: &[u8]) -> bool {
+        match self {
+            ProposalOrigin::Shard { .. } => !has_only_node_reports(proposal),
+            _ => matches!(self, ProposalOrigin::Import | ProposalOrigin::Copies { .. } | ProposalOrigin::Buffer { .. }),
+        }
     }
 }
 

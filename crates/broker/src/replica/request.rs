@@ -581,3 +581,18 @@ pub(super) fn has_subscription(mut proposal: &[u8]) -> bool {
         _ => false,
     })
 }
+
+/// True if a proposal has only `$SYS` messages that no client of this node has caused.
+pub(super) fn has_only_node_reports(mut proposal: &[u8]) -> bool {
+    std::iter::from_fn(|| codec::take::<Request<'_>>(&mut proposal)).all(|request| {
+        let Request::Publish { by: Publisher::Any, frame: Raw(bytes) } = request else { return false };
+        let frame = crate::routing::frame::parse(bytes).filter(|_| Extension::parse(bytes).is_none());
+        frame.and_then(|frame| mqtt::message::decode(frame.message).ok()).is_some_and(|it| {
+            let is_about_lost_node =
+                || str::from_utf8(it.payload).is_ok_and(|it| it.contains(r#""reason":"node_down""#));
+            it.publisher.is_empty()
+                && it.topic.starts_with("$SYS/")
+                && (!it.topic.contains("/clients/") || is_about_lost_node())
+        })
+    })
+}

@@ -405,6 +405,21 @@ impl Node {
         });
     }
 
+    /// Publishes a message of its own with QoS 0, as it does below `$SYS/`.
+    pub fn report(&self, topic: &str, text: &str) {
+        let mut message = Some(mqtt::MessageRef {
+            topic,
+            payload: text.as_bytes(),
+            properties: mqtt::Properties::NONE,
+            qos: mqtt::QoS::AtMostOnce,
+            retain: false,
+            created: mqtt::Epoch(0),
+            expiry: None,
+            publisher: b"",
+        });
+        self.each_shard(|shard, _, fx| message.take().inspect(|message| shard.publish_local(message, fx)));
+    }
+
     /// Begins `emqx_ctl durable divide`.
     pub fn divide(&self) -> Result<(), DivisionRefusal> {
         let mut refusal = self.stage.act(|world| world.ask_replica(self.number, ReplicaMessage::CheckDivision));

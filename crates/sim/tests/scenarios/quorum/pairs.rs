@@ -361,3 +361,19 @@ fn a_merge_repeats_no_unconfirmed_entry_that_both_nodes_had_and_imports_the_othe
         gets(&nodes[1], &mut consumer, 2..=2);
     }
 }
+
+#[test]
+fn the_reports_of_a_node_do_not_make_its_history_a_used_one() {
+    let nodes = pair_with(|_| {});
+    absent(&nodes[0], "monitor", "$SYS/#", 1);
+    nodes[0].set_clock_ahead(5_000);
+    nodes.cut(&[1]);
+    nodes.iter().for_each(goes_on_alone);
+    let mut client = device(&nodes[0], "device");
+    nodes[1].report("$SYS/brokers/n1/uptime", "9 seconds");
+    nodes.until("the report is queued", || nodes[1].replica().queued == 1);
+    nodes.heal_at_once();
+    nodes.is_healthy();
+    assert!(nodes.iter().all(|node| !node.events().contains(&Event::Merged)));
+    client.ping();
+}
