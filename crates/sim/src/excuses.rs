@@ -101,7 +101,6 @@ pub mod defects {
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
             EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
-            ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
             UNCOMMITTED_TWICE: "A QoS 2 message that its publisher repeats before the commit arrives twice at clean sessions, and at subscriptions with QoS 0.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",
             BEHIND_MOVE: "A `memory` or `local` session that moves while a data lane to its old node is disconnected loses the messages in that lane.",

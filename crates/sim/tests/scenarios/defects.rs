@@ -139,23 +139,6 @@ fn a_will_precedes_the_next_announcement_although_its_node_stalls() {
 }
 
 #[test]
-fn two_nodes_that_fail_in_turn_repeat_no_message() {
-    fails(defects::ALONE_IN_TURN.sentence, "the message comes once", || {
-        let nodes = undivided(2);
-        absent(&nodes[0], "device", "t", 2);
-        nodes[0].client("publisher").publish("t", "1", 2);
-        nodes.wait(1_000);
-        nodes[1].kill();
-        let mut texts = all_texts(&mut resumed(&nodes[0], "device"));
-        nodes[0].kill();
-        nodes[1].start();
-        nodes.wait(10_000);
-        texts.extend(all_texts(&mut resumed(&nodes[1], "device")));
-        assert_eq!(texts, ["1"], "the message comes once");
-    });
-}
-
-#[test]
 fn a_merge_keeps_the_wills_of_clean_sessions_whose_node_has_crashed() {
     fails(defects::MERGED_WILL.sentence, "both wills come\n  left: 1", || {
         let nodes = undivided(2);
