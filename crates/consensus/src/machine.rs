@@ -92,6 +92,10 @@ pub trait Machine {
     fn take_blobs(&mut self) -> Vec<u8>;
     /// The log time of the next timer. The state machine needs a new entry at that time.
     fn due_at(&self) -> Option<u64>;
+    /// True from the first step that leads to the end of the log. No node continues alone then.
+    fn is_ending(&self) -> bool {
+        false
+    }
     /// True once the log has ended: no entry after the current one is applied. An image has to include this fact.
     fn has_ended(&self) -> bool {
         false

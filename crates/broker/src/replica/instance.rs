@@ -387,7 +387,8 @@ impl Replica {
         let crowded = sessions.crowded.keys().filter_map(|owner| sessions.queue_of(owner)).take(CROWDED_MAX);
         let metrics = || ReplicaMetrics {
             group: self.group.report(now),
-            is_waiting: self.mode == ReplicaMode::Waiting,
+            is_waiting: self.mode == ReplicaMode::Waiting
+                || (sessions.is_ending() && self.group.voter_nodes().count() == 1),
             sessions: totals.sessions,
             queued: totals.queued,
             queued_bytes: totals.queued_bytes,

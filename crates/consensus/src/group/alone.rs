@@ -52,8 +52,10 @@ impl<M: Machine, T> Group<M, T> {
     /// Returns `None` if the peer runs a release with storage format 1, which cannot merge Raft histories afterwards.
     fn unresponsive_peer(&self, engine: &RaftEngine, now: Now) -> Option<NodeKey> {
         let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
-        let may_go_on =
-            !self.is_stopping && !self.is_bootstrap_blocked(now) && self.machine.applied_version() >= MACHINE_VERSION_2;
+        let may_go_on = !self.is_stopping
+            && !self.machine.is_ending()
+            && !self.is_bootstrap_blocked(now)
+            && self.machine.applied_version() >= MACHINE_VERSION_2;
         // Do not rely on the known leader alone: a leader takes up to two seconds to notice that it has lost its quorum.
         let is_leaderless = engine.leader().is_none() || self.peers.running().next().is_none();
         // A single voter needs no peer: it elects itself when its checkpoint is written, however long that takes.

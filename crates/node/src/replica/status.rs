@@ -417,6 +417,11 @@ fn no_local_replica_message(status: &ReplicaStatus) -> Option<String> {
     let why = match status {
         ReplicaStatus { snapshot_bytes: Some(_), .. } => "it is getting a copy of them from the leader",
         ReplicaStatus { is_waiting: true, generation: 0, .. } => "it has no copy of them yet",
+        ReplicaStatus { is_waiting: true, division: Some(_), voters, groups, .. }
+            if voters.len() == 1 && groups.is_empty() =>
+        {
+            "their division waits for a second copy. Start another member, or remove those that are down"
+        }
         ReplicaStatus { is_waiting: true, has_quorum: true, .. } => "its copy is catching up",
         _ => return None,
     };

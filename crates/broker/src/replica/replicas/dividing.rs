@@ -25,7 +25,7 @@ use crate::replica::request::{Extension, Request, RequestBatch};
 use crate::replica::route_feed::forget_routes;
 use crate::replica::sessions::Sessions;
 use crate::routing::routes::{Change, RouteKnowledge};
-use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, SECOND_VOTER_MS, TELL_MS};
+use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, TELL_MS};
 
 /// Maximum bytes of the frames for subgroups that arrive before this node has opened them. They are kept because a lost request
 /// for votes would cost a second election.
@@ -91,10 +91,20 @@ impl Replicas {
     pub(super) fn is_division_advancing(&self) -> bool {
         match self.division.stage {
             DivisionStage::Requested | DivisionStage::Closing => {
-                self.participants[0].mode == ReplicaMode::Ready || self.participants[0].group.ending() != Ending::Open
+                (self.participants[0].mode == ReplicaMode::Ready && !self.awaits_second_voter())
+                    || self.participants[0].group.ending() != Ending::Open
             }
             stage => stage == DivisionStage::Writing,
         }
+    }
+
+    /// True while only one of several members votes. A node that misses `End` drops its copy of the messages, which may be the
+    /// only intact one.
+    fn awaits_second_voter(&self) -> bool {
+        let undivided = &self.participants[0];
+        undivided.group.voter_nodes().count() < self.setup.voters.min(2)
+            && self.nodes.iter().any(|(_, state)| state.is_member())
+            && !undivided.sessions().is_unused()
     }
 
     /// Overrides the readiness of the node: a starting node waits for a running division, and a ready node stays ready. `None` if
@@ -192,11 +202,9 @@ impl Replicas {
     }
 
     fn propose_next_step(&mut self, now: Now) {
+        let awaits_voter = self.awaits_second_voter();
         let (undivided, node) = (&mut self.participants[0], self.setup.node);
         let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
-        let awaits_voter = undivided.group.voter_nodes().count() < self.setup.voters.min(2)
-            && !undivided.running.is_empty()
-            && !undivided.sessions().is_unused();
         let step = match &undivided.sessions().division.progress {
             // A node of an earlier release has joined before the division could begin.
             DivisionProgress::Undivided if !undivided.sessions().has_version_3() => {
@@ -211,7 +219,7 @@ impl Replicas {
                 let is_ready = |node: &NodeKey| closed.contains(node) && undivided.group.is_replicated_to(*node);
                 let awaits_node = !undivided.running.iter().all(is_ready);
                 let waited = now.at.saturating_sub(self.division.since);
-                if (awaits_node && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
+                if (awaits_node && waited < CLOSE_MS) || awaits_voter {
                     return;
                 }
                 DivideStep::End

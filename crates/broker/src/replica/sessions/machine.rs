@@ -9,6 +9,7 @@ use mqtt::Epoch;
 use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
 use crate::ConnectionEndCause;
 use crate::base::will_time::ConnectionEnd;
+use crate::replica::division::DivisionProgress;
 use crate::replica::image::{ImageLoader, SessionsImage};
 use crate::replica::notice::Notice;
 use crate::replica::queue::PACKET_IDS;
@@ -180,6 +181,10 @@ impl Machine for Sessions {
 
     fn due_at(&self) -> Option<u64> {
         self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
+    }
+
+    fn is_ending(&self) -> bool {
+        matches!(self.division.progress, DivisionProgress::Closing(_))
     }
 
     fn has_ended(&self) -> bool {
