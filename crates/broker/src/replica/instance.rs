@@ -42,6 +42,7 @@ pub(super) enum ProposalOrigin {
     Shard { shard: u16, batch: u64, has_routes: bool },
     Replica,
     Import,
+    ImportBarrier,
     Copies { query: u64, removals: usize },
     Upkeep,
     Shorten,
@@ -100,8 +101,8 @@ pub struct ReplicaMetrics {
 
 /// A committed batch whose routes are not yet known to every node.
 struct UnroutedBatch {
-    shard: u16,
-    batch: u64,
+    /// The shard and the number of its batch; `None` for an import.
+    origin: Option<(u16, u64)>,
     entry: u64,
     until: u64,
 }
@@ -287,7 +288,9 @@ impl Replica {
     }
 
     pub fn import(&mut self, proposal: Vec<u8>) {
-        self.group.propose(ProposalOrigin::Import, proposal);
+        // A subgroup finds the members of a shared group in other subgroups by their routes.
+        let is_barrier = proposal.is_empty() && self.session_group.is_subgroup();
+        self.group.propose(if is_barrier { ProposalOrigin::ImportBarrier } else { ProposalOrigin::Import }, proposal);
     }
 
     /// Sets whether the node leaves its cluster, so that its replica has to move away.
@@ -442,15 +445,19 @@ impl Replica {
             self.copying.on_proposal_applied(&tag);
             self.consumers.on_proposal_applied(&tag);
             imported += usize::from(matches!(tag, ProposalOrigin::Import));
-            let ProposalOrigin::Shard { shard, batch, has_routes } = tag else { continue };
-            self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
+            let (origin, has_routes) = match tag {
+                ProposalOrigin::Shard { shard, batch, has_routes } => {
+                    self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
+                    (Some((shard, batch)), has_routes)
+                }
+                tag => (None, matches!(tag, ProposalOrigin::ImportBarrier)),
+            };
             if has_routes {
                 let entry = self.subscribed_in();
-                self.unrouted.push_back(UnroutedBatch { shard, batch, entry, until: now.at + ROUTES_MS });
+                self.unrouted.push_back(UnroutedBatch { origin, entry, until: now.at + ROUTES_MS });
             }
         }
-        self.notify_routed_batches(now);
-        imported
+        imported + self.notify_routed_batches(now)
     }
 
     /// Frees the memory that is left over from a peak.

@@ -231,19 +231,6 @@ pub(crate) fn history_of(item: &QueueItem) -> u32 {
     item.options >> HISTORY_SHIFT
 }
 
-/// Numbers equal messages of a relay queue, so that an import does not take them for duplicates. The `group` field of each item
-/// for plain subscribers gets the number of earlier items with the same checksum.
-pub(super) fn number_twins(items: impl Iterator<Item = QueueItem>) -> impl Iterator<Item = QueueItem> {
-    let mut counts = BTreeMap::new();
-    items.map(move |item| match (RelayRecipients::from_item(&item), item.stored) {
-        (RelayRecipients::Subscribers { .. } | RelayRecipients::Will, Some(stored)) => {
-            let group = *counts.entry(stored.blob.sum).and_modify(|count| *count += 1).or_insert(0);
-            QueueItem { group, affinity: 0, ..item }
-        }
-        _ => item,
-    })
-}
-
 /// The positions up to which a group has applied the items of one source, for the last four Raft histories of that source. The
 /// group stores them in the `facts` field of its own relay queue towards that source.
 #[derive(Clone, Copy, Default)]

@@ -62,14 +62,20 @@ impl Replica {
         changes
     }
 
-    pub(super) fn notify_routed_batches(&mut self, now: Now) {
+    /// Returns the number of import proposals among these batches.
+    pub(super) fn notify_routed_batches(&mut self, now: Now) -> usize {
         if self.unrouted.is_empty() {
-            return;
+            return 0;
         }
+        let mut imported = 0;
         let everywhere =
             self.group.marked_progress_of_peers().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
         while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
-            self.group.machine_mut().notify_shard(done.shard, Notice::Routed(done.batch));
+            match done.origin {
+                Some((shard, batch)) => self.group.machine_mut().notify_shard(shard, Notice::Routed(batch)),
+                None => imported += 1,
+            }
         }
+        imported
     }
 }

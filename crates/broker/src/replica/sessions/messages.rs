@@ -249,7 +249,7 @@ impl Sessions {
 
     /// Queues an imported relay item for the plain subscribers in one subgroup. The subgroup may already have applied the item,
     /// and an import may be repeated. So a subscriber is skipped if it has more than `twins` messages with this checksum. `twins`
-    /// is the number of earlier messages in the relay queue that have the same checksum.
+    /// is the number of earlier messages with that checksum, in the relay queue and in the former queues of the subscribers.
     pub(super) fn queue_for_subscribers_in(
         &mut self,
         subgroup: SessionGroup,
