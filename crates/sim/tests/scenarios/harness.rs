@@ -212,6 +212,12 @@ impl Cluster {
         self.stage.act(|world| world.isolate(&side));
     }
 
+    /// Cuts two nodes off from each other. Both still reach the others.
+    pub fn cut_link(&self, a: usize, b: usize) {
+        let (a, b) = (self[a].number, self[b].number);
+        self.stage.act(|world| world.network.cuts.extend([(a, b), (b, a)]));
+    }
+
     /// Holds back the frames of the replicas of one node to another. Both nodes still count each other as running.
     pub fn delay_frames(&self, from: usize, to: usize) {
         self.stage.act(|world| world.hold_frames(self[from].number, self[to].number));

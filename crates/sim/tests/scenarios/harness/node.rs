@@ -1,6 +1,7 @@
 //! A node as a story uses it: its clients, its faults, and the commands of an operator.
 
 use broker::access::rules::Rules;
+use broker::access::{Access, AclAnswer, AclFailure, Verdict};
 use broker::replica::{DivisionRefusal, DivisionStage, Notices, ReplicaMetrics, Replicas, SessionGroup, SessionGroups};
 use broker::stats::Stats;
 use broker::{ClientInfo, DropReason, EventKind, Selection, Selector, SelectorScope, Shard};
@@ -136,6 +137,37 @@ impl Node {
     /// Replaces its ACL while it runs.
     pub fn set_rules(&self, rules: &Rules) {
         self.reconfigure(|config| config.rules = Some(rules.clone()), World::apply_acl);
+    }
+
+    /// Replaces the ACL of its shards, for example by one with a back end.
+    pub fn set_access(&self, make: fn() -> Box<dyn Access>) {
+        self.each_shard(|shard, _, _| shard.set_access(make()));
+    }
+
+    /// Answers as a back end that denies one topic. Returns the number of queries.
+    pub fn answer_acl_queries(&self, denied: &str, failure: Option<AclFailure>) -> usize {
+        let answer = |(operation, topic): (_, String)| {
+            let verdict = if topic == denied { Verdict::Deny } else { Verdict::Allow };
+            AclAnswer { operation, topic, verdict, failure, source: None }
+        };
+        let mut count = 0;
+        self.each_shard(|shard, now, fx| {
+            for (query, wanted) in std::mem::take(&mut fx.io.acl_queries) {
+                shard.will_answered(query, &Vec::from_iter(wanted.into_iter().map(answer)), now, fx);
+                count += 1;
+            }
+        });
+        count
+    }
+
+    /// Lets none of its data lanes connect for this time.
+    pub fn delay_lanes(&self, ms: u64) {
+        self.stage.act(|world| world.hosts[self.number].holds.lanes_until = world.now + ms);
+    }
+
+    /// Sets `node.max_memory`, and the bytes that the node takes without any message.
+    pub fn use_memory(&self, base: u64, limit: u64) {
+        self.change(|host| (host.memory.base, host.memory.limit) = (base, Some(limit)));
     }
 
     /// Changes its zone while it runs, as `emqx_ctl conf set` does.
