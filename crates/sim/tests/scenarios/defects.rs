@@ -55,20 +55,6 @@ fn a_leave_moves_the_sessions_in_memory() {
 }
 
 #[test]
-fn a_moving_session_waits_for_the_messages_in_a_broken_lane() {
-    fails(defects::BEHIND_MOVE.sentence, "the message is kept", || {
-        let nodes = in_memory(2);
-        absent(&nodes[1], "device", "t", 1);
-        // The pause before a lane is dialled again grows with each break.
-        for _ in 0..3 {
-            nodes.until("the lanes are connected", || nodes.break_lanes() > 0);
-        }
-        publish(&nodes[0], 1..=1);
-        assert_eq!(all_texts(&mut resumed(&nodes[0], "device")), ["1"], "the message is kept");
-    });
-}
-
-#[test]
 fn a_wrong_clock_expires_no_local_session() {
     fails(defects::LOCAL_EXPIRY.sentence, "has the session", || {
         let nodes = Cluster::with(1, |config| config.zone.session_durability = SessionDurability::Local);

@@ -5,6 +5,7 @@
 mod changed_rights;
 mod defects;
 mod harness;
+mod moves;
 mod ownership;
 mod quorum;
 mod read_check;
