@@ -169,6 +169,8 @@ pub(super) enum ArrivingStep {
     Asked,
     /// The session is here; some nodes do not know its routes yet.
     TakenIn,
+    /// All nodes know the routes, but the session is not on the disk of this node yet.
+    Storing,
     /// The old node was told that all nodes know the new routes of the session.
     Settled,
 }

@@ -31,6 +31,8 @@ pub(crate) const LEAVING_LIMIT_MS: u64 = 2 * FETCH_LIMIT_MS;
 pub(crate) const ARRIVING_LIMIT_MS: u64 = LEAVING_LIMIT_MS;
 /// Time that a moving session waits until a running peer has delivered the messages that took its old routes.
 pub const DELIVERY_LIMIT_MS: u64 = 25_000;
+/// Interval at which the new node tells the old one that it still waits for its disk.
+pub(crate) const STORING_NOTICE_MS: u64 = 2_000;
 /// Time that a session waits for a handoff request after another node has claimed its client id.
 pub(crate) const SUPERSEDED_MS: u64 = 60_000;
 /// Time after a network split within which two sessions of one client are merged. The older one ends otherwise.
@@ -44,7 +46,7 @@ pub(crate) const PUSH_LIMIT_MS: u64 = 10_000;
 pub(crate) const RESTORE_SETTLE_MS: u64 = 2_000;
 
 const _: () = {
-    assert!(DELIVERY_LIMIT_MS < LEAVING_LIMIT_MS, "the old node outlasts the wait for other peers");
+    assert!(DELIVERY_LIMIT_MS + STORING_NOTICE_MS < LEAVING_LIMIT_MS, "the old node outlasts the wait for other peers");
     assert!(FETCH_LIMIT_MS < SUPERSEDED_MS, "a session stays while a connection may wait for it");
     assert!(FETCH_LIMIT_MS < replica::OWNER_MS, "a guest keeps a look-up while its connection waits");
 };

@@ -16,3 +16,28 @@ fn a_moving_session_waits_for_the_messages_in_a_broken_lane() {
         assert_eq!(client.texts(2), ["1", "2"]);
     }
 }
+
+fn local(count: usize) -> Cluster {
+    Cluster::with(count, |config| config.zone.session_durability = broker::SessionDurability::Local)
+}
+
+#[test]
+fn the_old_node_keeps_a_local_session_while_the_new_disk_hangs() {
+    for recovers in [false, true] {
+        let nodes = local(2);
+        absent(&nodes[1], "device", "t", 1);
+        publish(&nodes[1], 1..=1);
+        nodes[0].hold_syncs();
+        drop(nodes[0].connect("device").expiry(600).send());
+        nodes.wait(70_000);
+        assert_eq!(nodes[1].connect("device").expiry(600).answer(), mqtt::Reason::ServerUnavailable);
+        publish(&nodes[1], 2..=2);
+        if recovers {
+            nodes[0].release_syncs()
+        } else {
+            nodes[0].kill()
+        }
+        nodes.wait(3_000);
+        assert_eq!(resumed(&nodes[1], "device").texts(2), ["1", "2"]);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mqtt::Now;
+use mqtt::{Now, Reason};
 
 use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::State;
@@ -233,6 +233,15 @@ impl Shard {
             self.finish_outgoing_handoff(slot, now, fx);
         }
         self.clients.arm_timer(slot);
+    }
+
+    /// Keeps a session that is on no other disk yet. Its client cannot get it back meanwhile.
+    pub(super) fn await_new_disk(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut() else { return };
+        leaving.step = LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) };
+        if let Some(waiting) = leaving.next.take() {
+            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
     }
 
     /// Step 6 of a handoff: sends the late messages to the new node, and removes the session.

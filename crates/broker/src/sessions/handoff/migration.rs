@@ -28,6 +28,8 @@ const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
 // Earlier releases ignore this kind of handoff message.
 const WILL_PUBLISHED: u8 = 11;
+// Release 0.4 counts this kind as a bad frame.
+const STORING: u8 = 19;
 // This kind is sent only to a node that has asked about the owner of a session.
 const ADMISSION: u8 = 20;
 
@@ -200,6 +202,8 @@ pub(crate) enum HandoffMessage<'a> {
     },
     /// The encoded session; `None` if the sender has no such session.
     Give(Option<&'a [u8]>),
+    /// The new node still waits for its disk, so the old node has to keep the session.
+    Storing,
     /// All nodes send messages for the session to its new node now.
     Settled,
     /// Messages that reached the old node before all nodes knew the session's new routes.
@@ -290,6 +294,7 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&[GIVE, 1]);
                 put_bytes(&mut out, session);
             }
+            HandoffMessage::Storing => out.push(STORING),
             HandoffMessage::Settled => out.push(SETTLED),
             HandoffMessage::Offer(offer) => {
                 out.push(OFFER);
@@ -348,6 +353,7 @@ impl HandoffMessage<'_> {
             }
             GIVE if reader.byte()? == 0 => HandoffMessage::Give(None),
             GIVE => HandoffMessage::Give(Some(reader.bytes()?)),
+            STORING => HandoffMessage::Storing,
             SETTLED => HandoffMessage::Settled,
             LATE => HandoffMessage::Late(decode_messages(&mut reader)?),
             OFFER => HandoffMessage::Offer(SessionOffer::decode(&mut reader)?),
@@ -399,7 +405,7 @@ impl ArrivingSession {
     pub(crate) fn abandon(self, client: &str, stamp: Stamp, fx: &mut impl Effects) {
         let message = match self.step {
             ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp },
-            ArrivingStep::TakenIn | ArrivingStep::Settled => HandoffMessage::Settled,
+            ArrivingStep::TakenIn | ArrivingStep::Storing | ArrivingStep::Settled => HandoffMessage::Settled,
         };
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
         if let Some(request) = self.next {
@@ -491,6 +497,7 @@ mod tests {
             HandoffMessage::Admission(TakeoverDecision::Refuse),
             HandoffMessage::Give(None),
             HandoffMessage::Give(Some(&[1, 2])),
+            HandoffMessage::Storing,
             HandoffMessage::Settled,
             HandoffMessage::Late(session().messages),
             HandoffMessage::Offer(SessionOffer {

@@ -49,6 +49,11 @@ impl Shard {
             (HandoffMessage::Give(session), Some(slot)) => {
                 self.receive_session(slot, from, request, session, now, fx);
             }
+            (HandoffMessage::Storing, slot) => {
+                if let Some(slot) = slot.filter(|slot| self.is_leaving_for(*slot, from, request)) {
+                    self.await_new_disk(slot, now, fx);
+                }
+            }
             (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
             (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
                 self.restore_unsent_qos2(slot, unsent);
@@ -139,7 +144,7 @@ impl Shard {
             let claimant = &client.encode_claimant(self.settings.session_owner);
             let message = match arriving.step {
                 ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
-                ArrivingStep::TakenIn => continue,
+                ArrivingStep::TakenIn | ArrivingStep::Storing => continue,
                 ArrivingStep::Settled => HandoffMessage::Settled,
             };
             fx.send_handoff(peer, &client.id, &message.encode(&client.id, arriving.request));
