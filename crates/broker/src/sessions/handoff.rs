@@ -47,6 +47,7 @@ use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::routes::Destination;
+use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
@@ -311,6 +312,7 @@ impl Shard {
 
     /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
     fn restore_unsent_qos2(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
+        self.session_changed(slot, Changed::State);
         let client = &mut self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         client.mailbox.take_qos2();
@@ -334,6 +336,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(arriving) = self.clients[slot].arriving.take() else { return };
+        self.session_changed(slot, Changed::State);
         let is_merge = arriving.is_merge;
         let late = match (is_merge, arriving.resubscribed) {
             (true, _) => self.select_undelivered(slot, late, fx),

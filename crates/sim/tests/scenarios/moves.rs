@@ -41,3 +41,17 @@ fn the_old_node_keeps_a_local_session_while_the_new_disk_hangs() {
         assert_eq!(resumed(&nodes[1], "device").texts(2), ["1", "2"]);
     }
 }
+
+#[test]
+fn both_nodes_store_the_messages_that_come_while_a_local_session_moves() {
+    for survivor in [0, 1] {
+        let nodes = local(3);
+        absent(&nodes[1], "device", "t", 1);
+        // The move waits for the answer of this node.
+        nodes[2].freeze();
+        let _client = nodes[0].connect("device").expiry(600).send();
+        publish(&nodes[survivor], 1..=2);
+        [survivor, 1 - survivor, 2].iter().for_each(|n| nodes[*n].kill());
+        assert_eq!(resumed(nodes[survivor].start(), "device").texts(2), ["1", "2"]);
+    }
+}
