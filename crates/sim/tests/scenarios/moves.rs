@@ -55,3 +55,15 @@ fn both_nodes_store_the_messages_that_come_while_a_local_session_moves() {
         assert_eq!(resumed(nodes[survivor].start(), "device").texts(2), ["1", "2"]);
     }
 }
+
+#[test]
+fn a_session_that_moves_in_is_not_evicted_as_growth() {
+    let nodes = local(2);
+    absent(&nodes[1], "device", "t", 1);
+    nodes[1].client("publisher").publish("t", &"x".repeat(400_000), 1);
+    nodes[0].use_memory(3_800_000, 4_000_000);
+    nodes.wait(2_000);
+    drop(resumed(&nodes[0], "device"));
+    nodes.wait(10_000);
+    assert_eq!(resumed(&nodes[0], "device").message().text.len(), 400_000);
+}
