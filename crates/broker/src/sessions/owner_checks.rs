@@ -26,8 +26,8 @@ pub(crate) struct OwnerCheck {
     pub(crate) give_up_at: Now,
     /// Whether the client may take over the session, according to the answers received so far.
     pub(crate) admission: TakeoverDecision,
-    /// The peer that was asked last, with the timestamp of its ownership claim.
-    pub(crate) asked_claim: Option<(Destination, Stamp)>,
+    /// The claims of the peers that were asked.
+    pub(crate) asked_claims: Vec<(Destination, Stamp)>,
     pub(crate) has_asked_replica: bool,
     /// The peer or replica whose answer is awaited; `None` until the first query is sent.
     pub(crate) awaited: Option<OwnerQueryTarget>,

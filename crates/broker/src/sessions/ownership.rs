@@ -59,7 +59,7 @@ impl Shard {
             waiting: WaitingConn { pending, since: fx.next_stamp().advanced_past(claimed.unwrap_or_default()) },
             give_up_at: now.plus(FETCH_LIMIT_MS),
             admission: TakeoverDecision::Admit,
-            asked_claim: None,
+            asked_claims: Vec::new(),
             has_asked_replica: false,
             awaited: None,
         };
@@ -77,7 +77,7 @@ impl Shard {
         let here = local
             .map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from_client(client)));
         let admission = check.admission.max(here);
-        let claim = self.sessions.registry.owner(id).filter(|claim| Some(*claim) != check.asked_claim);
+        let claim = self.sessions.registry.newest_claim_except(id, &check.asked_claims);
         if admission == TakeoverDecision::Refuse {
             return self.refuse_waiting(check.waiting, REFUSAL, fx);
         }
@@ -89,7 +89,7 @@ impl Shard {
                 return self.refuse_replaced(Some(check.waiting), fx);
             }
             send_owner_query(peer, (id, serial), &claimant, fx);
-            check.asked_claim = claim;
+            check.asked_claims.push((peer, claimed));
             OwnerQueryTarget::Peer(peer)
         } else if !check.has_asked_replica
             && self.has_raft_log()
@@ -191,7 +191,7 @@ impl Shard {
             self.sessions.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer)))
         {
             if let Some(check) = self.sessions.owner_checks.take(serial) {
-                self.advance_owner_check(serial, OwnerCheck { asked_claim: None, ..check }, now, fx);
+                self.advance_owner_check(serial, OwnerCheck { asked_claims: Vec::new(), ..check }, now, fx);
             }
         }
     }

@@ -111,8 +111,8 @@ pub(super) struct FetchingSession {
     pub(super) give_up_at: Now,
     /// The request of another node for the session. It is served as soon as the session has arrived.
     pub(super) next: Option<SessionRequest>,
-    /// Timestamp of the ownership claim of the node that was asked first.
-    pub(super) old_stamp: Stamp,
+    /// The claims of the nodes that were asked, in this order.
+    pub(super) asked: Vec<(Destination, Stamp)>,
     /// The expiry and will timers of an offline session that another node has offered to this node. They keep running here.
     pub(super) offered: Option<DisconnectedSession>,
 }

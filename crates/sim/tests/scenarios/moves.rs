@@ -67,3 +67,27 @@ fn a_session_that_moves_in_is_not_evicted_as_growth() {
     nodes.wait(10_000);
     assert_eq!(resumed(&nodes[0], "device").message().text.len(), 400_000);
 }
+
+#[test]
+fn a_client_gets_its_session_although_its_previous_connect_waits_in_vain_on_a_third_node() {
+    let nodes = Cluster::with(3, Config::in_memory);
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[0], 1..=1);
+    nodes.wait(1_000);
+    nodes.cut_link(0, 1);
+    let _previous = nodes[1].connect("device").expiry(600).send();
+    nodes.wait(500);
+    assert_eq!(resumed(&nodes[2], "device").texts(1), ["1"]);
+}
+
+#[test]
+fn a_stranger_reaches_no_session_by_way_of_a_node_that_is_cut_off_from_it() {
+    let nodes = Cluster::with(3, |config| {
+        config.in_memory();
+        config.settings.session_owner = config::SessionOwner::Username;
+    });
+    nodes.cut_link(0, 1);
+    nodes[0].connect("id").user("shop").expiry(600).open().close();
+    let _first = nodes[1].connect("id").user("other").open();
+    assert_eq!(nodes[2].connect("id").user("other").expiry(600).answer(), mqtt::Reason::ClientIdNotValid);
+}

@@ -131,7 +131,7 @@ impl Shard {
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
-            old_stamp: header.stamp,
+            asked: vec![(from, header.stamp)],
             offered: Some(DisconnectedSession { ends_at, will_at, ..DisconnectedSession::default() }),
         };
         self.claim(&client.id, Some(stamp), fx);

@@ -153,10 +153,25 @@ impl ClaimRegistry {
 
     /// The reachable peer with the newest claim.
     pub fn owner(&self, client: &str) -> Option<(Destination, Stamp)> {
+        self.newest_claim_except(client, &[])
+    }
+
+    /// True if the claims of a peer count.
+    pub(crate) fn is_reachable(&self, peer: Destination) -> bool {
+        !self.masked.contains(&peer)
+    }
+
+    /// The newest claim of a reachable peer that is not among `asked`.
+    #[inline]
+    pub(crate) fn newest_claim_except(
+        &self,
+        client: &str,
+        asked: &[(Destination, Stamp)],
+    ) -> Option<(Destination, Stamp)> {
         let hash = self.hasher.hash_one(client);
         let claims = self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
-        let newest = claims.filter(|e| !self.masked.contains(&e.destination)).max_by_key(|e| e.stamp);
-        newest.map(|e| (e.destination, e.stamp))
+        let reachable = claims.filter(|e| self.is_reachable(e.destination)).map(|e| (e.destination, e.stamp));
+        reachable.filter(|claim| !asked.contains(claim)).max_by_key(|(_, stamp)| *stamp)
     }
 
     /// The reachable peer to which the client has connected after `stamp`.
