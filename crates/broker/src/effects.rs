@@ -97,6 +97,11 @@ pub trait NodeEffects {
     /// Returns the wall clock time, for times that outlive the process. The clock is read once per event loop iteration.
     fn epoch(&self) -> Epoch;
 
+    /// The wall-clock time without its jumps since the start of the process.
+    fn steady_epoch(&self) -> Epoch {
+        self.epoch()
+    }
+
     /// Returns a new hybrid logical timestamp, which is later than all earlier ones.
     fn next_stamp(&mut self) -> Stamp;
 

@@ -103,7 +103,6 @@ pub mod defects {
             EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
             UNCOMMITTED_TWICE: "A QoS 2 message that its publisher repeats before the commit arrives twice at clean sessions, and at subscriptions with QoS 0.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",
-            LOCAL_EXPIRY: "A `local` session expires early if the wall clock jumps ahead during its absence, and its node then restarts.",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
             MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",

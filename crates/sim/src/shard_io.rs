@@ -163,6 +163,10 @@ impl NodeEffects for ShardEffects<'_> {
         Epoch(self.now.unix)
     }
 
+    fn steady_epoch(&self) -> Epoch {
+        Epoch(self.now.at + self.control.driver().life.clock_offset)
+    }
+
     fn next_stamp(&mut self) -> Stamp {
         self.control.driver_mut().stamp()
     }

@@ -289,9 +289,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
             // Restore the expiry time, which the claim of the peer has shortened.
-            let since = client.info.disconnected_at;
-            let absent_ms = if since == 0 { 0 } else { fx.epoch().0.saturating_sub(since) };
-            let left_ms = (u64::from(client.expiry) * 1_000).saturating_sub(absent_ms);
+            let left_ms = kept.left_of(client.expiry, fx.steady_epoch());
             kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left_ms));
         }
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);

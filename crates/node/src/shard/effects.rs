@@ -213,6 +213,10 @@ impl NodeEffects for ShardEffects {
         self.epoch
     }
 
+    fn steady_epoch(&self) -> Epoch {
+        self.shared.clock.steady_epoch()
+    }
+
     fn next_stamp(&mut self) -> Stamp {
         self.shared.clock.stamp()
     }

@@ -3,7 +3,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use broker::SessionDurability;
 use sim::excuses::defects;
 
 use crate::harness::{Client, Cluster, Config, Node};
@@ -50,20 +49,6 @@ fn a_leave_moves_the_sessions_in_memory() {
         let nodes = in_memory(2);
         absent(&nodes[1], "device", "t", 1);
         nodes[1].leave();
-        resumed(&nodes[0], "device");
-    });
-}
-
-#[test]
-fn a_wrong_clock_expires_no_local_session() {
-    fails(defects::LOCAL_EXPIRY.sentence, "has the session", || {
-        let nodes = Cluster::with(1, |config| config.zone.session_durability = SessionDurability::Local);
-        absent(&nodes[0], "device", "t", 1);
-        nodes[0].set_clock_ahead(3_600_000);
-        nodes.wait(60_000);
-        nodes[0].stop();
-        nodes[0].start();
-        nodes.wait(3_000);
         resumed(&nodes[0], "device");
     });
 }

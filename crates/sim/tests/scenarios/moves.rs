@@ -91,3 +91,23 @@ fn a_stranger_reaches_no_session_by_way_of_a_node_that_is_cut_off_from_it() {
     let _first = nodes[1].connect("id").user("other").open();
     assert_eq!(nodes[2].connect("id").user("other").expiry(600).answer(), mqtt::Reason::ClientIdNotValid);
 }
+
+#[test]
+fn a_wrong_clock_expires_no_local_session() {
+    // With two nodes, the session moves to the node with the wrong clock.
+    for count in [1, 2] {
+        let nodes = local(count);
+        absent(&nodes[count - 1], "device", "t", 1);
+        nodes[0].set_clock_ahead(3_600_000);
+        nodes.wait(60_000);
+        nodes[1..].iter().for_each(|node| node.stop());
+        for _ in 0..2 {
+            nodes[0].stop();
+            nodes[0].start();
+            nodes.wait(250_000);
+            assert!(nodes[0].show("device").is_some(), "the session lasts");
+        }
+        nodes.wait(41_000);
+        assert!(nodes[0].show("device").is_none(), "the session ends at its time");
+    }
+}

@@ -93,6 +93,9 @@ impl Shard {
         let connected = std::mem::replace(&mut client.state, State::Disconnected(Box::new(kept)));
         if let (State::Connected { session, .. }, State::Disconnected(kept)) = (connected, &mut client.state) {
             kept.inflight = session.into_inflight_state();
+            if client.expiry > 0 {
+                kept.absent_since = fx.steady_epoch().0;
+            }
         }
         self.subscriptions.set_connected(slot, &client.groups(), false, fx);
         if client.expiry > 0 {

@@ -122,6 +122,12 @@ impl Shard {
             return HandoffMessage::OfferDeclined.send(from, id, fx);
         }
         let [ends_at, will_at] = [offer.ends_in_ms, offer.will_in_ms].map(|ms| ms.map(|ms| now.plus(ms)));
+        // The time in the header is by the clock of the other node, so it counts only for a session that does not expire.
+        let absent_ms = match offer.ends_in_ms {
+            Some(left) => (u64::from(header.expiry_secs) * 1_000).saturating_sub(left),
+            None => fx.epoch().0.saturating_sub(header.disconnected_at),
+        };
+        let absent_since = if header.disconnected_at == 0 { 0 } else { fx.steady_epoch().0.saturating_sub(absent_ms) };
         let stamp = claim_for_pushed_session(header.stamp);
         let fetching = FetchingSession {
             from,
@@ -132,7 +138,7 @@ impl Shard {
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
             asked: vec![(from, header.stamp)],
-            offered: Some(DisconnectedSession { ends_at, will_at, ..DisconnectedSession::default() }),
+            offered: Some(DisconnectedSession { absent_since, ends_at, will_at, ..DisconnectedSession::default() }),
         };
         self.claim(&client.id, Some(stamp), fx);
         fetching.send_request(id, fx);

@@ -368,12 +368,21 @@ fn moving_messages(client: &Client) -> impl Iterator<Item = &QueuedMessage> {
     queue.into_iter().flatten().filter(|queued| queued.options().qos > 0)
 }
 
+/// The log has the end of the last connection by the steady clock, so that no jump of the wall clock counts as absence.
+fn absent_since(client: &Client) -> u64 {
+    match (&client.state, client.state.transit()) {
+        (State::Disconnected(kept), _) => kept.absent_since,
+        (_, Some(Transit::Leaving(leaving))) => leaving.kept.absent_since,
+        _ => 0,
+    }
+}
+
 /// Hashes the fields of a session's header, to detect changes.
 fn header_hash(client: &Client) -> u64 {
     let mut hasher = FixedState::with_seed(1).build_hasher();
     let info = &client.info;
     (client.stamp.time, client.stamp.node, client.expiry, &*client.zone.name).hash(&mut hasher);
-    (info.created_at, info.connected_at, info.disconnected_at, info.discards_older).hash(&mut hasher);
+    (info.created_at, info.connected_at, absent_since(client), info.discards_older).hash(&mut hasher);
     client.will.as_ref().map(|will| (will.message.as_bytes().as_ptr(), will.lacks_consent())).hash(&mut hasher);
     awaiting_pubrel_ids(client).hash(&mut hasher);
     for replay in client.mailbox.replays() {

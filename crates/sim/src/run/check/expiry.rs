@@ -26,12 +26,7 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     let in_fork = |excuse| run.history.forks.explain(connection.sent_at, now, &run.troubles, excuse);
     let explanation = match device.role {
         _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
-        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at).or_else(|| {
-            let has_restarted =
-                device.hosts_during(alive_at, now).any(|host| run.troubles.hosts[host].down.since(alive_at));
-            let has_jumped = run.troubles.clocks_differ.since(alive_at);
-            (device.role == Role::Brief && has_restarted && has_jumped).then_some(defects::LOCAL_EXPIRY)
-        }),
+        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at),
         Role::Subscriber(_) => None,
         Role::Brief if run.is_divided() => {
             let mut hosts = device.hosts_during(alive_at, alive_at).map(|host| &run.troubles.hosts[host]);

@@ -105,8 +105,11 @@ impl ImportedSession {
         };
         let inflight = InflightState::from_parts([].into(), self.awaiting_rel.clone());
         let mut client = Client::from_stored_header(self.client_id.clone(), &header, zone);
-        client.state =
-            State::Disconnected(Box::new(DisconnectedSession { inflight, ..DisconnectedSession::default() }));
+        client.state = State::Disconnected(Box::new(DisconnectedSession {
+            inflight,
+            absent_since: now.0,
+            ..DisconnectedSession::default()
+        }));
         client
     }
 }

@@ -78,7 +78,7 @@ impl LogEntryWriter {
 
     pub fn write_header(&mut self, slot: u32, client: &Client) {
         let mut header = Vec::new();
-        super::stored::encode_header(client, &mut header);
+        super::stored::encode_header_at(client, super::absent_since(client), &mut header);
         put_bytes(self.begin_record(HEADER, slot), &header);
     }
 

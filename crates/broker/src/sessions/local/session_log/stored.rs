@@ -91,6 +91,10 @@ impl Client {
 }
 
 pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
+    encode_header_at(client, client.info.disconnected_at, out);
+}
+
+pub(super) fn encode_header_at(client: &Client, disconnected_at: u64, out: &mut Vec<u8>) {
     let (info, username) = (&client.info, client.username());
     let is_stored_whole = |grant: &Grant| grant.has_only_names() && grant.certificate.is_none();
     let flags = [
@@ -104,7 +108,7 @@ pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
         (client.will.as_ref().is_some_and(|will| will.lacks_consent()), WILL_LACKS_CONSENT),
     ];
     out.extend_from_slice(&client.stamp.encode());
-    for time in [info.created_at, info.connected_at, info.disconnected_at] {
+    for time in [info.created_at, info.connected_at, disconnected_at] {
         out.extend_from_slice(&time.to_be_bytes());
     }
     out.extend_from_slice(&client.expiry.to_be_bytes());
