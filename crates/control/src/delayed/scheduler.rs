@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Deref;
 use std::time::Duration;
 
-use broker::delayed::{Key, due_time};
+use broker::delayed::due_time;
 use futures_channel::oneshot;
 
 use super::copies::{self, LOG_LIMIT};
@@ -29,10 +29,10 @@ pub async fn publish_when_due<D: DelayedDriver>(node: impl Deref<Target = D> + C
     let mut held: VecDeque<DueBatch> = VecDeque::new();
     let mut fence = copies::DelayedTakeoverGuard::default();
     loop {
-        while let Some(DueBatch { keys, messages }) = held.front_mut()
-            && let Some(receipt) = node.publish(shard, messages.clone()).await
+        while let Some(batch) = held.front_mut()
+            && let Some(receipt) = node.publish(shard, batch.messages.clone()).await
         {
-            remove_when_confirmed(receipt, &node, std::mem::take(keys), fence.is_divided).await;
+            remove_when_confirmed(receipt, &node, shard, std::mem::take(batch), fence.is_divided).await;
             held.pop_front();
         }
         if held.is_empty() {
@@ -69,7 +69,7 @@ pub async fn publish_when_due<D: DelayedDriver>(node: impl Deref<Target = D> + C
             }
         };
         if refused.is_empty() {
-            remove_when_confirmed(receipt, &node, keys, fence.is_divided).await;
+            remove_when_confirmed(receipt, &node, shard, DueBatch { keys, messages }, fence.is_divided).await;
         } else {
             held.push_back(DueBatch { keys, messages: refused });
         }
@@ -81,12 +81,25 @@ pub async fn publish_when_due<D: DelayedDriver>(node: impl Deref<Target = D> + C
 async fn remove_when_confirmed<D: DelayedDriver>(
     receipt: D::Receipt,
     node: &(impl Deref<Target = D> + Clone + 'static),
-    keys: Vec<Key>,
-    is_divided: bool,
+    shard: usize,
+    DueBatch { keys, messages }: DueBatch,
+    mut is_divided: bool,
 ) {
     let (owned, (done, ended)) = (node.clone(), oneshot::channel());
     node.spawn(async move {
-        if owned.is_confirmed(receipt).await {
+        let mut is_confirmed = owned.is_confirmed(receipt).await;
+        if !is_confirmed && !is_divided {
+            // A division voids the requests that the undivided group has not committed.
+            let receipt = loop {
+                owned.sleep(RETRY_AFTER).await;
+                if let Some(receipt) = owned.publish(shard, messages.clone()).await {
+                    break receipt;
+                }
+            };
+            is_confirmed = owned.is_confirmed(receipt).await;
+            is_divided = copies::is_divided(&*owned).await;
+        }
+        if is_confirmed {
             copies::start_removal(&*owned, &keys, is_divided);
             owned.remove(keys).await;
         }

@@ -220,23 +220,6 @@ fn a_connect_that_has_waited_gives_way_to_a_newer_one() {
     });
 }
 
-#[test]
-fn a_delayed_message_comes_although_its_node_lags_during_the_division() {
-    fails(defects::VOID_DELAYED.sentence, "the message comes", || {
-        let nodes = undivided(3);
-        absent(&nodes[0], "device", "t", 1);
-        nodes[2].client("publisher").publish("$delayed/3/t", "1", 1);
-        nodes.wait(2_900);
-        nodes.delay_frames(2, 0);
-        nodes.wait(200);
-        nodes[0].divide().unwrap();
-        nodes.until("the others divide", || nodes[0].is_divided());
-        nodes.release_frames();
-        nodes.is_divided();
-        assert_eq!(all_texts(&mut resumed(&nodes[0], "device")), ["1"], "the message comes");
-    });
-}
-
 /// The returning node applies the will from the Raft log after it has seen the claim of the next connection.
 #[test]
 fn a_device_that_has_moved_to_the_majority_is_online_for_the_subscribers_of_the_minority() {
