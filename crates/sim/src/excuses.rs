@@ -100,7 +100,7 @@ pub mod defects {
             LATE_WILL: "After a stall of seconds, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
-            EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
+            EARLY_DELAYED: "A delayed message is early by as much as a wall clock is ahead if its node restarts, or another node takes it over.",
             UNCOMMITTED_TWICE: "A QoS 2 message that its publisher repeats before the commit arrives twice at clean sessions, and at subscriptions with QoS 0.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",

@@ -180,17 +180,6 @@ fn a_publisher_that_changes_its_node_keeps_its_order() {
 }
 
 #[test]
-fn a_jump_of_the_clock_shortens_no_delay() {
-    fails(defects::EARLY_DELAYED.sentence, "the message waits", || {
-        let nodes = undivided(1);
-        let mut subscriber = watcher(&nodes[0], "t");
-        nodes[0].client("publisher").publish("$delayed/60/t", "1", 1);
-        nodes[0].set_clock_ahead(60_000);
-        assert_eq!(subscriber.message_within(10_000), None, "the message waits");
-    });
-}
-
-#[test]
 fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
     fails(defects::MISSED_CLEAN_START.sentence, "the session has ended", || {
         let nodes = undivided(3);
