@@ -9,6 +9,7 @@ pub(crate) mod mountpoint;
 pub(crate) mod permissions;
 mod read_rules;
 pub mod rules;
+mod stored_grant;
 mod will_query;
 
 use config::PlaceholderRules;

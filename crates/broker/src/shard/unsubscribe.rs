@@ -118,11 +118,18 @@ impl Shard {
     /// part of the clients. Returns true if another call has to follow.
     pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
         let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
-        let is_complete = fx.has_complete_acl();
+        let (is_complete, secs) = (fx.has_complete_acl(), fx.epoch().0 as f64 / 1_000.0);
+        let has_expired =
+            |client: &Client| client.grant().and_then(|it| it.acl.as_ref()?.expires_at).is_some_and(|at| at <= secs);
         for slot in slots {
-            // A restored or moved session whose login is unknown is checked when its client connects.
-            let is_due =
-                |client: &Client| client.serial > 0 || (client.has_known_login() && client.is_here() && is_complete);
+            if self.clients.get(slot).and_then(Client::grant).is_some_and(|it| it.is_superuser) {
+                continue;
+            }
+            // A restored or moved session whose login is unknown or expired is checked when its client connects.
+            let is_due = |client: &Client| {
+                client.serial > 0
+                    || (client.has_known_login() && !has_expired(client) && client.is_here() && is_complete)
+            };
             if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && is_due(client)) {
                 self.will_rules_changed(slot, now);
                 self.recheck_client(slot, now, fx);

@@ -243,6 +243,8 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) is_stored: bool,
     /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: &'a [u8],
+    /// An encoded [`crate::access::Grant`], or nothing. Release 0.4 ignores it.
+    pub(crate) grant: &'a [u8],
 }
 
 impl<'a> SessionOffer<'a> {
@@ -253,6 +255,7 @@ impl<'a> SessionOffer<'a> {
         out.extend_from_slice(&self.keepalive.to_be_bytes());
         out.push(u8::from(self.is_stored));
         put_bytes(out, self.header);
+        out.extend_from_slice(self.grant);
     }
 
     fn decode(reader: &mut ByteReader<'a>) -> Option<SessionOffer<'a>> {
@@ -264,6 +267,7 @@ impl<'a> SessionOffer<'a> {
             keepalive: reader.u16()?,
             is_stored: reader.byte()? != 0,
             header: reader.bytes()?,
+            grant: reader.0,
         })
     }
 }
@@ -507,6 +511,7 @@ mod tests {
                 keepalive: 3,
                 is_stored: true,
                 header: &[4],
+                grant: &[],
             }),
             HandoffMessage::OfferDeclined,
             HandoffMessage::Will { due_in_ms: 5, header: &[6] },

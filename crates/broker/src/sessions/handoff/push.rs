@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
+use crate::access::Grant;
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
@@ -90,6 +91,7 @@ impl Shard {
             keepalive: client.info.keepalive,
             is_stored: client.is_stored(),
             header: &header,
+            grant: &client.grant().map(Grant::encode).unwrap_or_default(),
         };
         let to = self.sessions.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
         HandoffMessage::Offer(offer).send(to, &client.id, fx);
@@ -111,10 +113,11 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(header) = SessionHeader::decode(offer.header) else {
+        let Some(mut header) = SessionHeader::decode(offer.header) else {
             self.stats.frames_bad += 1;
             return;
         };
+        header.grant = Grant::decode(offer.grant).map(Arc::new);
         let mut client = Client::from_stored_header(id.to_owned(), &header, self.settings.zone(&header.zone));
         let is_contested = self.clients.find(id).is_some()
             || self.sessions.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);

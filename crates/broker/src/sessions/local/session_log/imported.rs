@@ -91,6 +91,7 @@ impl ImportedSession {
             is_bridge: false,
             clean_start: false,
             has_known_login: self.has_known_login,
+            grant: None,
             is_mount_granted: false,
             will_lacks_consent: false,
             version: if self.expiry_secs.is_some() { Version::V5 } else { Version::V311 },
