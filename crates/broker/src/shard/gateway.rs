@@ -138,7 +138,7 @@ impl Shard {
             if client.zone.checks_deliveries() {
                 self.session_changed(slot, Changed::Subject);
             }
-            self.recheck_client(slot, now, fx);
+            self.recheck_client(slot, &[], now, fx);
         }
         self.session_changed(slot, Changed::Header);
     }

@@ -132,20 +132,20 @@ impl Shard {
             };
             if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && is_due(client)) {
                 self.will_rules_changed(slot, now);
-                self.recheck_client(slot, now, fx);
+                self.recheck_client(slot, &[], now, fx);
             }
         }
         true
     }
 
-    /// Ends the subscriptions of one client that the rules do not allow.
-    pub(super) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Ends the subscriptions of one client that the rules do not allow, and those with the `denied` filters.
+    pub(super) fn recheck_client(&mut self, slot: u32, denied: &[String], now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().acl_operation(), filter(s.filter));
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
-            if !self.still_may_subscribe(slot, operation, &filter, now, fx) {
+            if denied.contains(&filter) || !self.still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);
                 self.session_changed(slot, Changed::Permission);
             }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+mod back_ends;
 mod changed_rights;
 mod defects;
 mod harness;

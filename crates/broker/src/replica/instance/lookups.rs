@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use consensus::{Blob, BlobContents, NodeKey, Now};
+use consensus::{Blob, BlobContents, NodeKey, Now, codec};
 use mqtt::Epoch;
 
+use crate::base::ownership::OwnedSubscriptions;
 use crate::delayed::Key;
 use crate::replica::copies::DelayedCopyAnswer;
 use crate::replica::instance::Replica;
 use crate::replica::notice::{AttachAnswer, Notice};
 use crate::replica::remote::state::{Caller, PendingCall};
 use crate::replica::remote::wire::{Call, Reply};
-use crate::replica::request::{ConnAddress, SessionProbe};
-use crate::replica::session::connected_at;
+use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
+use crate::replica::session::{Session, connected_at};
 
 impl Replica {
     /// False if a client id surely has no session in this group.
@@ -78,7 +79,7 @@ impl Replica {
         let sessions = self.sessions();
         let session = sessions.table.find(id).map(|slot| &sessions.table[slot]);
         if probe == SessionProbe::Owner {
-            return Reply::Owner(session.map(|session| session.facts.clone()).unwrap_or_default());
+            return Reply::Owner(session.and_then(encode_owner).unwrap_or_default());
         }
         let is_it = session.is_some_and(|session| {
             let has_work = || session.subscriptions.iter().any(|s| sessions.work_queues.contains_key(&s.filter));
@@ -167,4 +168,12 @@ impl Replica {
             Caller::Copies(query) => self.copying.answer(query, DelayedCopyAnswer::Unavailable),
         }
     }
+}
+
+/// Encodes the facts of a session and its [`OwnedSubscriptions`]. The stored facts may lack their last fields, so they are encoded anew.
+fn encode_owner(session: &Session) -> Option<Box<[u8]>> {
+    let (facts, mut bytes) = (codec::take::<ConnectionFacts<'_>>(&mut &*session.facts)?, Vec::new());
+    let filters = session.subscriptions.iter().map(|it| (it.filter.to_string(), it.options)).collect();
+    codec::put(&mut bytes, &(&facts, OwnedSubscriptions { username: facts.username.map(str::to_owned), filters }));
+    Some(bytes.into())
 }

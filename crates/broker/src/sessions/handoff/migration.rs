@@ -192,7 +192,8 @@ pub(crate) enum HandoffMessage<'a> {
         claimant: &'a [u8],
     },
     /// Says whether the client may take over the session. It answers an `AskAs` that only queries the session's owner.
-    Admission(TakeoverDecision),
+    /// The bytes are the encoded [`crate::base::ownership::OwnedSubscriptions`], or empty.
+    Admission(TakeoverDecision, &'a [u8]),
     /// A session request that is passed on for the node with this key. That node asked the sender, but the sender had
     /// already handed the session to the receiver.
     AskFor {
@@ -287,7 +288,10 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&stamp.encode());
                 out.extend_from_slice(claimant);
             }
-            HandoffMessage::Admission(admission) => out.extend_from_slice(&[ADMISSION, *admission as u8]),
+            HandoffMessage::Admission(admission, subscriptions) => {
+                out.extend_from_slice(&[ADMISSION, *admission as u8]);
+                out.extend_from_slice(subscriptions);
+            }
             HandoffMessage::AskFor { key, discard, stamp } => {
                 out.extend_from_slice(&[ASK_FOR, u8::from(*discard)]);
                 out.extend_from_slice(&stamp.encode());
@@ -349,7 +353,7 @@ impl HandoffMessage<'_> {
                     claimant => HandoffMessage::AskAs { discard, stamp, claimant },
                 }
             }
-            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?),
+            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?, reader.0),
             ASK_FOR => {
                 let discard = reader.byte()? != 0;
                 let stamp = Stamp::decode(reader.take(16)?)?;
@@ -498,7 +502,7 @@ mod tests {
         for message in [
             HandoffMessage::Ask { discard: true, stamp },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
-            HandoffMessage::Admission(TakeoverDecision::Refuse),
+            HandoffMessage::Admission(TakeoverDecision::Refuse, &[]),
             HandoffMessage::Give(None),
             HandoffMessage::Give(Some(&[1, 2])),
             HandoffMessage::Storing,

@@ -33,7 +33,8 @@ impl Shard {
                 let request = SessionRequest { from, request, discard, stamp };
                 self.session_requested_by(client, request, claimant, now, fx);
             }
-            (HandoffMessage::Admission(admission), _) => {
+            (HandoffMessage::Admission(admission, subscriptions), _) => {
+                self.sessions.owner_checks.add_subscriptions(request, subscriptions);
                 self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
             }
             // A node of an earlier release answers an owner check with "no session".
