@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mqtt::{Now, Reason};
 
-use crate::base::ending::{ConnectionEndCause, SessionChange};
+use crate::base::ending::{ConnectionEndCause, NEVER, SessionChange};
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
@@ -187,6 +187,9 @@ impl Shard {
         // If the new node has claimed the session only for an offline move, no client has got any of its messages there.
         let had_no_client = absence == Some(AbsenceReason::Ended)
             && self.sessions.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
+        // The claim of the new node has shortened the expiry.
+        let left = leaving.kept.left_of(client.expiry, fx.steady_epoch());
+        leaving.kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
         self.session_changed(slot, Changed::State);
         if let Some(absence) = absence.filter(|_| !had_no_client) {
