@@ -96,7 +96,6 @@ quotes! {
 pub mod defects {
     quotes! {
         "dev/defects.md" {
-            EARLY_EXPIRY: "With twelve groups, a session can expire up to 6 s early.",
             LATE_WILL: "After a stall of seconds, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",

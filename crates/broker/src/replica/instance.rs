@@ -221,6 +221,8 @@ impl Replica {
             nodes.iter().filter(|(_, standing)| *standing == MemberState::Running).map(|(node, _)| *node).collect();
         self.copying.members =
             nodes.iter().filter(|(_, standing)| *standing != MemberState::Gone).map(|(node, _)| *node).collect();
+        let maybe_running = nodes.iter().filter(|(_, it)| matches!(it, MemberState::Running | MemberState::Down));
+        self.copying.maybe_running = maybe_running.map(|(node, _)| *node).collect();
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 

@@ -282,6 +282,8 @@ pub(crate) enum WillRequest<'a> {
     /// The connection has ended at this [`crate::base::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
     /// groups have the will.
     Ended { id: &'a str, stamp: u64, time: u64 },
+    /// A lost node has ended or is no member, so the expiry of its sessions begins. Needs state machine version 4.
+    NodeEnded(NodeKey),
 }
 
 /// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].

@@ -18,6 +18,7 @@ mod readers;
 mod relayed;
 mod relays;
 mod release;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -119,6 +120,8 @@ pub struct Sessions {
     timers: BTreeSet<Timer>,
     /// The sessions that have a connection, as node and slot.
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
+    /// The sessions that a lost node may still serve, as node, [`Session::silent_since`] and slot.
+    silent: BTreeSet<(NodeKey, u64, u32)>,
     /// The number of offline sessions and of their subscriptions, by the node of the last connection.
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
     /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
@@ -198,6 +201,7 @@ impl Sessions {
             filters: SubscriptionIndex::new(seed),
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
+            silent: BTreeSet::new(),
             detached: BTreeMap::new(),
             buffers: BTreeSet::new(),
             readers: BTreeMap::new(),
@@ -409,6 +413,7 @@ impl Sessions {
             return;
         }
         self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
+        self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
@@ -426,6 +431,9 @@ impl Sessions {
             return;
         }
         self.readers.remove(&slot);
+        if let Some(index) = session.silent_since() {
+            self.silent.remove(&(session.node, index, slot));
+        }
         if let Some(at) = session.next_timer_at() {
             debug_assert!(self.timers.contains(&Timer { at, slot }), "a will or an expiry changes only with its timer");
             self.timers.remove(&Timer { at, slot });

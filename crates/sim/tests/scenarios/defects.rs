@@ -54,19 +54,6 @@ fn a_leave_moves_the_sessions_in_memory() {
 }
 
 #[test]
-fn a_session_does_not_expire_while_its_node_acknowledges_messages() {
-    fails(defects::EARLY_EXPIRY.sentence, "the session lasts", || {
-        let nodes = Cluster::with(3, Config::divided);
-        let mut client = nodes[2].connect("device").expiry(5).open();
-        nodes.cut(&[2]);
-        nodes.wait(8_000);
-        client.publish("nobody", "1", 1);
-        nodes.wait(2_000);
-        assert!(device(&nodes[0], "device").is_present, "the session lasts");
-    });
-}
-
-#[test]
 fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
     fails(defects::SLOW_WILL_COPY.sentence, "the will comes", || {
         let nodes = undivided(1);

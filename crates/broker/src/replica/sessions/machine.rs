@@ -13,7 +13,7 @@ use crate::replica::division::DivisionProgress;
 use crate::replica::image::{ImageLoader, SessionsImage};
 use crate::replica::notice::Notice;
 use crate::replica::queue::PACKET_IDS;
-use crate::replica::request::{Extension, Request, SessionUpdate};
+use crate::replica::request::{Extension, Request, SessionUpdate, WillRequest};
 use crate::replica::run::RequestReader;
 use crate::replica::session::DetachReason;
 use crate::timing::replica::SHARD_LAG_MS;
@@ -33,6 +33,7 @@ impl Sessions {
     ) -> bool {
         match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
+                Some(Extension::Will(WillRequest::NodeEnded(node))) => return self.end_silence(node, seen),
                 Some(extension) => self.apply_extension(from, extension, others),
                 None => self.publish(from, seen, by, frame.0, others),
             },
@@ -69,20 +70,25 @@ impl Sessions {
                 }
             }
             Request::Reset => {
-                return self.detach_all_of_node(from, Some(ConnectionEnd::silent_before(self.at.unix)));
+                return self.detach_all_of_node(
+                    from,
+                    Some(ConnectionEnd::silent_before(self.at.unix)),
+                    DetachReason::NodeLost,
+                );
             }
         }
         self.fan_out.is_none()
     }
 
     /// Detaches all sessions that are connected to `node`. Returns false if the work budget ran out first.
-    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) -> bool {
+    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>, how: DetachReason) -> bool {
         while self.deliver_wills() {
             let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
                 return true;
             };
             end.inspect(|end| self.table[slot].set_will_end_time(*end));
-            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::NodeLost);
+            self.work.needs_new_version |= how == DetachReason::NodeSilent;
+            self.evict_connection(slot, ConnectionEndCause::NoQuorum, how);
             if !self.has_budget() {
                 break;
             }
@@ -121,6 +127,9 @@ impl Machine for Sessions {
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
         self.at = position;
         self.delayed.lost.remove(&from);
+        if !self.silent.is_empty() && !self.end_silence(from, seen) {
+            return false;
+        }
         let mut requests = RequestReader::starting_at(proposal, self.applied_bytes);
         while self.deliver_wills() {
             let Some(request) = requests.next_request() else {
@@ -142,7 +151,8 @@ impl Machine for Sessions {
     fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool {
         self.at = position;
         let end = settled.map(|unix| ConnectionEnd::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
-        let is_done = self.detach_all_of_node(node, end);
+        let how = if self.has_version_4() { DetachReason::NodeSilent } else { DetachReason::NodeLost };
+        let is_done = self.detach_all_of_node(node, end, how);
         if is_done {
             self.start_wills_of_lost_node(node, end);
             if self.has_version_3() {

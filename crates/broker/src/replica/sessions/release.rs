@@ -49,7 +49,7 @@ impl Sessions {
         let is_released = |slot: &u32| match self.table[*slot].presence {
             _ if self.table[*slot].node != from => false,
             SessionPresence::Attached { attachment: own, .. } => own == attachment,
-            SessionPresence::Detached { how, .. } => how == DetachReason::NodeLost,
+            SessionPresence::Detached { how, .. } => matches!(how, DetachReason::NodeLost | DetachReason::NodeSilent),
         };
         let Some(slot) = self.table.find(id).filter(is_released) else { return };
         self.work.needs_new_version = true;

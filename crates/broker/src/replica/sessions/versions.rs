@@ -6,6 +6,7 @@
 //!
 //! Version 4 keeps that layout too, so that release 0.4 can read its checkpoints.
 //! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
+//! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
 
 use consensus::NodeKey;
 
@@ -23,6 +24,9 @@ impl Sessions {
     #[cold]
     pub(super) fn change_machine_version(&mut self, version: u8) {
         self.counters.machine_version = version;
+        while let Some(&(.., slot)) = self.silent.first().filter(|_| !self.has_version_4()) {
+            self.begin_expiry(slot);
+        }
         if !self.has_version_3() {
             self.forget_fingerprints();
             self.counters.are_readers_suspended = false;

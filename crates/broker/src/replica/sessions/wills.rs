@@ -175,7 +175,7 @@ impl Sessions {
                 wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_version_3 && is_kept(copy)));
                 self.ask_for_wills(node);
             }
-            WillRequest::Published(..) => {}
+            WillRequest::Published(..) | WillRequest::NodeEnded(_) => {}
             WillRequest::Hold(id) => {
                 let has_left = |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
                 let slot = self.table.find(id).filter(has_left);

@@ -9,9 +9,6 @@ use crate::run::device::Role;
 use crate::run::periods::Periods;
 use crate::violation::{Check, Verdict, require, violated};
 
-/// The bound of [`defects::EARLY_EXPIRY`].
-const EARLY_MS: u64 = 6_000;
-
 /// To be called for a CONNACK, before the device's session is updated.
 pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     let (device, now, connection) = (&run.devices[n], run.world.now, run.connection_of(n));
@@ -28,12 +25,7 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
         _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
         _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at),
         Role::Subscriber(_) => None,
-        Role::Brief if run.is_divided() => {
-            let mut hosts = device.hosts_during(alive_at, alive_at).map(|host| &run.troubles.hosts[host]);
-            let was_lost =
-                hosts.any(|own| own.no_leader.affects(alive_at, alive_at) || own.is_apart(alive_at, alive_at));
-            (was_lost && now + EARLY_MS >= ends_at).then_some(defects::EARLY_EXPIRY)
-        }
+        Role::Brief if run.is_divided() => None,
         Role::Brief => in_fork(excuses::SPLIT_EXPIRY),
         _ => in_fork(excuses::SPLIT_SESSIONS),
     };
