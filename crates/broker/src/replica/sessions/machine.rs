@@ -42,6 +42,7 @@ impl Sessions {
                     self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_packet_id_in_series(id))))
                 }
                 (Some(slot), change) => self.apply_session_update(slot, change, others.proposal),
+                (None, SessionUpdate::Detach { will: Some(will), .. }) => self.correct_will_end(from, handle, will),
                 (None, _) => {}
             },
             Request::Attach(attach) => self.attach(from, seen, attach),

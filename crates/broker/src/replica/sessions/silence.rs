@@ -4,6 +4,7 @@
 use consensus::{Machine, NodeKey};
 
 use super::Sessions;
+use crate::replica::request::{AttachmentToken, Will};
 use crate::replica::session::{DetachReason, SessionPresence};
 
 impl Sessions {
@@ -43,6 +44,18 @@ impl Sessions {
                 will.delay = will.delay.min(session.rules.expiry).saturating_sub(passed).max(1);
             }
         });
+    }
+
+    /// Gives a waiting will the time at which its lost node has really ended the connection.
+    pub(super) fn correct_will_end(&mut self, from: NodeKey, handle: AttachmentToken, will: Will) {
+        let slot = str::from_utf8(will.message.0.view().publisher).ok().and_then(|id| self.table.find(id));
+        let Some(slot) = slot.filter(|_| self.has_version_4()) else { return };
+        let session = &self.table[slot];
+        let is_same = (session.node, session.attached_in) == (from, handle.entry_index()) && !session.is_attached();
+        if let Some(&Will { delay, .. }) = session.will.as_deref().filter(|_| is_same) {
+            self.work.needs_new_version = true;
+            self.update_session(slot, |session| session.will = Some(Box::new(Will { delay, ..will })));
+        }
     }
 
     /// Marks a session that was loaded from an image. Returns `None` if the image has no such detached session.

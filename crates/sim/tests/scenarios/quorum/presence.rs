@@ -409,3 +409,14 @@ fn a_will_that_waits_for_a_group_without_a_quorum_keeps_the_time_of_its_connecti
     dead.iter().for_each(|n| _ = nodes[*n].start());
     all_show(&nodes, "online", "after the loss of the first node");
 }
+
+#[test]
+fn a_device_that_dies_behind_a_split_is_offline_although_its_will_delay_outlasts_the_split() {
+    let nodes = Cluster::new(3);
+    let mut device = nodes[2].connect("device").expiry(600).will_delay(20).retained_will("state", "offline").open();
+    nodes.cut(&[2]);
+    nodes.wait(8_000);
+    device.retain("state", "online");
+    nodes.heal();
+    all_show(&nodes, "offline", "");
+}
