@@ -204,14 +204,6 @@ fn a_device_that_has_moved_to_the_majority_is_online_for_the_subscribers_of_the_
     });
 }
 
-/// An old frame of the leader ends the outage for a second. The node then takes it for shorter than the will delay.
-#[test]
-fn a_device_that_dies_behind_a_split_is_offline_although_old_frames_arrive() {
-    fails("with a will delay can stay online", "expiry 600, delay 3, noticed: false", || {
-        presence::death_behind_a_split(Cluster::heal)
-    });
-}
-
 /// A replica gives up its vote only if it hears a quorum of the others.
 #[test]
 fn a_node_whose_links_return_in_turn_takes_no_snapshot_that_exceeds_its_memory() {

@@ -126,7 +126,8 @@ impl Shard {
         }
         // The Raft log may have counted this node as lost for longer than the will delay, and published the will.
         let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(&client.id)];
-        let waited = outbox.outage.1.unwrap_or(now).since(outbox.outage.0);
+        let connected_ms = fx.epoch().0.abs_diff(client.info.connected_at);
+        let waited = outbox.outage.1.unwrap_or(now).since(outbox.outage.0).min(connected_ms);
         let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
         if cause == ConnectionEndCause::NoQuorum || !outbox.is_ready() {
             if is_due {

@@ -20,6 +20,7 @@ use crate::replica::patience::QuorumWaitPolicy;
 use crate::replica::request::{RequestBatch, withdraw_refused};
 use crate::routing::routes::{RouteKnowledge, Table};
 use crate::routing::subscription::Target;
+use crate::timing::replica::LAG_MS;
 use crate::timing::shard::LAZY_MS;
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
@@ -150,6 +151,8 @@ impl GroupOutbox {
 
     pub(super) fn set_mode(&mut self, mode: ReplicaMode, now: Now) {
         match (self.is_ready(), mode == ReplicaMode::Ready) {
+            // Old frames of a leader end no outage, although the replica follows that leader for a moment.
+            (true, false) if self.outage.1.is_some_and(|end| now.since(end) < LAG_MS) => self.outage.1 = None,
             (true, false) => self.outage = (now, None),
             (false, true) => self.outage.1 = Some(now),
             _ => {}

@@ -277,7 +277,12 @@ fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
     death_behind_a_split(Cluster::heal_at_once);
 }
 
-pub fn death_behind_a_split(heal: fn(&Cluster)) {
+#[test]
+fn a_device_that_dies_behind_a_split_is_offline_although_old_frames_arrive() {
+    death_behind_a_split(Cluster::heal);
+}
+
+fn death_behind_a_split(heal: fn(&Cluster)) {
     for (expiry, delay, is_noticed) in (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0)) {
         let nodes = Cluster::new(3);
         let connect = nodes[2].connect("device").expiry(expiry).will_delay(delay);
