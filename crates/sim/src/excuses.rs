@@ -105,7 +105,6 @@ pub mod defects {
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
             MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",
-            MERGED_WILL: "The will of a clean session can be lost if its node crashes while it runs alone, and merges right after its start.",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }
     }

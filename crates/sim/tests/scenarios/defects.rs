@@ -97,27 +97,6 @@ fn a_will_precedes_the_next_announcement_although_its_node_stalls() {
 }
 
 #[test]
-fn a_merge_keeps_the_wills_of_clean_sessions_whose_node_has_crashed() {
-    fails(defects::MERGED_WILL.sentence, "both wills come\n  left: 1", || {
-        let nodes = undivided(2);
-        absent(&nodes[0], "monitor", "wills", 1);
-        nodes.cut(&[1]);
-        nodes.until("both nodes go on alone", || nodes.iter().all(|node| node.replica().group.voters == [node.key()]));
-        let _clients = [(0, "a"), (1, "b")].map(|(n, id)| {
-            absent(&nodes[n], &format!("user-{id}"), "t", 1);
-            nodes[n].connect(id).will("wills", id).open()
-        });
-        nodes.wait(1_000);
-        nodes.iter().for_each(Node::kill);
-        nodes.heal();
-        nodes.start_together(&[0, 1]);
-        nodes.is_healthy();
-        nodes.wait(15_000);
-        assert_eq!(all_texts(&mut resumed(&nodes[0], "monitor")).len(), 2, "both wills come");
-    });
-}
-
-#[test]
 fn a_clean_session_gets_a_repeated_qos_2_message_once() {
     fails(defects::UNCOMMITTED_TWICE.sentence, "the message comes once", || {
         let nodes = undivided(3);

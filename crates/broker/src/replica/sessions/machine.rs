@@ -230,7 +230,7 @@ impl Machine for Sessions {
     }
 
     fn salvage_emitted_output(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.salvage_wills(fork.index).into_iter().collect()
+        self.salvage_wills(fork.index)
     }
 
     fn has_clients(&self, node: NodeKey) -> bool {
