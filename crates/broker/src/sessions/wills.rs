@@ -43,16 +43,13 @@ impl Shard {
     /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        let Some(returned) = self.sessions.registry.return_after(peer, claim) else {
+        if !self.sessions.registry.precedes_return(peer, client) {
             if let Some(reunited) = self.sessions.registry.reunited_at() {
                 self.sessions.published_wills.forget_before(client, claim, reunited);
             }
             return;
-        };
-        // A claim also seems old if the peer's clock is behind. For a Raft log that runs alone, the split ends only with the merge.
-        let is_false = |will: &PublishedWill| will.may_precede(returned) || self.sessions.outbox.is_alone;
-        let will = self.sessions.published_wills.take(client).filter(is_false);
-        if let Some(PublishedWill { is_presumed, .. }) = will {
+        }
+        if let Some(PublishedWill { is_presumed, .. }) = self.sessions.published_wills.take(client) {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.

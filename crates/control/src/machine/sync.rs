@@ -14,7 +14,7 @@ use crate::messages::ShardInput;
 use crate::wire_ids::REQUEST_SYNC;
 
 /// Timeout of a sync with the peers. A SUBSCRIBE or a CONNECT waits at most this long for other nodes.
-const LIMIT: Duration = Duration::from_secs(3);
+pub(super) const LIMIT: Duration = Duration::from_secs(3);
 /// Maximum number of pending sync requests from peers.
 const REQUESTS_MAX: usize = 10_000;
 

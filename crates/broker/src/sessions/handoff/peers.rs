@@ -206,6 +206,11 @@ impl Shard {
         self.serve_group_backlog(now, fx);
     }
 
+    /// All claims that a peer had at its return have arrived, or the peer is down again.
+    pub fn handle_peer_claims_known(&mut self, peer: Destination) {
+        self.sessions.registry.finish_return(peer);
+    }
+
     /// A peer has left the cluster.
     pub fn handle_peer_left(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
         self.handle_peer_down(peer, AbsenceReason::Ended, now, fx);

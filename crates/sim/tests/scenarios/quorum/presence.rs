@@ -425,3 +425,18 @@ fn a_device_that_dies_behind_a_split_is_offline_although_its_will_delay_outlasts
     nodes.heal();
     all_show(&nodes, "offline", "");
 }
+
+#[test]
+fn a_will_from_after_the_return_of_a_node_whose_clock_is_behind_ends_no_connection_there() {
+    let nodes = quorum(3);
+    nodes[0].kill();
+    nodes[0].set_clock_ahead(400_000);
+    nodes[0].start();
+    let connect = |node: usize| nodes[node].connect("device").will("state", "offline").open();
+    let old = connect(0);
+    nodes.cut(&[2]);
+    nodes.wait(SILENT_MS + 200);
+    drop(old);
+    nodes.wait(100);
+    assert_eq!(connect(1).packet_within(1_000), None);
+}
