@@ -36,7 +36,7 @@ use super::backlog::BlockPool;
 use super::division::DivisionState;
 use super::ended::EndedSubscriptions;
 use super::filters::{Subscriber, SubscriptionIndex};
-use super::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
+use super::notice::{FlushBarrier, LoggedWill, Notice, StoredProfile, WantedEvents};
 use super::relay::RelayProgress;
 use super::remote::audience::Audience;
 use super::request::{AttachmentToken, SessionUpdate, Subscription};
@@ -177,6 +177,8 @@ pub struct Sessions {
     applied_bytes: usize,
     fan_out: Option<FanOut>,
     due_wills: VecDeque<DueWill>,
+    /// Wills that were published while this node was lost. Its shards get them when it has caught up.
+    missed_wills: Vec<LoggedWill>,
     /// The numbers of session timers and of will copy timers that the current entry has run.
     timers_run: (usize, usize),
 }
@@ -234,6 +236,7 @@ impl Sessions {
             applied_bytes: 0,
             fan_out: None,
             due_wills: VecDeque::new(),
+            missed_wills: Vec::new(),
             timers_run: (0, 0),
         }
     }

@@ -233,6 +233,8 @@ impl Shard {
             }
             return;
         }
+        // The will of a connection of this node is presumed only after a split, in which its client may have moved.
+        let is_from_split = is_presumed && will.node == writer_node(self.sessions.outbox.wills.started);
         // A peer that this process has never reached does not count as unreachable, so check `is_presumed` too.
         if self.sessions.registry.has_unreachable_peer() || is_presumed {
             // The Raft log closes only the connection that it considers lost. A newer retained message may come from another
@@ -244,11 +246,12 @@ impl Shard {
                 ConnectionEnd::Seen(_) => false,
             };
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
-            let will = PublishedWill { at: fx.epoch(), is_presumed: is_presumed && !has_later_value };
+            let will = PublishedWill { at: fx.epoch(), is_presumed: is_presumed && !is_from_split && !has_later_value };
             self.sessions.published_wills.record(message.publisher, will);
         }
         if let Ok(client) = str::from_utf8(message.publisher)
-            && let Some((peer, claim)) = self.sessions.registry.owner(client).filter(|_| self.sessions.outbox.is_alone)
+            && let Some((peer, claim)) = self.sessions.registry.owner(client)
+            && (is_from_split || self.sessions.outbox.is_alone)
         {
             self.reconcile_wills(peer, client, claim, fx);
         }

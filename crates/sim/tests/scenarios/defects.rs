@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use sim::excuses::defects;
 
 use crate::harness::{Client, Cluster, Config, Node};
-use crate::quorum::{absent, device, placement, presence, publish, resumed, watcher};
+use crate::quorum::{absent, device, placement, publish, resumed, watcher};
 
 const DEFECTS: &str = include_str!("../../../../docs/dev/defects.md");
 
@@ -172,14 +172,6 @@ fn a_connect_that_has_waited_gives_way_to_a_newer_one() {
         let mut new = resumed(&nodes[0], "device");
         nodes[2].thaw();
         assert_eq!(new.packet_within(10_000), None, "the newer connection stays");
-    });
-}
-
-/// The returning node applies the will from the Raft log after it has seen the claim of the next connection.
-#[test]
-fn a_device_that_has_moved_to_the_majority_is_online_for_the_subscribers_of_the_minority() {
-    fails("get the will of a device that has moved", "3 nodes, noticed: false\n  left: Some(Received", || {
-        presence::change_of_sides(|_| {}, 1_000)
     });
 }
 

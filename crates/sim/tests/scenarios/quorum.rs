@@ -20,7 +20,7 @@ mod order;
 mod packet_ids;
 mod pairs;
 pub mod placement;
-pub mod presence;
+mod presence;
 mod relay_order;
 mod relays;
 mod rezoning;

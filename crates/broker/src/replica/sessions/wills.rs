@@ -209,6 +209,16 @@ impl Sessions {
         })
     }
 
+    /// Omits the wills whose clients have connected again. The subscribers of this node have missed their announcements.
+    #[cold]
+    pub(super) fn announce_missed_wills(&mut self) {
+        for will in std::mem::take(&mut self.missed_wills) {
+            if !self.has_will_client_returned(CheckedMessageBytes(will.message.as_bytes())) {
+                self.give_will_to_shards(will);
+            }
+        }
+    }
+
     /// Ends the connections whose wills another Raft history has published.
     fn close_if_will_published(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
         self.work.needs_new_version = true;

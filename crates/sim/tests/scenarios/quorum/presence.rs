@@ -300,11 +300,16 @@ fn death_behind_a_split(heal: fn(&Cluster)) {
 
 #[test]
 fn a_device_that_changes_sides_in_a_split_is_online_afterwards() {
-    // The split begins before the Raft log has the will. `defects.rs` has the other case.
+    // The split begins before the Raft log has the will.
     change_of_sides(|nodes| (1..nodes.len()).for_each(|to| nodes.delay_frames(0, to)), 0);
 }
 
-pub fn change_of_sides(prepare: fn(&Cluster), connected_ms: u64) {
+#[test]
+fn a_device_that_has_moved_to_the_majority_is_online_for_the_subscribers_of_the_minority() {
+    change_of_sides(|_| {}, 1_000);
+}
+
+fn change_of_sides(prepare: fn(&Cluster), connected_ms: u64) {
     for (count, is_noticed) in [(2, false), (2, true), (3, false), (3, true)] {
         let (nodes, story) = (surviving(count), format!("{count} nodes, noticed: {is_noticed}"));
         prepare(&nodes);
