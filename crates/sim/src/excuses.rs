@@ -96,7 +96,7 @@ quotes! {
 pub mod defects {
     quotes! {
         "dev/defects.md" {
-            LATE_WILL: "After a stall of seconds, a persistent subscriber can get an old will behind the next announcement.",
+            LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
             LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
             EARLY_DELAYED: "A delayed message is early by as much as a wall clock is ahead if its node restarts, or another node takes it over.",

@@ -81,17 +81,17 @@ fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
 }
 
 #[test]
-fn a_will_precedes_the_next_announcement_although_its_node_stalls() {
+fn a_will_precedes_the_next_announcement_although_its_node_is_cut_off() {
     fails(defects::LATE_WILL.sentence, "the will comes first", || {
         let nodes = undivided(3);
         absent(&nodes[0], "monitor", "state", 1);
         let old = nodes[2].connect("device").will("state", "offline").open();
-        nodes.delay_frames(2, 0);
+        nodes.cut(&[2]);
         drop(old);
-        nodes.wait(500);
+        nodes.wait(3_000);
         let mut new = nodes[1].client("device");
         new.publish("state", "online", 1);
-        nodes.release_frames();
+        nodes.heal();
         assert_eq!(all_texts(&mut resumed(&nodes[0], "monitor")), ["offline", "online"], "the will comes first");
     });
 }

@@ -198,8 +198,9 @@ impl Shard {
     /// requests for that session.
     pub(in crate::sessions) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         // Wait for the commit even during a Raft election, because the new connection has to wait for the election anyway.
-        let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(client)];
-        let expects_commit = outbox.is_ready() || outbox.patience.reaches_quorum();
+        let outbox = &self.sessions.outbox;
+        let may_commit = |group| outbox[group].is_ready() || outbox[group].patience.reaches_quorum();
+        let expects_commit = outbox.releasing.get(client).is_some_and(|release| release.groups().any(may_commit));
         match self.sessions.outbox.releasing.get_mut(client) {
             Some(release) if expects_commit => release.requests.push(request),
             _ => request.refuse(client, fx),

@@ -108,6 +108,10 @@ impl PendingClaimRelease {
         self.awaited.iter().all(|(other, _)| *other == group)
     }
 
+    pub fn groups(&self) -> impl Iterator<Item = SessionGroup> {
+        self.awaited.iter().map(|(group, _)| *group)
+    }
+
     pub fn is_over(&self) -> bool {
         self.awaited.is_empty()
     }
