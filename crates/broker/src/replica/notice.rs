@@ -21,6 +21,10 @@ use crate::{ConnectionEndCause, DropReason, SessionChange};
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
 pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
+/// A bit of [`AttachedSession::late_until`]: the Raft log still queues the session's QoS 0 messages.
+pub(crate) const LOGS_QOS0: u64 = 1 << 63;
+/// A bit of the round of a flush: it waits neither for members that are down, nor for relay queues.
+pub(crate) const OF_RUNNING_NODES: u64 = 1 << 63;
 
 /// The notices of one session group in one turn for one shard, in the order of the Raft log.
 #[derive(Debug)]
@@ -89,6 +93,8 @@ pub(crate) enum Notice {
     Backlog(ConnAddress, BacklogSummary),
     /// Inflight messages were renumbered to later queue positions, which are all before this position.
     Moved(ConnAddress, u64),
+    /// The Raft log has stopped queuing QoS 0 messages for the connection. Those in its backlog are before this position.
+    DirectQos0(ConnAddress, u64),
     /// The answer to the read with this number.
     Fetched(u64, BlobContents),
     /// Says whether messages that match this filter are refused because a subscriber's queue is full.

@@ -174,6 +174,20 @@ pub(crate) enum Extension<'a> {
     ForgetReader(AttachmentToken),
     /// Sets whether the read rules of all absent sessions are ignored. Needs state machine version 3.
     SuspendReaders(bool),
+    /// Clears [`ConnectionFacts::qos0_since`]. This variant and the next need state machine version 4.
+    DirectQos0(AttachmentToken),
+    MissedQos0(#[serde(borrow)] MissedMessages<'a>),
+}
+
+/// The direct QoS 0 messages that a connection had not sent at its end, and those that came later.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MissedMessages<'a> {
+    pub id: &'a str,
+    pub attached_in: u64,
+    /// The queue may have some of the messages from this position on.
+    pub taken: u64,
+    /// Each message with the queue position before which it belongs, and its options.
+    pub messages: Vec<(u64, u32, CheckedMessageBytes<'a>)>,
 }
 
 /// The state of an imported session, in addition to the state in [`AdoptedSession`].
@@ -446,6 +460,10 @@ pub(crate) struct ConnectionFacts<'a> {
     /// The encoded [`crate::access::ReadRules`] of an absent client, or nothing. Used from state machine version 3 on.
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub read_rules: Raw<'a>,
+    /// Set while no connection has sent direct messages since this entry. The session then queues the QoS 0 messages of all nodes
+    /// that have seen the entry, even while it is attached. Only state machine version 4 sets it.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub qos0_since: Option<u64>,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So

@@ -172,6 +172,19 @@ impl Session {
         codec::take::<ConnectionFacts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
     }
 
+    /// See [`ConnectionFacts::qos0_since`].
+    pub fn qos0_since(&self) -> Option<u64> {
+        codec::take::<ConnectionFacts<'_>>(&mut &*self.facts)?.qos0_since
+    }
+
+    pub fn set_qos0_since(&mut self, qos0_since: Option<u64>) {
+        if let Some(facts) = codec::take(&mut &*self.facts) {
+            let mut bytes = Vec::new();
+            codec::put(&mut bytes, &ConnectionFacts { qos0_since, ..facts });
+            self.facts = bytes.into();
+        }
+    }
+
     pub fn is_still_in_node_memory(&self) -> bool {
         matches!(self.presence, SessionPresence::Detached { how: DetachReason::Prepared, .. })
     }

@@ -13,6 +13,7 @@ mod machine;
 mod merge;
 mod messages;
 mod presence;
+mod qos0;
 mod queues;
 mod readers;
 mod relayed;
@@ -157,8 +158,8 @@ pub struct Sessions {
     pub(super) backlogs: BTreeSet<u32>,
     /// Slots of absent sessions that may need new limits or read rules, as their connection has ended or their facts have changed.
     pub(super) parted: Vec<u32>,
-    /// The flushes in progress, by the node and the shard that wait for each.
-    pub(super) flushes: BTreeMap<(NodeKey, u16), FlushBarrier>,
+    /// The flushes in progress, by the node and the shard that wait for each, and by whether running nodes suffice.
+    pub(super) flushes: BTreeMap<(NodeKey, u16, bool), FlushBarrier>,
     pub(super) loans: PinnedAddresses,
     pool: BlockPool,
     pub(super) wanted: WantedEvents,

@@ -83,6 +83,8 @@ pub(super) struct AttachingSession {
     pub(super) probe: SessionProbe,
     /// True while the last request is a [`SessionProbe::Rival`].
     pub(super) awaits_rival: bool,
+    /// True while the request waits for the stand-in of the previous connection.
+    pub(super) is_deferred: bool,
     pub(super) restriction: TakeoverRestriction,
 }
 

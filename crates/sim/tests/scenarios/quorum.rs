@@ -21,6 +21,7 @@ mod packet_ids;
 mod pairs;
 pub mod placement;
 mod presence;
+mod qos0;
 mod relay_order;
 mod relays;
 mod rezoning;

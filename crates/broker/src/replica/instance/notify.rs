@@ -65,7 +65,7 @@ impl Replica {
             self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
         }
         let members = self.copying.members.iter().copied().chain([self.node]);
-        self.group.machine_mut().end_flushes(members);
+        self.group.machine_mut().end_flushes(members, self.running.iter().copied().chain([self.node]));
     }
 
     /// Offers the work queues of shared groups to the shards, which take messages for members without replicated sessions.

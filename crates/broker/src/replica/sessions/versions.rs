@@ -7,6 +7,7 @@
 //! Version 4 keeps that layout too, so that release 0.4 can read its checkpoints.
 //! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
 //! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
+//! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
 
 use consensus::NodeKey;
 
@@ -27,6 +28,7 @@ impl Sessions {
         while let Some(&(.., slot)) = self.silent.first().filter(|_| !self.has_version_4()) {
             self.begin_expiry(slot);
         }
+        self.forget_all_qos0_since();
         if !self.has_version_3() {
             self.forget_fingerprints();
             self.counters.are_readers_suspended = false;
@@ -149,6 +151,8 @@ impl Sessions {
                 .filter(|_| self.has_version_3())
                 .into_iter()
                 .for_each(|it| self.forget_reader(it)),
+            Extension::DirectQos0(handle) => self.end_logged_qos0(from, handle),
+            Extension::MissedQos0(missed) if self.has_version_4() => self.insert_missed(from, missed, others.proposal),
             Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
             Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
             Extension::Release { id, attachment, received } if self.has_version_3() => {
@@ -157,6 +161,7 @@ impl Sessions {
             Extension::Barrier if self.has_version_3() => self.counters.subscribed_in = self.at.index,
             Extension::Abandon(_)
             | Extension::Barrier
+            | Extension::MissedQos0(_)
             | Extension::Limit { .. }
             | Extension::ReadRules { .. }
             | Extension::SuspendReaders(_)

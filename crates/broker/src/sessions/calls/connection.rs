@@ -142,6 +142,9 @@ impl Shard {
         if client.expiry == 0 {
             self.report_session(slot, end, fx);
         }
+        if !matches!(cause, ConnectionEndCause::NoQuorum | ConnectionEndCause::Discarded) {
+            self.leave_stand_in(slot, now, fx);
+        }
         self.detach_replicated_session(slot, now, fx);
     }
 

@@ -52,6 +52,7 @@ impl Client {
             },
             reader: self.reader_facts(),
             read_rules: Raw::default(),
+            qos0_since: None,
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
@@ -105,6 +106,7 @@ impl Shard {
             window,
             probe,
             awaits_rival: false,
+            is_deferred: false,
             restriction,
         })
         .into_state();
@@ -134,6 +136,13 @@ impl Shard {
     }
 
     pub(super) fn send_attach_request(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        if let Some(Transit::Attaching(attaching)) = client.state.transit_mut() {
+            attaching.is_deferred = !client.info.clean_start && self.sessions.outbox.paths.has_stand_in(&client.id);
+            if attaching.is_deferred {
+                return;
+            }
+        }
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         if self.sessions.outbox.is_full(group.into()) {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
@@ -209,7 +218,11 @@ impl Shard {
 
     pub(super) fn release_claim(&mut self, group: SessionGroup, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
         let Some(release) = self.sessions.outbox.releasing.get_mut(id) else { return };
-        if release.end_wait(group, serial) {
+        let is_free = release.end_wait(group, serial);
+        if self.sessions.outbox.paths.has_stand_in(id) {
+            return;
+        }
+        if is_free {
             release.requests.drain(..).for_each(|request| request.refuse(id, fx));
         }
         if release.is_over() && self.sessions.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {

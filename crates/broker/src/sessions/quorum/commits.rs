@@ -46,6 +46,11 @@ impl Shard {
             (AfterCommit::Unsuback { id, codes }, _) => {
                 return self.send_held_unsuback(slot, serial, id, &codes, now, fx);
             }
+            (AfterCommit::DirectQos0, _) => {
+                // A snapshot may have replaced the notice.
+                self.open_direct_path(slot, serial, 0);
+                self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Overlap { slot, serial }, now, fx)
+            }
             (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
             _ => {}
         }
@@ -95,6 +100,9 @@ impl Shard {
                 }
             }
             AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, batch, now, fx),
+            AfterCommit::StandIn => {
+                self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::StandIn(slot), now, fx)
+            }
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
         }
     }
@@ -135,6 +143,7 @@ impl Shard {
             self.answer_pings(now, fx);
             self.let_pings_pass(now, fx);
             self.send_will_copies(now, fx);
+            self.sweep_path_changes(now, fx);
             self.start_next_adoptions(now, fx);
         }
     }
@@ -189,6 +198,8 @@ impl Shard {
             }
             AfterCommit::MissedGroups(key) => return drop(self.sessions.outbox.missed.end_wait(*key, group.into())),
             AfterCommit::Refused => return self.resume_if_connected(slot, serial, now, fx),
+            AfterCommit::StandIn => return self.end_stand_in(slot, now, fx),
+            AfterCommit::DirectQos0 => return self.request_direct_path(slot, serial),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)

@@ -124,6 +124,7 @@ impl Shard {
         for slot in self.clients.slots() {
             if let Some(Transit::Attaching(state)) = self.clients[slot].state.transit()
                 && !attaching.contains(&state.serial)
+                && !state.is_deferred
             {
                 self.send_probe(slot, if state.awaits_rival { SessionProbe::Rival } else { state.probe });
             }

@@ -12,9 +12,11 @@ use crate::observers::event::{Event, Profile, SubscribeDetails};
 use crate::observers::profile::OwnedProfile;
 use crate::replica::Notices;
 use crate::replica::SessionGroup;
-use crate::replica::notice::{AttachAnswer, CountedSessionEvent, Notice, ResyncedSession, SessionEvent};
+use crate::replica::notice::{
+    AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent,
+};
 use crate::replica::queue::packet_id;
-use crate::replica::request::{self, ConnAddress, Extension, SessionUpdate};
+use crate::replica::request::{self, ConnAddress, SessionUpdate};
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::shard::Shard;
@@ -102,10 +104,9 @@ impl Shard {
             Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
             Notice::Relay(notice) => self.on_relay_notice(group, *notice, fx),
             Notice::RelaysDrained(number) => self.on_relays_drained(number, now, fx),
-            Notice::Flush { index, shards } => {
-                let shard = self.subscriptions.destination.number();
-                self.sessions.outbox.push_extension(group, &Extension::Flushed { index, shard, shards });
-            }
+            Notice::DirectQos0(to, end) => self.open_direct_path(to.slot, to.serial, end),
+            Notice::Flush { index, shards } => self.confirm_flush(group, index, shards),
+            Notice::Flushed(round @ OF_RUNNING_NODES.., _) => self.on_paths_flushed(group, round, now, fx),
             Notice::Flushed(round, queued) => self.on_group_flushed(group, round, queued, now, fx),
             state => self.record_group_state(group, state, now, fx),
         }

@@ -6,14 +6,15 @@ use mqtt::{Epoch, Now, Reason};
 use crate::access::SessionRights;
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::Effects;
+use crate::effects::{Effects, RouteSyncScope};
 use crate::replica::SessionGroup;
-use crate::replica::notice::{AttachAnswer, AttachedSession};
+use crate::replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
 use crate::replica::request::{Request, SessionProbe, SessionUpdate};
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::step::SessionStep;
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
 use crate::timing::shard::ATTACH_RETRY_MS;
@@ -195,6 +196,7 @@ impl Shard {
             record_targets: None,
         };
         self.sessions.outbox.set_attachment(slot, Some(attachment));
+        let (logs_qos0, late_until) = (late_until >= LOGS_QOS0, late_until & !LOGS_QOS0);
         if late_until > 0
             && let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot)
         {
@@ -227,6 +229,10 @@ impl Shard {
             subscriptions.into_iter().filter(|s| s.is_exclusive).map(|s| s.filter).collect(),
             fx,
         );
+        if logs_qos0 {
+            self.begin_overlap(slot, backlog.end);
+            self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Overlap { slot, serial }, now, fx);
+        }
         if is_announced {
             // Delay the CONNACK until all nodes know the routes, or the client could miss later QoS 0 messages.
             fx.hold_until_routed(pending.conn);

@@ -24,7 +24,7 @@ pub(super) struct WaitLimit {
 }
 
 impl WaitLimit {
-    const LAG: WaitLimit = WaitLimit { ms: LAG_MS, is_patient: false };
+    pub const LAG: WaitLimit = WaitLimit { ms: LAG_MS, is_patient: false };
 }
 
 impl Shard {
@@ -103,7 +103,7 @@ impl Shard {
 
     /// Runs `then` when all nodes have applied this shard's requests to a group so far. The wait gets its own serial number,
     /// which is returned, so that its timeout refuses no connection.
-    fn run_when_applied_by_all(
+    pub(super) fn run_when_applied_by_all(
         &mut self,
         group: SessionGroup,
         slot: u32,

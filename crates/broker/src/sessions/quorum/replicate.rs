@@ -73,6 +73,8 @@ impl Shard {
                     | AfterCommit::Read(_)
                     | AfterCommit::Adopt
                     | AfterCommit::Retained
+                    | AfterCommit::StandIn
+                    | AfterCommit::DirectQos0
                     | AfterCommit::MissedGroups(_)
                     | AfterCommit::Refused
             )

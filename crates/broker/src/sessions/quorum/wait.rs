@@ -62,6 +62,10 @@ pub(crate) enum AfterCommit {
     MissedGroups(KeptKey),
     /// Continue with a PUBLISH, when this node has the routes of all earlier subscriptions.
     Dispatch(Box<UnroutedPublish>),
+    /// Continue with the stand-in in this slot, when all nodes have applied the batch.
+    StandIn,
+    /// Let a resumed connection get its QoS 0 messages directly.
+    DirectQos0,
     /// Continue to move a session into the Raft log.
     Adopt,
 }
@@ -72,6 +76,7 @@ impl AfterCommit {
         match self {
             AfterCommit::Suback { .. }
             | AfterCommit::Adopt
+            | AfterCommit::StandIn
             | AfterCommit::ReleaseApplied(_)
             | AfterCommit::Read(_)
             | AfterCommit::Dispatch(_)

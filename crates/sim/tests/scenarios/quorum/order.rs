@@ -151,6 +151,8 @@ fn a_will_in_the_queue_of_a_returning_subscriber_comes_before_the_next_connectio
         drop(connect());
         nodes.wait(10_000);
         let (mut subscriber, mut device) = (resumed(&nodes[0], "s"), connect());
+        // QoS 0 takes the direct path again a moment after the CONNACK.
+        nodes.wait(100);
         other.publish("t/b", "unrelated", 0);
         device.retain_at_most_once("t/a", "302");
         let mut all = subscriber.texts(303);
