@@ -205,10 +205,6 @@ impl ConnectionEffects for ShardEffects<'_> {
         self.io.socket(conn).flow.passing = Some(but);
     }
 
-    fn let_pings_pass(&mut self, conn: ConnId) {
-        self.io.socket(conn).flow.let_pings_pass();
-    }
-
     fn hold_until_routed(&mut self, conn: ConnId) {
         if let Some(extent) = self.route_sync_scope(RouteSyncScope::Cluster) {
             let ticket = self.io.hold_output(conn, false);

@@ -11,6 +11,8 @@ pub(crate) const SHARD_HOP_MS: u64 = 100;
 pub(crate) const PAST_MS: u64 = 10_000;
 /// Time without a publication from a shard after which none of its messages can still be in flight.
 pub(crate) const SILENT_SECS: u64 = 60;
+/// Time for which the input of a connection has stood still before a PINGREQ overtakes it. It is half of the shortest keep-alive.
+pub const PING_WAIT_MS: u64 = 500;
 /// Interval between two searches for members of a shared group whose messages wait.
 pub(crate) const MEMBER_SEARCH_MS: u64 = 50;
 /// The longest delay of a message, whose milliseconds fit into 32 bits. A greater number is a time since 1970, at most that far

@@ -286,12 +286,6 @@ impl ConnectionEffects for ShardEffects {
         }
     }
 
-    fn let_pings_pass(&mut self, conn: ConnId) {
-        if self.output(conn).pause == InputPause::Except(AllowedPackets::Messages) {
-            self.mark_dirty(conn).pause = InputPause::Eased;
-        }
-    }
-
     fn hold_until_routed(&mut self, conn: ConnId) {
         if let Some(scope) = self.route_sync_scope(RouteSyncScope::Cluster) {
             self.hold_output_until_routed(conn, scope);

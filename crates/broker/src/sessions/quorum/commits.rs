@@ -141,7 +141,6 @@ impl Shard {
                 }
             }
             self.answer_pings(now, fx);
-            self.let_pings_pass(now, fx);
             self.send_will_copies(now, fx);
             self.sweep_path_changes(now, fx);
             self.start_next_adoptions(now, fx);
@@ -166,18 +165,6 @@ impl Shard {
         let serials = waits.iter().map(|(_, wait)| wait.serial).collect();
         waits.into_iter().for_each(|(group, wait)| self.refuse_overdue(group, wait, now, fx));
         self.release_held_messages_of(&serials, now, fx);
-    }
-
-    /// Lets a PINGRESP overtake delayed acknowledgements after half of the keep-alive. Otherwise the client would
-    /// disconnect.
-    fn let_pings_pass(&self, now: Now, fx: &mut impl Effects) {
-        for wait in self.sessions.outbox.all_waits().filter(|wait| now.since(wait.since) >= 500) {
-            if let Some(conn) = self.clients.conn_with_serial(wait.slot, wait.serial)
-                && (1..=now.since(wait.since) / 500).contains(&self.clients[wait.slot].info.keepalive.into())
-            {
-                fx.let_pings_pass(conn);
-            }
-        }
     }
 
     /// Fails a request that no quorum has confirmed in time. The request may still be committed if the leader has got it.

@@ -46,7 +46,7 @@ impl Worker {
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let output = self.effects.output(ConnId(at));
-        if conn.input_deferred && matches!(output.pause, InputPause::None | InputPause::Eased) && !conn.in_read_queue {
+        if conn.input_deferred && output.pause == InputPause::None && !conn.in_read_queue {
             conn.in_read_queue = true;
             self.read_queue.push(at);
         }
