@@ -41,7 +41,7 @@ mod timing;
 
 pub use blob::{AddressMap, Blob, BlobContents, JournaledBytes, LiveBlobSet, PendingPiece};
 pub use bytes::Bytes;
-pub use capacity::{Capacity, Shortage};
+pub use capacity::{Capacity, DiskUse, Shortage};
 pub use division::{Division, Ending};
 pub use effect::{CheckpointStep, Effect, Event, JournalRead};
 pub use format_1::Format1Converter;

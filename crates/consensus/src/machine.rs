@@ -38,6 +38,19 @@ pub struct StateSize {
     pub memory: u64,
 }
 
+impl std::ops::Add for StateSize {
+    type Output = StateSize;
+
+    fn add(self, other: StateSize) -> StateSize {
+        StateSize {
+            image: self.image + other.image,
+            blobs: self.blobs + other.blobs,
+            backlog: self.backlog + other.backlog,
+            memory: self.memory + other.memory,
+        }
+    }
+}
+
 /// The reasons for a checkpoint, other than the length of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkSinceCheckpoint {

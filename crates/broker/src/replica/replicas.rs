@@ -383,15 +383,7 @@ impl Replicas {
 
     /// The size of all replicas on this node.
     pub fn size(&self) -> StateSize {
-        self.participants.iter().map(|participant| participant.sessions().size()).fold(
-            StateSize::default(),
-            |all, one| StateSize {
-                image: all.image + one.image,
-                blobs: all.blobs + one.blobs,
-                backlog: all.backlog + one.backlog,
-                memory: all.memory + one.memory,
-            },
-        )
+        self.participants.iter().fold(StateSize::default(), |all, one| all + one.sessions().size())
     }
 
     /// The metrics of each group; none while no node asks for replicated sessions or has any.
