@@ -27,6 +27,8 @@ pub struct Capacity {
     pub memory_free: u64,
     /// The part of `memory_free` that proposals with a large fan-out must leave to other proposals.
     pub memory_reserve: u64,
+    /// The part of `memory_free` that replicas need to catch up. No further replica may take it.
+    pub memory_promised: u64,
     /// True if the backlogs of all placed groups together have used up the memory. This group must not grow then, even if it
     /// is too small to have a `backlog_max`.
     pub is_crowded_out: bool,
@@ -87,12 +89,23 @@ impl Default for Capacity {
             backlog_max: None,
             memory_free: u64::MAX,
             memory_reserve: 0,
+            memory_promised: 0,
             is_crowded_out: false,
             has_grown_in_memory: false,
             has_grown_on_disk: false,
             holds_old_state: false,
         }
     }
+}
+
+/// The verdict of the [`crate::ReplicaBudget`] on a replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fit {
+    Fits,
+    /// The replica goes if the estimated sizes prove right.
+    Doubtful,
+    /// The replica hands over the lead, pauses, and is dropped.
+    Outgrown,
 }
 
 /// The resource, disk or memory, that is short on some node, with that node. The largest queues must then not grow.

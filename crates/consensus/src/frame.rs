@@ -191,9 +191,25 @@ pub(crate) struct Status {
 pub(crate) struct StatusTail {
     #[serde(deserialize_with = "codec::or_default")]
     pub lacks_memory: bool,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub room: RoomStatus,
+}
+
+/// The facts for the [`crate::ReplicaBudget`] of the receiver, and the verdict of the sender's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RoomStatus {
+    pub is_disk_nearly_full: bool,
+    /// True if the node expects to give up its replica.
+    pub is_unfit: bool,
+    /// From the leader of a placed group: the last entry that a quorum without the receiver has applied.
+    pub applied_by_others: Option<(u64, u64)>,
 }
 
 impl Status {
+    pub fn is_reliable(&self) -> bool {
+        !self.is_stuck && !self.is_stopping
+    }
+
     pub fn lacks_memory(&self) -> bool {
         self.tail.lacks_memory || self.overflows_memory
     }
@@ -208,7 +224,9 @@ impl Status {
         let Status { last, applied, sync_ms, memory_free, settled, regard, .. } = *other;
         let PlacedStatus { received, is_sparse, size, .. } = other.placed;
         let placed = PlacedStatus { received, is_sparse, size, ..self.placed };
-        Status { last, applied, sync_ms, memory_free, settled, regard, placed, ..*self } == *other
+        let room = RoomStatus { applied_by_others: other.tail.room.applied_by_others, ..self.tail.room };
+        let tail = StatusTail { room, ..self.tail };
+        Status { last, applied, sync_ms, memory_free, settled, regard, placed, tail, ..*self } == *other
     }
 }
 
@@ -354,7 +372,7 @@ mod tests {
     #[test]
     fn the_status_of_release_0_3_has_defaults_for_the_later_fields() {
         let bytes = [crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9, 2, 8, 2, 0, 1, 1, 5, 6, 1];
-        let Some(Frame::Status(status, StatusTail { lacks_memory: false })) = codec::decode(&bytes) else {
+        let Some(Frame::Status(status, StatusTail { lacks_memory: false, .. })) = codec::decode(&bytes) else {
             panic!("a status")
         };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (2, 8)));

@@ -12,11 +12,11 @@ mod install;
 mod lead;
 mod loads;
 mod moves;
-mod outgrown;
 mod outlook;
 mod placing;
 mod reads;
 mod report;
+mod room;
 mod shortage;
 mod slow_disk;
 mod snapshots;
@@ -27,7 +27,7 @@ mod view;
 
 use bytes::Bytes;
 
-use crate::capacity::Capacity;
+use crate::capacity::{Capacity, Fit};
 use crate::clock::LogClock;
 use crate::codec::{self, Raw};
 use crate::engine::RaftEngine;
@@ -52,6 +52,7 @@ pub use outlook::CommitOutlook;
 pub use placing::Placement;
 use reads::JournalReads;
 pub use report::{GroupReport, MoveReport, MoveStage, Role};
+pub use room::ReplicaBudget;
 pub use slow_disk::SlowDiskSyncTimes;
 
 /// Maximum number of Raft `Ready` rounds in one turn. A long log is applied in many turns.
@@ -142,6 +143,9 @@ pub struct Group<M: Machine, T> {
     /// True if this node may create a new Raft log, see [`Group::set_may_bootstrap`].
     may_found: bool,
     capacity: Capacity,
+    fit: Fit,
+    /// True if the last replica was dropped for lack of room.
+    was_outgrown: bool,
     /// The bytes of a snapshot for which the disk or the memory has no space.
     unfit_snapshot: Option<u64>,
     /// True if disk space was short at the last tick.
@@ -197,6 +201,8 @@ impl<M: Machine, T> Group<M, T> {
             contradicted: None,
             may_found: true,
             capacity: Capacity::default(),
+            fit: Fit::Fits,
+            was_outgrown: false,
             unfit_snapshot: None,
             lacked_disk: false,
             marks: MarkedEntryProgress::default(),
@@ -353,6 +359,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn receive_raft_message(&mut self, from: NodeKey, message: &RaftMessage<'_>, frame: &Bytes, now: Now) {
+        let is_paused = self.is_paused();
         let (Some(engine), Some(message)) = (&mut self.engine, message.to_message(frame)) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // A follower ignores messages while its disk is stuck, so that entries do not pile up in memory.
@@ -361,7 +368,7 @@ impl<M: Machine, T> Group<M, T> {
         if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
-        if self.placed.is_abandoned() && !message.entries.is_empty() {
+        if is_paused && !message.entries.is_empty() {
             return;
         }
         if self.setup.is_placed {
@@ -388,7 +395,6 @@ impl<M: Machine, T> Group<M, T> {
             self.tick_at = self.next_tick_at(now);
         }
         self.follow_heard_end(now);
-        self.drop_replica_if_outgrown(now);
         if !self.is_over() {
             self.advance_log(is_tick, now);
         }
@@ -439,9 +445,8 @@ impl<M: Machine, T> Group<M, T> {
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
-        let has_work =
-            (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.placed.is_abandoned())
-                || self.leadership.as_ref().is_some_and(is_sending);
+        let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.is_paused())
+            || self.leadership.as_ref().is_some_and(is_sending);
         let paced = self.leadership.as_ref().and_then(|leadership| leadership.paced_until).unwrap_or(u64::MAX);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at.min(paced) })
     }

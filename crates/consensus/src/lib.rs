@@ -47,7 +47,8 @@ pub use effect::{CheckpointStep, Effect, Event, JournalRead};
 pub use format_1::Format1Converter;
 pub use frame::{MarkedEntryProgress, begins_snapshot};
 pub use group::{
-    CommitOutlook, Group, GroupReport, MoveReport, MoveStage, Placement, ReplicaView, Role, Setup, SlowDiskSyncTimes,
+    CommitOutlook, Group, GroupReport, MoveReport, MoveStage, Placement, ReplicaBudget, ReplicaView, Role, Setup,
+    SlowDiskSyncTimes,
 };
 pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;

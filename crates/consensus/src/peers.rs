@@ -114,7 +114,7 @@ impl Peers {
 
     /// True if the reliable peers with such a status are a majority of `voters`.
     pub fn are_quorum(&self, voters: &[ReplicaId], counts: impl Fn(&Status) -> bool, now: u64) -> bool {
-        let reliable = self.recent_statuses(now).filter(|it| !it.is_stuck && !it.is_stopping);
+        let reliable = self.recent_statuses(now).filter(|it| it.is_reliable());
         2 * reliable.filter(|it| voters.contains(&it.replica) && counts(it)).count() > voters.len()
     }
 

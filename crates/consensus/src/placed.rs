@@ -32,10 +32,6 @@ pub(crate) struct PlacedState {
 }
 
 impl PlacedState {
-    pub fn is_abandoned(&self) -> bool {
-        self.catch_up.is_some_and(|catch_up| catch_up.is_abandoned)
-    }
-
     /// Postpones optional moves.
     pub fn unsettle(&mut self, now: Now) {
         self.calm_at = now.at + SETTLE_MS;
@@ -47,10 +43,8 @@ impl PlacedState {
 pub(crate) struct CatchUp {
     /// The last of those entries.
     pub index: u64,
-    /// The memory of the replica at the time when its node had none left for copies.
-    pub memory_when_full: Option<u64>,
-    /// True while the replica takes and applies no further entries, as it is about to be dropped.
-    pub is_abandoned: bool,
+    /// True if the replica needs a snapshot for which its node has no room.
+    pub needs_unfit_snapshot: bool,
 }
 
 /// The latest membership that another node has reported.

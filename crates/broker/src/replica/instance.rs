@@ -308,6 +308,7 @@ impl Replica {
 
     /// Does all work that inputs have caused or that timers make due.
     pub fn turn(&mut self, now: Now) -> ReplicaOutput {
+        self.group.drop_replica_if_outgrown(now);
         let mut effects = self.group.take_effects();
         let is_step = self.session_group.is_subgroup() && self.begin_remote_step(now);
         self.become_guest_if_due(now);

@@ -23,7 +23,9 @@ mod turn;
 use std::collections::BTreeMap;
 
 use config::Zones;
-use consensus::{Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Placement, Setup, StateSize};
+use consensus::{
+    Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Placement, ReplicaBudget, Setup, StateSize,
+};
 
 use super::buffer_query::{BufferAnswer, BufferQuery};
 use super::copies::{DelayedCopyAnswer, DelayedCopyQuery};
@@ -82,6 +84,7 @@ pub struct Replicas {
     read_rule_source: Option<ReadRuleSource>,
     capacity: Capacity,
     growth: QueueGrowth,
+    budget: ReplicaBudget,
     may_found: bool,
     is_stopping: bool,
     is_leaving: bool,
@@ -116,6 +119,7 @@ impl Replicas {
             read_rule_source: None,
             capacity: Capacity::default(),
             growth: QueueGrowth::default(),
+            budget: ReplicaBudget::default(),
             may_found: true,
             is_stopping: false,
             is_leaving: false,

@@ -13,6 +13,7 @@ use crate::id::{GroupId, ReplicaId};
 use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
+use crate::placed::CatchUp;
 use crate::timing::{DECLINE_MS, REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
 use crate::{AddressMap, Effect, Event, Fork, Machine, MemberState, NodeKey, Now, codec};
 
@@ -132,7 +133,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn gets_further_replica(&self) -> bool {
-        self.is_guest() && self.placed.former_memory.is_none()
+        (self.setup.is_placed || self.was_outgrown) && self.engine.is_none() && self.placed.former_memory.is_none()
     }
 
     /// True if a further replica with the state of `leader` would bring this node close to a shortage of memory. The backlog
@@ -143,7 +144,7 @@ impl<M: Machine, T> Group<M, T> {
             return !self.capacity.allows_growth(former, memory);
         }
         let reserve = self.capacity.memory_reserve;
-        let fits = memory <= self.capacity.memory_for_copies()
+        let fits = memory <= self.capacity.memory_for_copies().saturating_sub(self.capacity.memory_promised)
             && self.capacity.backlog_max.is_none_or(|max| backlog <= max / 2);
         self.gets_further_replica() && memory > reserve / SMALL_REPLICA_SHARE && !fits
     }
@@ -174,6 +175,18 @@ impl<M: Machine, T> Group<M, T> {
             false => fork.is_none(),
         });
         let needed = total.saturating_add(self.room_beside_snapshot(total));
+        // Only the leader of a placed group tells its size.
+        let memory = self.peers.last_status(from).map_or(0, |status| status.placed.size.0);
+        let exceeds_memory = is_obsolete && !self.capacity.allows_growth(self.machine.size().memory, memory);
+        if is_obsolete && !is_other && self.setup.is_placed {
+            let is_unfit = exceeds_memory || !self.snapshot_fits(total, self.capacity.journal_bytes);
+            let index = self.placed.catch_up.map_or(0, |it| it.index).max(head.index);
+            self.placed.catch_up = Some(CatchUp { index, needs_unfit_snapshot: is_unfit });
+            // The budget of the node gives this replica up.
+            if self.is_paused() || (is_unfit && self.is_left_behind(now)) {
+                return None;
+            }
+        }
         if !self.snapshot_fits(needed, 0) || self.lacks_memory_for_state_of(from) {
             let unused = fork.filter(|fork| self.is_unused_since(*fork));
             if (is_obsolete || unused.is_some()) && self.snapshot_fits(total, self.capacity.journal_bytes) {
@@ -186,18 +199,11 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         (self.unfit_snapshot, self.placed.declines_until) = (None, 0);
-        // Only the leader of a placed group tells its size.
-        let memory = self.peers.last_status(from).map_or(0, |status| status.placed.size.0);
-        let is_outgrown = is_obsolete && !self.capacity.allows_growth(self.machine.size().memory, memory);
-        if is_outgrown && self.may_give_up_vote(&head, now) {
-            self.loads.abandon();
-            self.discard_state(Event::Outgrown);
-            return None;
-        }
         // The new state is probably as large as the old state, so drop the old state if both do not fit. A small state is
         // kept, because dropping it costs this replica its vote.
         if (is_obsolete || fork.is_some())
-            && self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
+            && (self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
+                || (exceeds_memory && is_other))
             && self.may_give_up_vote(&head, now)
         {
             if let Some(fork) = fork {

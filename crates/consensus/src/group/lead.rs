@@ -8,6 +8,7 @@ use super::Group;
 use super::snapshots::OutgoingSnapshot;
 use crate::archive::EntrySpan;
 use crate::budget::SendBudget;
+use crate::capacity::Fit;
 use crate::codec::Raw;
 use crate::engine::RaftEngine;
 use crate::id::ReplicaId;
@@ -205,7 +206,7 @@ impl<M: Machine, T> Group<M, T> {
                 .map(|id| (self.replica_health(engine, *id, now), *id))
                 .collect()
         });
-        let leader = match (self.journal.is_stuck(now.at), self.announces_stop()) {
+        let leader = match (self.journal.is_stuck(now.at) || self.fit == Fit::Outgrown, self.announces_stop()) {
             (true, _) => Health::Failing,
             (_, true) => Health::Stopping,
             _ => Health::Fit,

@@ -1,6 +1,7 @@
 //! The state of the group as this node sees it, for its user and for operators.
 
 use super::Group;
+use crate::capacity::Fit;
 use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::log::Replicas;
@@ -50,7 +51,7 @@ pub struct GroupReport {
     /// The nodes that should be the voters of a placed group, in the order of `voters`.
     pub wanted: Vec<NodeKey>,
     pub moves: Vec<MoveReport>,
-    /// The voters that answer and whose disks work, with the index of the last entry of each.
+    /// The voters that answer, whose disks work and whose replicas fit, with the index of the last entry of each.
     pub copies: Vec<(NodeKey, u64)>,
     /// Nodes that may have a log and do not answer, see [`Group::silent_nodes`].
     pub unheard: Vec<NodeKey>,
@@ -216,11 +217,13 @@ impl<M: Machine, T> Group<M, T> {
         let applied = engine.map_or(self.seen_index(), |engine| engine.applied);
         let copy = |id: &ReplicaId| {
             if *id == self.replica {
-                return engine.filter(|_| !bare.is_stuck).map(|engine| (id.node(), engine.last_entry_id().1));
+                return engine
+                    .filter(|_| !bare.is_stuck && self.fit == Fit::Fits)
+                    .map(|engine| (id.node(), engine.last_entry_id().1));
             }
             let status = self.peers.status(id.node(), now.at)?;
             let works = status.replica == *id && status.group == Some(group) && !status.is_stuck;
-            works.then(|| (id.node(), status.last.1))
+            (works && !status.tail.room.is_unfit).then(|| (id.node(), status.last.1))
         };
         let rack = |id: &ReplicaId| -> Vec<NodeKey> {
             let (own, all) = (self.rack_of(id.node()), replicas.voters.iter().map(|id| id.node()));

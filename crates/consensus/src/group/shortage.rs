@@ -7,7 +7,7 @@ use crate::frame::Status;
 use crate::{Capacity, DiskUse, Machine, NodeKey, Now, Shortage};
 
 /// Disk space in bytes that stays free while a checkpoint is written.
-const SLACK_BYTES: u64 = 2 << 20;
+pub(super) const SLACK_BYTES: u64 = 2 << 20;
 /// Blobs take too much space if they fill more than 1/`BLOBS_SHARE` of the disk while less than `EARLY_RESERVES` times the
 /// disk reserve is free. Only a checkpoint can free them.
 const BLOBS_SHARE: u64 = 10;
@@ -154,7 +154,7 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn lacks_memory(&self) -> bool {
         self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max)
             && !self.is_guest()
-            && !self.placed.is_abandoned()
+            && !self.is_paused()
     }
 
     pub(super) fn checkpoint_fits(&self) -> bool {
@@ -167,7 +167,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// The disk space for a checkpoint of each group of this node. They may all be written at once.
-    pub(super) fn checkpoints_bytes(&self) -> u64 {
+    fn checkpoints_bytes(&self) -> u64 {
         self.checkpoint_bytes() + self.capacity.other_groups.checkpoint
     }
 

@@ -2,6 +2,7 @@
 
 use super::Group;
 use super::checkpoints::Checkpoints;
+use crate::capacity::Fit;
 use crate::id::{GroupId, Rack};
 use crate::log::Replicas;
 use crate::notes::{ClockReadings, JournalNotes};
@@ -95,6 +96,11 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the last snapshot did not fit. A node that receives one of another group may have found room since.
     pub(super) fn lacks_room_for_snapshot(&self) -> bool {
         self.unfit_snapshot.is_some() && self.is_listed() && !self.placed.others.is_receiving
+    }
+
+    /// True while the replica takes and applies no further entries, as it is about to be dropped.
+    pub(super) fn is_paused(&self) -> bool {
+        self.fit == Fit::Outgrown && self.engine.as_ref().is_some_and(|engine| !engine.is_leader())
     }
 
     /// True if the replica has applied the last entry of its log, see [`Machine::has_ended`].

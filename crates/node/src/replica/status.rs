@@ -329,7 +329,7 @@ impl ReplicaHost {
             ),
             Event::Outgrown => tracing::warn!(
                 group,
-                "this node drops its replica of a session group, which has outgrown its memory: it gets a new one when that fits"
+                "this node drops its replica of a session group, which has outgrown its memory or disk: it gets a new one when that fits"
             ),
             Event::Discarded => tracing::warn!(
                 group,

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use sim::excuses::defects;
 
 use crate::harness::{Client, Cluster, Config, Node};
-use crate::quorum::{absent, device, placement, publish, resumed, watcher};
+use crate::quorum::{absent, device, publish, resumed, watcher};
 
 const DEFECTS: &str = include_str!("../../../../docs/dev/defects.md");
 
@@ -172,13 +172,5 @@ fn a_connect_that_has_waited_gives_way_to_a_newer_one() {
         let mut new = resumed(&nodes[0], "device");
         nodes[2].thaw();
         assert_eq!(new.packet_within(10_000), None, "the newer connection stays");
-    });
-}
-
-/// A replica gives up its vote only if it hears a quorum of the others.
-#[test]
-fn a_node_whose_links_return_in_turn_takes_no_snapshot_that_exceeds_its_memory() {
-    fails("takes a snapshot that exceeds its memory", "the node declines a copy", || {
-        placement::return_to_a_large_snapshot(Cluster::heal)
     });
 }

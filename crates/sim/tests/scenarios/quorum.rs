@@ -25,6 +25,7 @@ mod qos0;
 mod relay_order;
 mod relays;
 mod rezoning;
+mod room;
 mod sessions;
 mod shortages;
 mod splits;

@@ -17,7 +17,7 @@ impl Replica {
         // shards have then seen entries that the group lacks.
         let is_guest = self.remote.guest.is_some();
         let is_replaced = events().any(|event| match event {
-            Event::Installed { is_sequel: false, .. } | Event::Discarded => !is_guest,
+            Event::Installed { is_sequel: false, .. } | Event::Discarded | Event::Outgrown => !is_guest,
             event => *event == Event::Diverged,
         });
         let has_snapshot = events().any(|event| matches!(event, Event::Installed { .. }));

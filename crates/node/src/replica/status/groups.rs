@@ -54,7 +54,7 @@ pub(super) fn combine(all: &[ReplicaStatus]) -> Option<ReplicaStatus> {
         lag: sum(|it| it.lag),
         snapshot_bytes: known_sum(|it| it.snapshot_bytes),
         snapshot_total_bytes: known_sum(|it| it.snapshot_total_bytes),
-        unfit_snapshot_bytes: known_sum(|it| it.unfit_snapshot_bytes),
+        unfit_snapshot_bytes: all.iter().filter_map(|it| it.unfit_snapshot_bytes).max(),
         is_disk_stuck: all.iter().any(|it| it.is_disk_stuck),
         sessions: sum(|it| it.sessions),
         queued: sum(|it| it.queued),

@@ -188,6 +188,11 @@ impl Node {
         self.change(|host| host.holds.loses_ask_again = true);
     }
 
+    /// Sets the microseconds that its replicas take for each queued message.
+    pub fn slow_turns(&self, micros: u64) {
+        self.change(|host| host.replicated_mut().expect("the node runs").settings.item_micros = micros);
+    }
+
     /// Makes its memory short from so many bytes for the addresses of queued messages on.
     pub fn limit_memory(&self, bytes: u64) {
         self.change(|host| host.backlog_limit = Some((bytes, host.backlog_limit.map_or(0, |(_, reserve)| reserve))));

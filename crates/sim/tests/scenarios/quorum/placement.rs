@@ -281,7 +281,12 @@ fn a_node_takes_no_snapshot_that_exceeds_its_memory_and_keeps_its_other_replicas
     return_to_a_large_snapshot(Cluster::heal_at_once);
 }
 
-pub fn return_to_a_large_snapshot(heal: fn(&Cluster)) {
+#[test]
+fn a_node_whose_links_return_in_turn_takes_no_snapshot_that_exceeds_its_memory() {
+    return_to_a_large_snapshot(Cluster::heal);
+}
+
+fn return_to_a_large_snapshot(heal: fn(&Cluster)) {
     let nodes = with_small_node(100);
     absent(&nodes[0], "device", "own", 1);
     nodes.cut(&[2]);
