@@ -123,6 +123,20 @@ fn a_short_disk_gets_back_the_dead_quarter_of_a_file() {
 }
 
 #[test]
+fn the_bytes_of_a_packed_file_without_an_intact_index_can_be_put_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (segments, live) = (filled(dir.path(), 2), [part(0, 50..90), part(0, 500..900)]);
+    segments.catalog.compact(segments.end, &live, Packing::Cheap, || false).unwrap();
+    let packed = &paths(dir.path(), "packed")[0];
+    let mut bytes = fs::read(packed).unwrap();
+    [25, bytes.len() - 10].into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(packed, bytes).unwrap();
+    assert!(!has(dir.path(), &live));
+    live.iter().for_each(|range| segments.catalog.repair(range.start, &expected(range)).unwrap());
+    assert!(has(dir.path(), &live));
+}
+
+#[test]
 fn the_bytes_of_a_lost_file_can_be_put_back() {
     let dir = tempfile::tempdir().unwrap();
     drop(filled(dir.path(), 3));
