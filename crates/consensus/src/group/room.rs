@@ -50,7 +50,12 @@ impl ReplicaBudget {
         self.share_memory(&mut all, capacity, now);
         share_disk(&mut all, capacity, now);
         self.promised = all.iter().filter(|it| it.fit != Fit::Outgrown).map(|it| it.expected - it.memory).sum();
-        all.into_iter().for_each(|it| it.group.fit = it.fit);
+        for Demand { group, fit, .. } in all {
+            if std::mem::replace(&mut group.fit, fit) != fit && fit == Fit::Outgrown {
+                // The other replicas go on, and need the room at once.
+                group.tick_at = 0;
+            }
+        }
     }
 
     /// See [`Capacity::memory_promised`].

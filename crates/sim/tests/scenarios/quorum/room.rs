@@ -16,7 +16,7 @@ fn after_a_split_of_a_small_node() -> Cluster {
         (config.zone.mqueue_overflow, config.slice) = (OverflowPolicy::Refuse, 4);
     });
     SessionGroups::SUBGROUPS.iter().for_each(|subgroup| absent(&nodes[0], &id_in(subgroup, "device"), "t", 1));
-    nodes[2].limit_memory(8_050);
+    nodes[2].limit_memory(8_200);
     nodes.cut(&[2]);
     nodes.wait(2 * SILENT_MS);
     publish(&nodes[0], 1..=100);
