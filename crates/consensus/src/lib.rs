@@ -55,7 +55,7 @@ pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::{Fork, LogEnd};
 pub use machine::{EntryInfo, Image, Machine, StateSize, WorkSinceCheckpoint};
 pub use peers::MemberState;
-pub use placed::{Continuity, Position, Transfers};
+pub use placed::{Continuity, Position, StopRisk, Transfers};
 pub use proposals::ProposalTag;
 pub use recovery::Recovery;
 pub use timing::PACE_MS;

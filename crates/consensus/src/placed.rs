@@ -25,6 +25,7 @@ pub(crate) struct PlacedState {
     pub is_leaving: bool,
     /// The journal before this address says that the last membership change is committed.
     pub membership_address: u64,
+    pub copy_pace: CopyPace,
     /// The snapshots of the other groups of this node.
     pub others: Transfers,
     /// The interval of [`crate::timing::STATUS_MS`] in which the last heartbeat was due.
@@ -36,6 +37,30 @@ impl PlacedState {
     pub fn unsettle(&mut self, now: Now) {
         self.calm_at = now.at + SETTLE_MS;
     }
+}
+
+/// The state in which stopping nodes would leave a group, from harmless to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StopRisk {
+    #[default]
+    None,
+    /// A placed group goes on with a single voter.
+    OneCopy,
+    NoQuorum,
+    /// All running voters stop.
+    NoCopy,
+}
+
+/// The speed of the copies of a group (ADR 0108).
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum CopyPace {
+    /// [`crate::Setup::move_rate`] applies.
+    #[default]
+    Limited,
+    /// A stop waits for a copy.
+    Full,
+    /// A stop waits for a more urgent group. A running copy ends at full speed, and no learner gets a new one.
+    Yielding,
 }
 
 /// A replica applies the entries that its group has committed while this node was out of touch.

@@ -235,6 +235,11 @@ impl Replicas {
         self.announce_departure(is_stopping, false, now)
     }
 
+    /// The worst harm to a group if this stopping node exits now.
+    pub fn risk_of_exit(&self, now: Now) -> consensus::StopRisk {
+        self.participants.iter().map(|participant| participant.group.risk_of_exit(now)).max().unwrap_or_default()
+    }
+
     /// Sets whether the node is about to leave its cluster. Returns true once its replicas have moved to other nodes.
     pub fn set_leaving(&mut self, is_leaving: bool, now: Now) -> bool {
         self.announce_departure(is_leaving, is_leaving, now)

@@ -55,6 +55,8 @@ pub struct GroupReport {
     pub copies: Vec<(NodeKey, u64)>,
     /// Nodes that may have a log and do not answer, see [`Group::silent_nodes`].
     pub unheard: Vec<NodeKey>,
+    /// The voters that have stopped without a complete hand-over, so that the group has no quorum.
+    pub needed: Vec<NodeKey>,
     /// The generation of the Raft log, or 0 if the node has no state.
     pub generation: u32,
     pub term: u64,
@@ -193,6 +195,7 @@ impl<M: Machine, T> Group<M, T> {
         let bare = GroupReport {
             role: if self.is_guest() { Role::Guest } else { Role::Waiting },
             unheard,
+            needed: self.needed_nodes(now),
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot.filter(|_| !self.is_guest() || self.is_listed()),

@@ -12,6 +12,7 @@ use crate::codec::{self, Raw};
 use crate::frame::{Frame, SentParts, SnapshotPart, Status};
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
+use crate::placed::CopyPace;
 use crate::timing::{REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_PAUSE_MS, SNAPSHOT_TIMEOUT_MS};
 use crate::{Effect, Image, JournalRead, LiveBlobSet, Machine, MemberState, NodeKey, Now};
 
@@ -132,6 +133,9 @@ impl<M: Machine, T> Group<M, T> {
             let is_needed = (is_unverified || engine.needs_snapshot(replica))
                 && status.machine_version >= self.machine.applied_version();
             if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
+                continue;
+            }
+            if self.placed.copy_pace == CopyPace::Yielding && engine.log().replicas.learners.contains(&replica) {
                 continue;
             }
             // A node sends one snapshot at a time, and receives one.

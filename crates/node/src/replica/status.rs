@@ -15,6 +15,7 @@ use crate::status::{GroupStatus, ImportProgress, MoveStage, MoveStatus, QueueSta
 
 const NO_QUORUM: &str = "sessions_no_quorum";
 const GROUP_NO_QUORUM: &str = "sessions_group_no_quorum";
+const DATA_NEEDED: &str = "sessions_data_needed";
 const NO_COPY: &str = "sessions_no_copy";
 const COPY_MISSING: &str = "sessions_copy_missing";
 const NOT_REPLICATED: &str = "sessions_not_replicated";
@@ -234,6 +235,7 @@ impl ReplicaHost {
         let faults = [
             (NO_QUORUM, self.no_quorum_message(status)),
             (GROUP_NO_QUORUM, groups::no_quorum_message(status)),
+            (DATA_NEEDED, data_needed_message(view, all)),
             (
                 NO_COPY,
                 if status.groups.is_empty() {
@@ -275,7 +277,7 @@ impl ReplicaHost {
         Some(match &*status.unheard {
             [] => format!("{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"),
             unheard => format!(
-                "{REFUSED}: it has no quorum without {}. Start these nodes or mend the network. If they are lost for good, \
+                "{REFUSED}: it has no quorum without {}. Keep their data. Start these nodes or mend the network. If they are lost for good, \
                  `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had{hint}",
                 unheard.join(", ")
             ),
@@ -395,6 +397,18 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
          sessions. The limits are max_mqueue_bytes and max_mqueue_len",
         named.collect::<Vec<_>>().join(", ")
     ))
+}
+
+fn data_needed_message(view: &ClusterView, all: &[(SessionGroup, ReplicaMetrics)]) -> Option<String> {
+    let mut names = view.sorted_node_names(&Vec::from_iter(all.iter().flat_map(|(_, it)| &it.group.needed).copied()));
+    names.dedup();
+    (!names.is_empty()).then(|| {
+        format!(
+            "Keep the data of {}, and start these nodes again. They have stopped before their hand-over was complete, \
+             and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`",
+            names.join(", ")
+        )
+    })
 }
 
 fn running_alone_message(view: &ClusterView) -> String {

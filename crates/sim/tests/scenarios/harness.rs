@@ -271,10 +271,15 @@ impl Cluster {
         self[index].is_ready();
     }
 
+    /// Sends SIGTERM to these nodes.
+    pub fn begin_stops(&self, indexes: &[usize]) {
+        self.stage.act(|world| indexes.iter().for_each(|n| world.stop_in_steps(self[*n].number, AfterStop::Exit)));
+    }
+
     /// Stops these nodes at once, in good order.
     #[track_caller]
     pub fn stop_together(&self, indexes: &[usize]) {
-        self.stage.act(|world| indexes.iter().for_each(|n| world.stop_in_steps(self[*n].number, AfterStop::Exit)));
+        self.begin_stops(indexes);
         self.until("the nodes have stopped", || indexes.iter().all(|n| !self[*n].runs()));
     }
 }

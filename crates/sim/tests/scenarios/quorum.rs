@@ -26,6 +26,7 @@ mod relay_order;
 mod relays;
 mod rezoning;
 mod room;
+mod scaling_down;
 mod sessions;
 mod shortages;
 mod splits;

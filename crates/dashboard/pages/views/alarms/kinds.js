@@ -92,6 +92,12 @@ function kinds() {
       text: t("They are lost unless another node has an intact copy."),
       todo: t("Check the disk. Then end this alarm."),
     },
+    sessions_data_needed: {
+      title: t("The data of stopped nodes is needed"),
+      text: t("They may have the only copy of persistent sessions."),
+      todo: t("Keep their data, and start them again."),
+      more: cluster,
+    },
     sessions_alone: {
       title: t("One of two nodes goes on alone"),
       text: t("New messages are on one disk only, and may come twice later."),

@@ -79,7 +79,7 @@ pub(super) fn no_quorum_message(status: &ReplicaStatus) -> Option<String> {
             "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck".to_owned()
         }
         unheard => format!(
-            "it has no quorum without {unheard}. Start these nodes or mend the network. If they are lost for good, \
+            "it has no quorum without {unheard}. Keep their data. Start these nodes or mend the network. If they are lost for good, \
              `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had"
         ),
     };

@@ -86,6 +86,16 @@ impl Node {
         self.until("the node has stopped", || !self.runs());
     }
 
+    /// Sets `node.stop_timeout`.
+    pub fn set_stop_timeout(&self, secs: u64) {
+        self.change(|host| host.stop.timeout = std::time::Duration::from_secs(secs));
+    }
+
+    /// True if its last stop has ended with a failure status.
+    pub fn has_failed_to_stop(&self) -> bool {
+        self.host(|host| host.last_stop.as_ref().expect("the node has stopped").failure.is_some())
+    }
+
     /// Ends it as `kill -9` does. Its delayed frames are lost.
     pub fn kill(&self) {
         self.stage.act(|world| {
