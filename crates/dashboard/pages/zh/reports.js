@@ -360,6 +360,10 @@ export const reports = {
   "drops its oldest messages or refuses its publishers (mqueue_overflow)": "丢弃最旧的消息或拒绝发布者（mqueue_overflow）",
   "Keep the data of {nodes}, and start these nodes again. They have stopped before their hand-over was complete, and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`":
     "请保留 {nodes} 的数据，并重新启动这些节点。它们在移交完成前已停止，可能持有持久会话的唯一副本。之后请调大 node.stop_timeout，或用 `emqx_ctl cluster leave` 移除它们",
+  "a scale-down may have to copy {size} to one node, which takes about {needed} s, but node.stop_timeout is {limit} s":
+    "缩容可能需要向一个节点复制 {size}，约需 {needed} 秒，而 node.stop_timeout 为 {limit} 秒",
+  "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `emqx_ctl cluster leave`":
+    "请调大 node.stop_timeout（Helm chart 中为 terminationGracePeriodSeconds），或用 `emqx_ctl cluster leave` 移除节点",
   "This node goes on with the replicated sessions without {node} (mqtt.session_alone_after). New messages are on one disk only, and messages may come twice when the nodes meet again. Start that node or mend the network":
     "本节点在缺少 {node} 的情况下继续提供复制会话（mqtt.session_alone_after）。新消息只存于一块磁盘，节点重新连通后消息可能重复。请启动该节点或修复网络",
   "Queued messages are damaged on the disk of this node. {+fate}. Check the disk. This alarm stays until it is cleared: {command}":
