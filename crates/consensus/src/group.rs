@@ -16,6 +16,7 @@ mod outlook;
 mod placing;
 mod reads;
 mod report;
+mod retiring;
 mod room;
 mod shortage;
 mod slow_disk;
@@ -138,6 +139,8 @@ pub struct Group<M: Machine, T> {
     is_restoring: bool,
     /// True if the journal was intact at the start, and the group had no other replica.
     was_only_copy: bool,
+    /// True if this process had no replica of any group at its start or its join.
+    began_empty: bool,
     /// The term of a leader whose Raft log conflicts with the locally applied entries, and the time of the first conflict.
     contradicted: Option<(u64, u64)>,
     /// True if this node may create a new Raft log, see [`Group::set_may_bootstrap`].
@@ -198,6 +201,7 @@ impl<M: Machine, T> Group<M, T> {
             torn_id: None,
             is_restoring: is_copy && !is_damaged,
             was_only_copy: false,
+            began_empty: stored.is_none(),
             contradicted: None,
             may_found: true,
             capacity: Capacity::default(),
@@ -455,6 +459,7 @@ impl<M: Machine, T> Group<M, T> {
         if self.engine.is_none() {
             return;
         }
+        self.note_retired_members(now);
         let (is_superseded, notes) = (self.is_superseded(now), self.journal_notes(now));
         let sync_ms = self.usual_sync_ms(now);
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };

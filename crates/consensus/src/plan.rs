@@ -32,6 +32,8 @@ pub(crate) enum Health {
     Silent,
     /// The replica has stopped, its disk is stuck, or it has not been heard for a long time.
     Failing,
+    /// The node is down, and others have taken its place. See `group/retiring.rs`.
+    Retiring,
     Gone,
 }
 
@@ -98,7 +100,10 @@ impl ReplicaSurvey {
         let promoted = promoted.filter(|id| reliable < wanted || self.improves_rack_spread(*id, wanted));
         // Demote absent voters before a stopping voter, as each change needs a quorum. Demote no more than necessary: a
         // voter that returns helps at once if another voter has failed meanwhile.
-        let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.would_stop_break_quorum());
+        let has_retiring =
+            find(&self.voters, Health::Retiring).is_some() && find(&self.learners, Health::Behind).is_none();
+        let has_too_many =
+            self.voters.len() >= wanted || has_retiring || (self.are_stops_known && self.would_stop_break_quorum());
         let demoted = self.voters.iter().max_by_key(|(health, id)| (*health, self.voters_in_same_rack(*id), *id));
         let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))

@@ -63,7 +63,7 @@ impl<M: Machine, T> Group<M, T> {
         let is_due = may_go_on && needs_other && self.peers.recent_statuses(now.at).all(is_stuck);
         (is_due && self.is_current_voter(engine)).then_some(())?;
         let others =
-            self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.silent_nodes(now));
+            self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.awaited_nodes(now));
         let [other] = <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok()?;
         // The peer may have continued alone while this node was down. Only its status tells that it has not (ADR 0112).
         self.peers.last_status(other).filter(|status| status.group <= Some(engine.group)).map(|_| other)

@@ -233,6 +233,7 @@ impl<M: Machine, T> Group<M, T> {
         let (node, matched) = (replica.node(), engine.match_index(replica));
         match self.peers.status(node, now.at) {
             _ if self.peers.is_gone(replica, now.at) || !self.peers.is_member(node) => Health::Gone,
+            None if self.is_retiring(node, now) => Health::Retiring,
             None if self.peers.silence_ms(node, now.at) >= REPLACE_MS => Health::Failing,
             None if self.peers.last_status(node).is_some_and(|last| last.is_stopping) => Health::Failing,
             None => Health::Silent,

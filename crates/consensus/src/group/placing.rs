@@ -23,6 +23,8 @@ impl Placement {
             return;
         }
         let mut groups: Vec<&mut Group<M, T>> = groups.collect();
+        let began_empty = groups.iter().all(|group| group.began_empty);
+        groups.iter_mut().for_each(|group| group.began_empty = began_empty);
         set_copy_paces(&mut groups, now);
         let Some(first) = groups.first() else { return };
         debug_assert!(first.setup.is_placed, "every node keeps its replica of a group that is not placed");
@@ -63,6 +65,7 @@ impl<M: Machine, T> Group<M, T> {
     /// The members that may have replicas, sorted by key.
     fn candidates(&self, now: Now) -> Vec<Candidate> {
         let other = |node| match self.peers.last_status(node) {
+            _ if self.is_retiring(node, now) => None,
             None => Some(Candidate { node, rack: None, state: NodeState::Unheard }),
             Some(status) if status.placed.is_leaving => None,
             Some(status) => {

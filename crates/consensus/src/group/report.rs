@@ -188,7 +188,8 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub fn report(&self, now: Now) -> GroupReport {
-        let (leader, mut unheard) = (self.leader_in_term(now), self.silent_nodes(now));
+        let leader = self.leader_in_term(now);
+        let mut unheard = if leader.is_some() { self.silent_nodes(now) } else { self.awaited_nodes(now) };
         if let Some(replicas) = self.known_replicas().filter(|_| self.setup.is_placed && leader.is_some()) {
             unheard.retain(|node| replicas.has_node(*node));
         }

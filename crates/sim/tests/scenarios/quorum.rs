@@ -24,6 +24,7 @@ mod presence;
 mod qos0;
 mod relay_order;
 mod relays;
+mod replacing;
 mod rezoning;
 mod room;
 mod scaling_down;
