@@ -45,7 +45,7 @@ quotes! {
         SECOND_SESSION: "If a client got a second session during a network split, only the newer session remains afterwards.",
         SESSION_ENDS: "`local` sessions return with the node, all others end.",
         WILL_AT_END: "All others end, and the node publishes their wills, even those with a delay.",
-        WILL_AT_LEAVE: "The sessions of a node that leaves end, and it publishes their wills.",
+        WILL_AT_LEAVE: "The other sessions of a node that leaves end, and it publishes their wills.",
         IN_TRANSIT: "Messages in transit to or from the node are lost.",
         NODE_DOWN: "While a node is down, the others keep no messages for its sessions.",
         LOCAL_TWICE: "After a crash, a QoS 2 message may arrive twice.",
@@ -98,7 +98,6 @@ pub mod defects {
         "dev/defects.md" {
             LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
-            LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
             EARLY_DELAYED: "A delayed message is early by as much as a wall clock is ahead if its node restarts, or another node takes it over.",
             UNCOMMITTED_TWICE: "A QoS 2 message that its publisher repeats before the commit arrives twice at clean sessions, and at subscriptions with QoS 0.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",

@@ -6,6 +6,7 @@ use consensus::StopRisk;
 use futures_channel::oneshot;
 
 use super::driver::LifecycleDriver;
+use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients};
 use super::phase::LifecyclePhase;
 use crate::replica::{LeaveProgress, ReplicaMessage};
 use crate::shard_task::ShardTask;
@@ -67,10 +68,18 @@ async fn move_replicas(node: &impl LifecycleDriver) -> Option<()> {
     None
 }
 
-/// Hands over the replicas, and then runs `command`, which leaves the cluster. Returns `None` if the hand-over takes too long.
+/// Hands over replicas and sessions, and then runs `command`, which leaves the cluster. Returns `None` if the hand-over takes too long.
 pub async fn leave<T>(node: &impl LifecycleDriver, command: impl Future<Output = T>) -> Option<T> {
     let _leaving = Leaving(node);
     move_replicas(node).await?;
+    let has_sessions = node.query_shards(|shard| shard.sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0);
+    if has_sessions.await.contains(&true) {
+        node.service().is_leaving = true;
+        hand_over_clients(node, node.facts().await.stop.timeout, &|_| {}).await;
+        flush(node, FLUSH_LIMIT).await;
+        // The ends of the connections are further requests for the Raft log.
+        move_replicas(node).await?;
+    }
     Some(command.await)
 }
 
@@ -79,6 +88,7 @@ struct Leaving<'a, D: LifecycleDriver>(&'a D);
 
 impl<D: LifecycleDriver> Drop for Leaving<'_, D> {
     fn drop(&mut self) {
+        self.0.service().is_leaving = false;
         self.0.tell_replica(ReplicaMessage::SetLeaving(false, oneshot::channel().0));
     }
 }

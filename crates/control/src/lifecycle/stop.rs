@@ -8,7 +8,7 @@ use mqtt::Now;
 
 use self::StopProgress::{Text, TimeLimit, WaitsFor};
 use super::driver::{LifecycleDriver, NodeFacts};
-use super::hand_over::hand_over_clients;
+use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients};
 use super::replicas::{announce_stop, replicate_before_mode_switch, wait_for_consent, wait_for_copies};
 use crate::NOTICE;
 
@@ -16,9 +16,8 @@ use crate::NOTICE;
 pub const LAST_STEPS: Duration = Duration::from_secs(9);
 /// Time for the links to send the last messages before control ends.
 pub const FAREWELL: Duration = Duration::from_millis(100);
-/// Time limit for moving sessions into the Raft log at a switch to `quorum`. `FLUSH_LIMIT` is for clients' last reads.
+/// Time limit for moving sessions into the Raft log at a switch to `quorum`.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
-const FLUSH_LIMIT: Duration = Duration::from_secs(4);
 const STILL_NEEDED: &str = "The node has stopped before other nodes had taken over its session groups, and may have the only copy \
                             of some. Keep its data and start it again. `emqx_ctl cluster leave` waits until its replicas have moved";
 const ONE_COPY: &str = "some session groups go on with one copy, until the other nodes have made more";
@@ -100,6 +99,9 @@ pub async fn stop(
     };
     let left = node.until(deadline);
     let last_steps_at = node.after(left - LAST_STEPS.min(left / 3));
+    node.service().refuse_clients();
+    // A closed listener makes a load balancer try another node. A CONNACK with an error would instead reach the client.
+    node.close_listeners().await;
     let warning = hand_over_clients(node, node.until(last_steps_at), &show_counts).await;
     show(WaitsFor("other nodes to copy the replicated sessions"));
     node.timeout(node.until(last_steps_at), wait_for_copies(node)).await;
@@ -110,7 +112,10 @@ pub async fn stop(
     // The last sixth of the time is reserved for telling the other members and for the disk.
     let send_until = node.after(left * 5 / 6);
     show(WaitsFor("clients to take their last messages"));
-    drain(node, FLUSH_LIMIT.min(left / 2)).await;
+    for shard in 0..node.shard_count() {
+        node.drain_shard(shard).await;
+    }
+    flush(node, FLUSH_LIMIT.min(left / 2)).await;
     run(StopStep::AbandonOutput).await;
     node.timeout(node.until(send_until), run(StopStep::StopGateways)).await;
     run(StopStep::CloseSinks).await;
@@ -134,19 +139,4 @@ pub async fn stop(
     show(WaitsFor("the disk"));
     run(StopStep::CloseDisk(send_until)).await;
     StopOutcome { warning, failure }
-}
-
-/// Tells all clients that the node stops, and waits up to `limit` for their output to be flushed.
-async fn drain(node: &impl LifecycleDriver, limit: Duration) {
-    for shard in 0..node.shard_count() {
-        node.drain_shard(shard).await;
-    }
-    let all_are_flushed = async {
-        while node.has_unflushed_output().await {
-            node.sleep(Duration::from_millis(20)).await;
-        }
-    };
-    if node.timeout(limit, all_are_flushed).await.is_none() {
-        tracing::warn!("some clients did not take their last bytes and are cut off");
-    }
 }

@@ -44,16 +44,6 @@ fn all_texts(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn a_leave_moves_the_sessions_in_memory() {
-    fails(defects::LEAVE_ENDS_SESSIONS.sentence, "has the session", || {
-        let nodes = in_memory(2);
-        absent(&nodes[1], "device", "t", 1);
-        nodes[1].leave();
-        resumed(&nodes[0], "device");
-    });
-}
-
-#[test]
 fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
     fails(defects::SLOW_WILL_COPY.sentence, "the will comes", || {
         let nodes = undivided(1);

@@ -37,18 +37,21 @@ pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quot
     let (device, troubles) = (&run.devices[n], &run.troubles);
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let on_host = troubles.hosts.iter().zip(&device.visits).enumerate().find_map(|(host, (own, visits))| {
+        let is_leave = |at: u64| own.wiped.during(at, at) && own.leaving.affects(own.departing.began_at(at, 100), at);
         let is_hit = |loss: &Periods| {
-            loss.ends().any(|at| at >= since && visits.during(loss.began_at(at, 0).saturating_sub(100), at))
+            loss.ends()
+                .any(|at| at >= since && !is_leave(at) && visits.during(loss.began_at(at, 0).saturating_sub(100), at))
         };
         let is_alone = |time: u64| {
             let mut others = troubles.hosts.iter().enumerate().filter(|(other, _)| *other != host);
             troubles.delay.is_recent(time) || others.any(|(_, it)| it.down.is_recent(time) && !run.plan.is_routine)
         };
         first_of([
-            (is_hit(&own.wiped) && own.leaving.affects(since, u64::MAX), defects::LEAVE_ENDS_SESSIONS),
             (is_hit(if is_local { &own.wiped } else { &own.lost }), excuses::SESSION_ENDS),
             (
-                !is_local && own.departing.ends().any(|at| at >= since && visits.is_recent(at) && is_alone(at)),
+                own.departing.ends().any(|at| {
+                    at >= since && (!is_local || own.wiped.during(at, at + 100)) && visits.is_recent(at) && is_alone(at)
+                }),
                 excuses::NO_TAKER,
             ),
         ])

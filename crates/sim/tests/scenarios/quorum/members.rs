@@ -212,3 +212,20 @@ fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
     let mut client = resumed(&nodes[0], "device");
     (0..900).for_each(|n| assert!(client.message().text == payload(n), "message {n}"));
 }
+
+#[test]
+fn a_leave_moves_the_sessions_that_are_not_replicated() {
+    for durability in [SessionDurability::Memory, SessionDurability::Local] {
+        let nodes = Cluster::with(2, |config| {
+            config.in_memory();
+            config.zone.session_durability = durability;
+        });
+        absent(&nodes[1], "device", "t", 1);
+        let _connected = device(&nodes[1], "connected");
+        publish(&nodes[1], 1..=3);
+        nodes[1].leave();
+        resumed(&nodes[0], "connected");
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+        assert!(!device(&nodes[1], "device").is_present);
+    }
+}
