@@ -71,6 +71,8 @@ pub struct GroupReport {
     pub unfit_snapshot: Option<u64>,
     /// True while this node continues without its peer, see [`Group::is_alone`].
     pub is_alone: bool,
+    /// That peer.
+    pub missed_peer: Option<NodeKey>,
     /// True if the disk does not complete journal writes.
     pub is_stuck: bool,
     /// True while this node may not create a Raft log, because its cluster may only be unreachable.
@@ -201,6 +203,7 @@ impl<M: Machine, T> Group<M, T> {
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot.filter(|_| !self.is_guest() || self.is_listed()),
             is_alone: self.is_alone(),
+            missed_peer: self.lineage.founding.and_then(|founding| founding.without),
             is_stuck: self.is_disk_stuck(now),
             journal_bytes: self.capacity.journal_bytes,
             is_held_back: self.is_bootstrap_blocked(now),

@@ -158,7 +158,8 @@ impl ReplicaHost {
                 *is_waiting || group.role == consensus::Role::Guest || (group.lag > 0 && !number.is_subgroup())
             }),
             import: self.driver.import().map(|import| ImportProgress { done: import.done, total: import.total }),
-            is_alone: group.is_alone && members > 1,
+            // A peer that `cluster.autoclean` has removed may still go on alone too.
+            is_alone: view.others.iter().any(|other| Some(other.key) == group.missed_peer),
             // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
             // while waiting.
             has_old_rules: *has_old_version && !is_waiting && members > 1,
@@ -232,6 +233,7 @@ impl ReplicaHost {
             );
             (name, Some(message))
         });
+        let missed_peer = reports().find_map(|report| report.missed_peer).filter(|_| status.is_alone);
         let faults = [
             (NO_QUORUM, self.no_quorum_message(status)),
             (GROUP_NO_QUORUM, groups::no_quorum_message(status)),
@@ -252,7 +254,7 @@ impl ReplicaHost {
             shortage,
             (DISK_SLOW, reports().find_map(|report| report.slow_disk).map(disk_slow_message)),
             (QUEUE_HIGH, queue_high_message((status.queues_high as usize, crowded))),
-            (ALONE, status.is_alone.then(|| running_alone_message(view))),
+            (ALONE, missed_peer.map(|peer| running_alone_message(&view.node_name(peer)))),
             (NOT_REPLICATED, self.not_replicated_message(status)),
         ];
         faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
@@ -411,12 +413,10 @@ fn data_needed_message(view: &ClusterView, all: &[(SessionGroup, ReplicaMetrics)
     })
 }
 
-fn running_alone_message(view: &ClusterView) -> String {
-    let members = view.others.iter().filter(|o| o.standing.is_member());
+fn running_alone_message(peer: &str) -> String {
     format!(
-        "This node goes on with the replicated sessions without {} (mqtt.session_alone_after). New messages are on one disk only, and \
-         messages may come twice when the nodes meet again. Start that node or mend the network",
-        members.map(|other| &*other.name).collect::<Vec<_>>().join(", ")
+        "This node goes on with the replicated sessions without {peer} (mqtt.session_alone_after). New messages are on one disk only, and \
+         messages may come twice when the nodes meet again. Start that node or mend the network"
     )
 }
 
