@@ -825,8 +825,8 @@ export const descriptions = {
   "Address of the dashboard over TLS.": "Dashboard 的 TLS 地址。",
   "Lists all paths.": "列出所有路径。",
   "Returns the OpenAPI document of these paths.": "返回这些路径的 OpenAPI 文档。",
-  "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503.":
-    "以文本返回节点是否运行：监听器开启后为 200，否则为 503。",
+  "Returns whether the node runs, as text: 200 once its listeners are open and it can acknowledge messages, otherwise 503.":
+    "以文本返回节点是否运行：监听器开启且能确认消息时为 200，否则为 503。",
   "Lists version and uptime of all running nodes.": "列出所有运行中节点的版本和运行时长。",
   "Returns version and uptime of one node.": "返回指定节点的版本和运行时长。",
   "Lists load, memory and connections of all members. Stopped members have only a name.":
@@ -1110,8 +1110,8 @@ export const descriptions = {
   "Has all running nodes read their configuration files again. Fields: dry_run.":
     "让所有运行中的节点重新读取配置文件。字段：dry_run。",
   "Has one node read its configuration files again. Fields: dry_run.": "让一个节点重新读取配置文件。字段：dry_run。",
-  "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts or stops.":
-    "告知负载均衡器节点是否接受客户端，无需登录：200；疏散、迁出客户端、启动或停止期间为 503。",
+  "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts, stops or has no quorum.":
+    "告知负载均衡器节点是否接受客户端，无需登录：200；疏散、迁出客户端、启动、停止期间或没有多数派时为 503。",
   "Returns the progress of this node if it is evacuated or is a donor.": "返回本节点疏散或迁出客户端的进度。",
   "Returns the progress of a node if it is evacuated or is a donor.": "返回一个节点疏散或迁出客户端的进度。",
   "Lists the evacuations and rebalances of the cluster.": "列出集群中的疏散和重平衡。",
