@@ -356,7 +356,7 @@ fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
 
 #[test]
 fn a_hand_over_on_slow_disks_takes_one_election() {
-    for sync_ms in [300, 600] {
+    for sync_ms in [300, 600, 1_500] {
         let nodes = cluster_of(3, 6, |_| {});
         absent_in_all_subgroups(&nodes[0]);
         nodes.iter().for_each(|node| node.slow_syncs(sync_ms));
