@@ -193,6 +193,8 @@ pub(crate) struct StatusTail {
     pub lacks_memory: bool,
     #[serde(deserialize_with = "codec::or_default")]
     pub room: RoomStatus,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub is_replicant: bool,
 }
 
 /// The facts for the [`crate::ReplicaBudget`] of the receiver, and the verdict of the sender's.

@@ -15,6 +15,7 @@ mod moves;
 mod outlook;
 mod placing;
 mod reads;
+mod replicants;
 mod report;
 mod retiring;
 mod room;
@@ -73,6 +74,8 @@ pub struct Setup {
     /// The availability zone (rack) of this node. The leader chooses voters from different zones; a node without one counts
     /// as its own zone.
     pub rack: Option<Rack>,
+    /// True if the disk of this node is lost with its process. See `group/replicants.rs`.
+    pub is_replicant: bool,
     /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
     pub log_bytes: u64,
     /// The work budget of the state machine for one turn, in its own units. A larger entry takes several turns.

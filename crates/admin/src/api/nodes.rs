@@ -101,6 +101,8 @@ pub struct NodeDetails {
     pub root: String,
     /// `None` if the node writes no log file.
     pub log_dir: Option<String>,
+    #[serde(default)]
+    pub is_replicant: bool,
 }
 
 /// The values of some metrics for each node.
@@ -251,6 +253,7 @@ async fn local_details(admin: &Admin) -> NodeDetails {
         info: local_info(admin).await,
         uptime_ms: u64::try_from(admin.node.uptime().await.as_millis()).unwrap_or(u64::MAX),
         sessions: admin.metrics.stats().await.get("sessions.count").copied().unwrap_or(0),
+        is_replicant: settings.node.is_replicant,
         root: settings.root.display().to_string(),
         log_dir: (settings.log.to != config::LogTo::Console).then(|| settings.log.dir.display().to_string()),
     }

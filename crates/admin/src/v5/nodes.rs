@@ -65,7 +65,7 @@ fn node_json(details: &NodeDetails, cluster_sessions: u64) -> Value {
         "version": API_VERSION,
         "otp_release": format!("{PRODUCT} {}", info.version),
         "edition": "Opensource",
-        "role": "core",
+        "role": if details.is_replicant { "replicant" } else { "core" },
         "uptime": uptime_ms,
         "load1": load(&info.load1),
         "load5": load(&info.load5),

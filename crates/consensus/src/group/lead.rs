@@ -226,7 +226,21 @@ impl<M: Machine, T> Group<M, T> {
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
         let faster = self.detect_slow_disk(now).map(|slow| slow.fastest);
         let racks = replicas.all().filter_map(|id| Some((id, self.rack_of(id.node())?))).collect();
-        ReplicaSurvey { leader, voters, learners, joiner, are_stops_known, faster, leader_rack: self.setup.rack, racks }
+        let surplus = self.surplus_replicants(now);
+        let (is_leader_surplus, faster) =
+            (surplus.contains(&self.setup.node), faster.filter(|id| !surplus.contains(&id.node())));
+        ReplicaSurvey {
+            leader,
+            voters,
+            learners,
+            joiner,
+            are_stops_known,
+            faster,
+            surplus,
+            is_leader_surplus,
+            leader_rack: self.setup.rack,
+            racks,
+        }
     }
 
     fn replica_health(&self, engine: &RaftEngine, replica: ReplicaId, now: Now) -> Health {

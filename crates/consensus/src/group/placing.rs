@@ -29,9 +29,12 @@ impl Placement {
         let Some(first) = groups.first() else { return };
         debug_assert!(first.setup.is_placed, "every node keeps its replica of a group that is not placed");
         let heard = first.peers.members().filter_map(|node| first.peers.last_status(node));
+        let (mut nodes, surplus) = (first.candidates(now), first.surplus_replicants(now));
+        nodes.retain(|candidate| !surplus.contains(&candidate.node));
+        let copies = heard.map(|status| status.placed.copies.into()).fold(first.setup.voters, usize::max);
         let layout = Layout {
-            copies: heard.map(|status| status.placed.copies.into()).fold(first.setup.voters, usize::max),
-            nodes: first.candidates(now),
+            copies: if surplus.is_empty() { copies } else { copies.min(nodes.len()) },
+            nodes,
             groups: groups.iter().map(|group| group.view(now)).collect(),
         };
         if layout != self.layout {

@@ -50,6 +50,8 @@ pub struct GroupReport {
     pub learners: Vec<NodeKey>,
     /// The nodes that should be the voters of a placed group, in the order of `voters`.
     pub wanted: Vec<NodeKey>,
+    /// The number of members that are not meant to vote: surplus replicants.
+    pub non_voters: usize,
     pub moves: Vec<MoveReport>,
     /// The voters that answer, whose disks work and whose replicas fit, with the index of the last entry of each.
     pub copies: Vec<(NodeKey, u64)>,
@@ -125,7 +127,8 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the group has too few voters, and this node is not a voter yet.
     pub fn awaits_promotion(&self) -> bool {
         let voters = self.engine.as_ref().map(|engine| &engine.log().replicas.voters);
-        voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
+        !self.setup.is_replicant
+            && voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
     }
 
     /// True if the group has a leader, and fewer voters that answer than it should have.
@@ -198,6 +201,7 @@ impl<M: Machine, T> Group<M, T> {
         let bare = GroupReport {
             role: if self.is_guest() { Role::Guest } else { Role::Waiting },
             unheard,
+            non_voters: self.surplus_replicants(now).len(),
             needed: self.needed_nodes(now),
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),

@@ -167,7 +167,11 @@ impl<M: Machine, T> Group<M, T> {
             is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
             settled: Some(self.proposals.settled_time(now.unix)),
             placed: if self.setup.is_placed { self.placed_status(now) } else { PlacedStatus::default() },
-            tail: StatusTail { lacks_memory: self.lacks_memory(), room: self.room_status() },
+            tail: StatusTail {
+                lacks_memory: self.lacks_memory(),
+                room: self.room_status(),
+                is_replicant: self.setup.is_replicant,
+            },
         }
     }
 

@@ -156,8 +156,19 @@ mod tests {
     /// Node 1 leads.
     fn survey(voters: &[(Health, u64)], learners: &[(Health, u64)]) -> ReplicaSurvey {
         let [voters, learners] = [voters, learners].map(|all| all.iter().map(|(it, node)| (*it, id(*node))).collect());
-        let (joiner, faster, leader_rack, racks) = Default::default();
-        ReplicaSurvey { leader: Fit, voters, learners, joiner, are_stops_known: true, faster, leader_rack, racks }
+        let (joiner, faster, surplus, is_leader_surplus, leader_rack, racks) = Default::default();
+        ReplicaSurvey {
+            leader: Fit,
+            voters,
+            learners,
+            joiner,
+            are_stops_known: true,
+            faster,
+            surplus,
+            is_leader_surplus,
+            leader_rack,
+            racks,
+        }
     }
 
     fn step(goal: &Goal, voters: &[(Health, u64)], learners: &[(Health, u64)]) -> String {

@@ -364,6 +364,7 @@ impl ReplicaDriver {
                 move_rate,
                 alone_after,
                 machine_version,
+                is_replicant: self.settings.is_replicant,
                 is_placed: false,
                 pace_ms: consensus::PACE_MS,
             };

@@ -57,6 +57,8 @@ export const descriptions = {
     "客户端很多的线程在两轮处理之间最多暂停 0.4 ms，并让复制会话的请求最多等待 3 ms 以合并提交（十二个会话组时为 8 ms）。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
   "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
     "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
+  "Choose `replicant` for a node without a lasting disk. The cores alone are then a quorum of the replicated sessions.":
+    "没有持久磁盘的节点请选择 `replicant`。此时仅核心节点即可构成复制会话的多数派。",
   "Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.":
     "本节点所在可用区或机架的名称。复制会话的投票节点会从不同的可用区中选出。",
   "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a warning for each kind once a day and names a client.":

@@ -121,7 +121,7 @@ impl ReplicaHost {
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
         let others = view.others.iter().filter(|o| o.standing.is_member());
         // A Raft voter that `cluster.autoclean` has removed from the cluster counts as a member while it is still a voter.
-        let members = group.voters.len().max(1 + others.count());
+        let members = group.voters.len().max((1 + others.count()).saturating_sub(group.non_voters));
         ReplicaStatus {
             role: match group.role {
                 consensus::Role::Leader => Role::Leader,

@@ -86,3 +86,36 @@ fn one_stopped_node_does_not_make_a_pair_of_three() {
     nodes.wait(12_000);
     assert!(nodes[..2].iter().all(|node| node.replica().group.leader.is_none()));
 }
+
+fn with_replicants(cores: usize) -> Cluster {
+    let nodes = Cluster::new(cores + 2);
+    absent(&nodes[0], "device", "t", 1);
+    for node in &nodes[cores..] {
+        node.configure(|config| config.is_replicant = true);
+        node.stop();
+        node.start();
+    }
+    nodes.wait(4_000);
+    nodes
+}
+
+#[test]
+fn a_core_restarts_without_an_outage_and_outlives_all_replicants() {
+    let nodes = with_replicants(1);
+    nodes[0].stop();
+    publish(&nodes[1], 1..=3);
+    nodes[0].start();
+    nodes.wait(4_000);
+    nodes[1..].iter().for_each(Node::kill);
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+}
+
+#[test]
+fn two_cores_tolerate_the_loss_of_one_or_of_all_replicants() {
+    for lost in [1..2, 2..4] {
+        let nodes = with_replicants(2);
+        publish(&nodes[3], 1..=3);
+        nodes[lost].iter().for_each(Node::kill);
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
+}
