@@ -5,7 +5,7 @@ use crate::capacity::Fit;
 use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::log::Replicas;
-use crate::{Machine, MarkedEntryProgress, NodeKey, Now, Shortage, SlowDiskSyncTimes};
+use crate::{Machine, MarkedEntryProgress, MemberState, NodeKey, Now, Shortage, SlowDiskSyncTimes};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -262,6 +262,15 @@ impl<M: Machine, T> Group<M, T> {
             lag: led.map(|status| status.last.1).max().unwrap_or(0).saturating_sub(applied),
             ..bare
         }
+    }
+
+    /// The voters that have exited before their hand-over was complete. The group has no quorum without their data.
+    fn needed_nodes(&self, now: Now) -> Vec<NodeKey> {
+        let has_exited = |node: &NodeKey| {
+            self.has_announced_stop(*node) && !self.is_up(*node) && self.peers.member_state(*node) != MemberState::Gone
+        };
+        let exited: Vec<NodeKey> = self.voter_nodes().filter(has_exited).collect();
+        if 2 * exited.len() >= self.voter_nodes().count() && self.leader(now).is_none() { exited } else { Vec::new() }
     }
 
     fn report_moves(&self, replicas: &Replicas, now: Now) -> Vec<MoveReport> {

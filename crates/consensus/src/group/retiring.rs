@@ -29,7 +29,7 @@ impl<M: Machine, T> Group<M, T> {
             self.is_retiring(*node, now) && !self.heard.is_retired(*node) && self.voter_nodes().all(|it| it != *node)
         };
         let due = self.peers.members().find(is_due);
-        if let Some(node) = due.filter(|_| self.has_caught_up_since_start() && self.leader(now).is_some()) {
+        if let Some(node) = due.filter(|_| self.proposals.is_first_proposal_applied() && self.leader(now).is_some()) {
             self.heard.retire(ReplicaId::new(node, &mut self.dice), self.machine.applied_version());
         }
     }

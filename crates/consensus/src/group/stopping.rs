@@ -96,25 +96,6 @@ impl<M: Machine, T> Group<M, T> {
         if is_awaited && self.leader(now).is_some() { self.stop_risk() } else { StopRisk::None }
     }
 
-    /// The voters that have exited before their hand-over was complete. The group has no quorum without their data.
-    pub(super) fn needed_nodes(&self, now: Now) -> Vec<NodeKey> {
-        let has_exited = |node: &NodeKey| {
-            self.has_announced_stop(*node) && !self.is_up(*node) && self.peers.member_state(*node) != MemberState::Gone
-        };
-        let exited: Vec<NodeKey> = self.voter_nodes().filter(has_exited).collect();
-        if 2 * exited.len() >= self.voter_nodes().count() && self.leader(now).is_none() { exited } else { Vec::new() }
-    }
-
-    pub(super) fn has_announced_stop(&self, node: NodeKey) -> bool {
-        (node == self.setup.node && self.announces_stop())
-            || self.peers.last_status(node).is_some_and(|it| it.is_stopping)
-    }
-
-    /// True for this node, and for a member that the cluster counts as running.
-    pub(super) fn is_up(&self, node: NodeKey) -> bool {
-        node == self.setup.node || self.peers.member_state(node) == MemberState::Running
-    }
-
     fn has_successor(&self) -> bool {
         let stays =
             |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.placed.is_leaving);

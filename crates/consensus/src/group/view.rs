@@ -7,7 +7,7 @@ use crate::id::{GroupId, Rack};
 use crate::log::Replicas;
 use crate::notes::{ClockReadings, JournalNotes};
 use crate::timing::{HEARTBEAT_TICKS, PLACED_HEARTBEAT_TICKS};
-use crate::{Effect, Machine, NodeKey, Now, Position, Uptime};
+use crate::{Effect, Machine, MemberState, NodeKey, Now, Position, Uptime};
 
 impl<M: Machine, T> Group<M, T> {
     /// See [`crate::Setup::is_placed`].
@@ -116,6 +116,16 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the other nodes have to do without this one soon. A node that leaves stays until its replica has moved.
     pub(super) fn announces_stop(&self) -> bool {
         self.is_stopping && !self.placed.is_leaving
+    }
+
+    pub(super) fn has_announced_stop(&self, node: NodeKey) -> bool {
+        (node == self.setup.node && self.announces_stop())
+            || self.peers.last_status(node).is_some_and(|it| it.is_stopping)
+    }
+
+    /// True for this node, and for a member that the cluster counts as running.
+    pub(super) fn is_up(&self, node: NodeKey) -> bool {
+        node == self.setup.node || self.peers.member_state(node) == MemberState::Running
     }
 
     /// The position of the own replica, with the proposals of `node`. The replica must be between two entries.
