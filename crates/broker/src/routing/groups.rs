@@ -147,7 +147,9 @@ impl PassStep {
     /// The token of the first step, and the number of steps.
     const FIRST_TOKEN: u32 = 0xFFFF_E000;
     const COUNT: u32 = 4096;
-    /// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
+    /// From this step on, the absent members in memory are tried, which the first choice may have left out.
+    pub(crate) const FIRST_OF_ABSENT: u32 = Self::COUNT / 2;
+    /// Maximum number of new members that each session group tries. Each attempt writes the message again.
     pub(crate) const TRIES_MAX: u32 = 32;
     /// From this step on, each session group has [`PassStep::TRIES_MAX`] steps in which it chooses the members itself.
     pub(crate) const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::SUBGROUPS as u32 + 1) * Self::TRIES_MAX;
@@ -352,6 +354,12 @@ impl GroupTargets {
         let someone_online = self.candidates.iter().any(|c| c.count.online > 0);
         let count = move |c: &CandidateDestination| if someone_online { c.count.online } else { c.count.members };
         self.candidates.iter().map(move |c| (c, u64::from(count(c)))).filter(|(_, count)| *count > 0)
+    }
+
+    /// The shards and nodes with members that do not count as connected, each with their number.
+    pub(crate) fn destinations_of_absent(&self) -> impl Iterator<Item = (&CandidateDestination, u64)> + Clone {
+        let in_memory = self.candidates.iter().filter(|c| !c.destination.is_log() && c.count.members > c.count.online);
+        in_memory.map(|c| (c, u64::from(c.count.members - c.count.online)))
     }
 
     /// The session groups that may get a message for this shared group.
