@@ -173,7 +173,9 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if other voters that are far from a full disk are a quorum. If all disks fill, the queues have to shrink instead.
     fn have_others_disk_space(&self, now: Now) -> bool {
-        let counts = |it: &Status| self.follows_too(it) && !it.lacks_disk && !it.tail.room.is_disk_nearly_full;
+        // A voter that pauses for its memory may wait for this one.
+        let has_room = |it: &Status| !(it.lacks_disk || it.tail.room.is_disk_nearly_full || it.tail.room.is_unfit);
+        let counts = |it: &Status| self.follows_too(it) && has_room(it);
         let is_quorum = self.known_replicas().is_some_and(|it| self.peers.are_quorum(&it.voters, counts, now.at));
         is_quorum && self.has_replica() && !self.is_over()
     }
