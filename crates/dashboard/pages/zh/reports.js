@@ -373,6 +373,8 @@ export const reports = {
   "it is getting a copy of them from the leader": "正在从领导者获取副本",
   "it has no copy of them yet": "还没有副本",
   "its copy is catching up": "副本正在追赶",
+  "their division waits for a second copy. Start another member, or remove those that are down":
+    "会话分组正在等待第二个副本。请启动另一个成员，或移除已停止的成员",
   "The replicated sessions have {n} of {all} copies: {+why}. A further failure may stop them or lose messages":
     "复制会话应有 {all} 个副本，现有 {n} 个：{+why}。再有故障可能导致不可用或丢失消息",
   "{+node} does not answer": "{+node} 无响应",
