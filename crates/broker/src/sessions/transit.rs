@@ -151,6 +151,8 @@ pub(super) struct LeavingSession {
     /// Messages that have arrived since the session was sent to the peer.
     pub(super) late: VecDeque<QueuedMessage>,
     pub(super) step: LeavingStep,
+    /// The last request of a third node that was passed on to the peer.
+    pub(super) forwarded: Option<SessionRequest>,
     /// A new connection of the client to this node, which waits until the session has left.
     pub(super) next: Option<WaitingConn>,
 }

@@ -45,6 +45,7 @@ impl Shard {
         if let Some(Transit::Leaving(leaving)) = known.state.transit_mut() {
             if leaving.to != request.from {
                 // The session was given to another node, so pass the request on to that node.
+                leaving.forwarded = Some(request);
                 return request.forward_to(leaving.to, client, fx);
             }
             if leaving.request == request.request {
@@ -103,6 +104,7 @@ impl Shard {
                     stamp: request.stamp,
                     kept: std::mem::take(&mut **kept),
                     late: Default::default(),
+                    forwarded: None,
                     step: LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) },
                     next: None,
                 };

@@ -141,6 +141,11 @@ impl Shard {
             {
                 fetching.send_request(&client.id, fx);
             }
+            if let Some(Transit::Leaving(leaving)) = client.state.transit()
+                && let Some(request) = leaving.forwarded.filter(|_| leaving.to == peer)
+            {
+                request.forward_to(peer, &client.id, fx);
+            }
             let Some(arriving) = client.arriving.as_ref().filter(|a| a.from == peer) else { continue };
             let claimant = &client.encode_claimant(self.settings.session_owner);
             let message = match arriving.step {
