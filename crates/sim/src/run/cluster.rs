@@ -100,9 +100,12 @@ impl Run<'_> {
     /// A node that was removed begins a cluster of its own when it hears of that. The oldest cluster goes on.
     fn find_removed_nodes(&mut self) {
         let running = || (0..self.plan.hosts).filter(|n| self.world.hosts[*n].process.is_some());
-        if self.troubles.removal.since(0) && running().count() == self.plan.hosts {
-            let oldest = running().min_by_key(|n| self.troubles.hosts[*n].wiped.ends().last()).unwrap_or(0);
-            self.is_outside = running().map(|n| !self.world.in_same_cluster(n, oldest)).collect();
+        let wiped_at = |n: usize| self.troubles.hosts[n].wiped.ends().last();
+        let oldest = running().find(|n| (0..self.plan.hosts).all(|other| wiped_at(*n) <= wiped_at(other)));
+        if let Some(oldest) = oldest.filter(|_| self.troubles.removal.since(0)) {
+            for n in running() {
+                self.is_outside[n] = !self.world.in_same_cluster(n, oldest);
+            }
         }
     }
 
