@@ -3,7 +3,7 @@
 
 use broker::SessionDurability;
 
-use crate::excuses::{self, Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::periods::Periods;
@@ -37,7 +37,11 @@ pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quot
     let (device, troubles) = (&run.devices[n], &run.troubles);
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let on_host = troubles.hosts.iter().zip(&device.visits).enumerate().find_map(|(host, (own, visits))| {
-        let is_leave = |at: u64| own.wiped.during(at, at) && own.leaving.affects(own.departing.began_at(at, 100), at);
+        let is_leave = |at: u64| {
+            own.wiped.during(at, at)
+                && own.departing.during(at.saturating_sub(100), at)
+                && own.leaving.affects(own.departing.began_at(at, 100), at)
+        };
         let is_hit = |loss: &Periods| {
             loss.ends()
                 .any(|at| at >= since && !is_leave(at) && visits.during(loss.began_at(at, 0).saturating_sub(100), at))

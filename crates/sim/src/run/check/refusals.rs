@@ -54,6 +54,8 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
             ])
         }),
         Refusal::Connection(Cause::Stopping) if run.changes_cluster(connection.host) => Some(excuses::NEW_CLUSTER),
+        // The end of a connection may wait for the disk until the node has its new identity.
+        Refusal::Connection(Cause::Stopping) if own.wiped.since(connection.sent_at) => Some(excuses::NEW_CLUSTER),
         Refusal::Connection(_) => None,
     };
     let is_stop = matches!(refusal, Refusal::Connection(_)) && own.departing.since(now);
