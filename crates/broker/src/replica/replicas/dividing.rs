@@ -100,7 +100,7 @@ impl Replicas {
 
     /// True while only one of several members votes. A node that misses `End` drops its copy of the messages, which may be the
     /// only intact one.
-    fn awaits_second_voter(&self) -> bool {
+    pub(super) fn awaits_second_voter(&self) -> bool {
         let undivided = &self.participants[0];
         undivided.group.voter_nodes().count() < self.setup.voters.min(2)
             && self.nodes.iter().any(|(_, state)| state.is_member())

@@ -102,6 +102,7 @@ fn with_replicants(cores: usize) -> Cluster {
 #[test]
 fn a_core_restarts_without_an_outage_and_outlives_all_replicants() {
     let nodes = with_replicants(1);
+    assert!(nodes[0].divide().is_err(), "a division would wait for a second voter");
     nodes[0].stop();
     publish(&nodes[1], 1..=3);
     nodes[0].start();
