@@ -26,12 +26,12 @@ const PAUSE: Duration = Duration::from_millis(10);
 const STATUS_POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Hands off clients and sessions, as far as possible within `limit`. `show` receives the progress.
-/// Returns a message for the operator if sessions are lost although other nodes keep running.
+/// Returns the reason why sessions may remain although other nodes keep running.
 pub(super) async fn hand_over_clients(
     node: &impl LifecycleDriver,
     limit: Duration,
     show: &impl Fn(RemainingClientCounts),
-) -> Option<String> {
+) -> Option<&'static str> {
     let began = node.now();
     if occupancy(node).await == RemainingClientCounts::default() {
         return None;
@@ -46,8 +46,7 @@ pub(super) async fn hand_over_clients(
     if clients > 0 || sessions > 0 {
         tracing::warn!(target: NOTICE, clients, sessions, time = ?node.since(began), "the node has handed over");
     }
-    let cause = if is_late { Some("node.stop_timeout is too short") } else { handoff_failure_reason(&hand_over.peers) };
-    report_remaining_sessions(node, cause).await
+    if is_late { Some("node.stop_timeout is too short") } else { handoff_failure_reason(&hand_over.peers) }
 }
 
 struct ShutdownHandoff<'a, D, S> {
@@ -155,7 +154,7 @@ fn handoff_failure_reason(peers: &[PeerHandoffStatus]) -> Option<&'static str> {
 }
 
 /// Logs the sessions that remain on this node. Returns a message for the operator if the handoff has lost sessions.
-async fn report_remaining_sessions(node: &impl LifecycleDriver, cause: Option<&str>) -> Option<String> {
+pub(super) async fn report_remaining_sessions(node: &impl LifecycleDriver, cause: Option<&str>) -> Option<String> {
     let stored: u64 = node.query_shards(|shard| shard.gauges().sessions_stored).await.iter().sum();
     if stored > 0 && cause.is_some() {
         tracing::warn!(

@@ -72,15 +72,25 @@ async fn move_replicas(node: &impl LifecycleDriver) -> Option<()> {
 pub async fn leave<T>(node: &impl LifecycleDriver, command: impl Future<Output = T>) -> Option<T> {
     let _leaving = Leaving(node);
     move_replicas(node).await?;
-    let has_sessions = node.query_shards(|shard| shard.sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0);
-    if has_sessions.await.contains(&true) {
+    if has_own_sessions(node).await {
         node.service().is_leaving = true;
-        hand_over_clients(node, node.facts().await.stop.timeout, &|_| {}).await;
+        let cause = hand_over_clients(node, node.facts().await.stop.timeout, &|_| {}).await;
+        if cause.is_some() && has_own_sessions(node).await {
+            tracing::warn!(cause, "the node stays in its cluster, because sessions could not move to another node");
+            return None;
+        }
         flush(node, FLUSH_LIMIT).await;
         // The ends of the connections are further requests for the Raft log.
         move_replicas(node).await?;
     }
     Some(command.await)
+}
+
+/// True if the node has persistent sessions with `memory` or `local`.
+async fn has_own_sessions(node: &impl LifecycleDriver) -> bool {
+    node.query_shards(|shard| shard.sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0)
+        .await
+        .contains(&true)
 }
 
 /// Keeps the replicas of a node away until it is dropped. A node that is still a member then takes its share again.
@@ -90,6 +100,10 @@ impl<D: LifecycleDriver> Drop for Leaving<'_, D> {
     fn drop(&mut self) {
         self.0.service().is_leaving = false;
         self.0.tell_replica(ReplicaMessage::SetLeaving(false, oneshot::channel().0));
+        // That message also withdraws a stop.
+        if self.0.service().phase() == LifecyclePhase::Stopping {
+            self.0.tell_replica(ReplicaMessage::Stop(oneshot::channel().0));
+        }
     }
 }
 

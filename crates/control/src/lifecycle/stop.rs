@@ -8,7 +8,7 @@ use mqtt::Now;
 
 use self::StopProgress::{Text, TimeLimit, WaitsFor};
 use super::driver::{LifecycleDriver, NodeFacts};
-use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients};
+use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients, report_remaining_sessions};
 use super::replicas::{announce_stop, replicate_before_mode_switch, wait_for_consent, wait_for_copies};
 use crate::NOTICE;
 
@@ -102,7 +102,8 @@ pub async fn stop(
     node.service().refuse_clients();
     // A closed listener makes a load balancer try another node. A CONNACK with an error would instead reach the client.
     node.close_listeners().await;
-    let warning = hand_over_clients(node, node.until(last_steps_at), &show_counts).await;
+    let cause = hand_over_clients(node, node.until(last_steps_at), &show_counts).await;
+    let warning = report_remaining_sessions(node, cause).await;
     show(WaitsFor("other nodes to copy the replicated sessions"));
     node.timeout(node.until(last_steps_at), wait_for_copies(node)).await;
     run(StopStep::EndBackgroundTasks).await;

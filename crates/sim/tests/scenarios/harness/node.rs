@@ -347,11 +347,15 @@ impl Node {
         self.command(Command::Join(other.host(|host| host.name.clone())));
     }
 
+    pub fn begin_leave(&self) {
+        self.stage.act(|world| world.stop_in_steps(self.number, AfterStop::Leave));
+    }
+
     /// Leaves its cluster, and goes on as an empty single node.
     #[track_caller]
     pub fn leave(&self) {
         let key = self.key();
-        self.stage.act(|world| world.stop_in_steps(self.number, AfterStop::Leave));
+        self.begin_leave();
         self.until("the node has left", || self.key() != key);
         self.is_ready();
     }

@@ -229,3 +229,15 @@ fn a_leave_moves_the_sessions_that_are_not_replicated() {
         assert!(!device(&nodes[1], "device").is_present);
     }
 }
+
+#[test]
+fn a_leave_is_refused_if_the_other_nodes_decline_its_sessions() {
+    let nodes = Cluster::with(2, Config::in_memory);
+    nodes[1].configure(|config| config.zone.session_durability = SessionDurability::Local);
+    nodes[1].stop();
+    absent(nodes[1].start(), "device", "t", 1);
+    nodes[1].begin_leave();
+    nodes.wait(10_000);
+    assert_eq!(nodes[1].running_members(), 2);
+    resumed(&nodes[1], "device");
+}
