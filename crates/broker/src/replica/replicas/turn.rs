@@ -1,6 +1,6 @@
 //! One turn of [`Replicas`]: passes frames to the participants, runs each that has work, and collects their output.
 
-use consensus::{Bytes, Capacity, Effect, NodeKey, Now, ReplicaBudget, Transfers};
+use consensus::{Bytes, Capacity, Effect, Event, NodeKey, Now, ReplicaBudget, Transfers};
 
 use super::envelope::{self, Envelopes};
 use super::{Replicas, ReplicasOutput, position};
@@ -119,11 +119,13 @@ impl Replicas {
         if !self.is_divided() {
             return self.turn_undivided(now);
         }
-        let mut envelopes = Envelopes::default();
+        let (mut envelopes, mut ended) = (Envelopes::default(), Transfers::default());
         for group in self.prepare_subgroups(now).iter() {
-            let (transfers, at) = (self.transfers(), position(group));
+            let (transfers, at) = (self.transfers() | ended, position(group));
             self.participants[at].group.set_node_transfers(transfers);
             let output = run_participant(&mut self.participants[at], &mut self.inputs[at].frames, now);
+            // The capacity of this turn does not count a new replica, so it cannot tell whether a second one fits.
+            ended.is_receiving |= output.effects.iter().any(|it| matches!(it, Effect::Event(Event::Installed { .. })));
             self.add_output_of_subgroup(group, output, &mut envelopes);
         }
         self.finish_subgroups(envelopes, now)
