@@ -11,6 +11,10 @@ use crate::replica::queue::FlowControl;
 use crate::replica::request::{AttachmentToken, MissedMessages};
 use crate::replica::session::{DetachReason, SessionPresence};
 
+/// Maximum number of queued messages that one request passes, as it is applied in one step. A missed message that belongs
+/// before them is dropped.
+const PASSED_MAX: u64 = 32_768;
+
 impl Sessions {
     pub(super) fn end_logged_qos0(&mut self, from: NodeKey, handle: AttachmentToken) {
         let Some(slot) = self.attached_slot(from, handle).filter(|slot| self.table[*slot].qos0_since().is_some())
@@ -68,7 +72,11 @@ impl Sessions {
         proposal: JournaledBytes<'_>,
     ) -> Vec<(u64, u32, JournalMessage)> {
         let (mut queued, mut steps) = (BTreeMap::<u64, Vec<u64>>::new(), missed.messages.len() as u64);
-        for item in self.table[slot].queue().iter_from_position(missed.taken) {
+        let queue = self.table[slot].queue();
+        let last_untouched =
+            queue.backlog.len.checked_sub(PASSED_MAX).and_then(|n| queue.backlog.iter(n as usize).next());
+        let first = last_untouched.map_or(0, |item| item.position + 1);
+        for item in queue.iter_from_position(missed.taken.max(first)) {
             steps += 1;
             if let Some(stored) = item.stored.filter(|_| item.qos() == 0 && item.group == 0) {
                 queued.entry(stored.blob.sum).or_default().push(item.position);
@@ -77,7 +85,7 @@ impl Sessions {
         self.spend_budget(steps);
         // A message stays behind the earlier ones of its publisher and topic, whichever path they took.
         let (mut lacking, mut floors) = (Vec::new(), BTreeMap::<_, u64>::new());
-        for (position, options, bytes) in missed.messages {
+        for (position, options, bytes) in missed.messages.into_iter().filter(|(position, ..)| *position >= first) {
             let Some((stored, view)) = bytes.to_journal_message(proposal).zip(mqtt::message::decode(bytes.0).ok())
             else {
                 continue;
