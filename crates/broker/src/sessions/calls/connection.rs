@@ -229,8 +229,11 @@ impl Shard {
         if self.clients[slot].is_connected() {
             self.retain_published_will(slot, now, fx);
             // A merge of the Raft histories may lose the published will, so schedule the will again unless the client
-            // reconnects in time.
-            if let Some(will) = self.clients[slot].will.as_mut().filter(|_| self.sessions.outbox.is_alone) {
+            // reconnects in time. The other history may report the will of a clean session after the merge.
+            let (client, outbox) = (&mut self.clients[slot], &self.sessions.outbox);
+            let may_be_lost =
+                outbox.is_alone || (!client.is_replicated() && client.serial < outbox.wills.reunited_serial);
+            if let Some(will) = client.will.as_mut().filter(|_| may_be_lost) {
                 will.delay = RETURN_SECS;
                 self.hold_will(slot, now, fx);
             }

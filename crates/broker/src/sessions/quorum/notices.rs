@@ -123,6 +123,9 @@ impl Shard {
                 }
             }
             Notice::History { has_version_3, is_alone } if !outbox.is_divided() => {
+                if outbox.is_alone && !is_alone {
+                    outbox.wills.reunited_serial = self.clients.next_serial();
+                }
                 (outbox.has_version_3, outbox.is_alone) = (has_version_3, is_alone)
             }
             // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.

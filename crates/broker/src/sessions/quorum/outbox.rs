@@ -46,6 +46,8 @@ pub(crate) struct WillCopies {
     pub published: PublishedWills,
     /// A timestamp taken at the start of this process.
     pub started: Stamp,
+    /// The connections with lower serial numbers began before this node last stopped running alone.
+    pub reunited_serial: u64,
 }
 
 /// The event that ends a connection's back-pressure. Of two events, the greater one applies.

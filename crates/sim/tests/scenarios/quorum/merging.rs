@@ -127,3 +127,18 @@ fn a_node_without_memory_for_two_states_sets_its_own_aside_before_it_takes_the_o
     assert!(nodes.iter().any(has_made_room));
     gets_each_once(&mut resumed(&nodes[0], "device"), 1..=6);
 }
+
+#[test]
+fn a_will_that_the_losing_side_reports_after_the_merge_still_comes() {
+    let nodes = undivided_pair();
+    absent(&nodes[0], "monitor", "wills", 1);
+    let mut client = nodes[0].connect("device").will("wills", "gone").open();
+    nodes.wait(1_000);
+    nodes.cut(&[1]);
+    absent(&nodes[0], "user", "t", 1);
+    nodes.until("the other side publishes the will", || nodes[1].replica().queued == 1);
+    nodes[1].slow_syncs(700);
+    nodes.heal();
+    assert_eq!(client.ended(), Some(Reason::ServerBusy));
+    assert_eq!(resumed(&nodes[0], "monitor").message().text, "gone");
+}
