@@ -108,3 +108,19 @@ fn a_lagging_node_does_not_hold_a_reconnect_until_its_session_expires() {
     client.close();
     assert!(connect().is_present);
 }
+
+#[test]
+fn a_connect_on_another_node_waits_for_the_missed_messages_at_each_step() {
+    let nodes = quorum(2);
+    let (mut client, mut publisher) = (device(&nodes[0], "device"), nodes[0].client("publisher"));
+    client.subscribe("t", 1);
+    nodes.iter().for_each(|node| node.slow_syncs(10));
+    for round in 1..=10 {
+        nodes.wait(300);
+        client.close();
+        publisher.publish("t", &round.to_string(), 0);
+        nodes.wait(round * 5);
+        client = resumed(&nodes[round as usize % 2], "device");
+        assert_eq!(client.message().text, round.to_string());
+    }
+}
