@@ -3,7 +3,8 @@
 # Takes: 40 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-story 4 cluster.autoclean=1d mqtt.session_alone_after=off dashboard.api_v5=on
+export EMQX_DASHBOARD__API_V5=on
+story 4 cluster.autoclean=1d mqtt.session_alone_after=off
 use_seeds "${hosts[@]}"
 cluster s1 s2
 begin_traffic

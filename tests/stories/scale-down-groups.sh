@@ -8,7 +8,7 @@ SESSION_GROUPS=12
 . "$(dirname "$0")/lib.sh"
 : "${BACKLOG_MB:=96}"
 # At this rate the copies would take longer than the stop.
-story 6 node.stop_timeout=55s mqtt.session_move_rate=100KB
+story 6 node.stop_timeout=55s mqtt.session_move_rate=100KB mqtt.session_quorum_wait=30s
 use_seeds "${hosts[@]}"
 cluster "${hosts[@]}"
 expect_replicas 6
