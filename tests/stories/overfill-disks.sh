@@ -15,11 +15,17 @@ for n in {1..24}; do mqtt sub s1 -i "neighbour$n" -c -x 3600 -t neighbours -E; d
 RATE=10 begin_traffic
 
 step "the absent consumers get 270 MB"
-# lines COUNT : prints messages of 200 kB. `mosquitto_pub --repeat-delay` would take the processors from the nodes.
-lines() { for _ in $(seq "$1"); do printf '%200000s\n' x; sleep 1; done; }
+head -c 200000 /dev/zero >"$DIR/large"
+# flood FIRST : serves every third consumer, with one message in flight. docs/dev/defects.md says why a burst needs a larger disk.
+flood() {
+	local n
+	for n in $(seq "$1" 3 48) $(seq "$1" 3 48); do
+		mqtt pub "s$1" -t "away/$n" -f "$DIR/large" --repeat $((n % 12 ? 13 : 25))
+	done
+}
 sent=0 publishers=()
-for n in {1..48}; do
-	lines $((n % 12 ? 26 : 50)) | COMMAND_LIMIT=240 mqtt pub "s$((n % 3 + 1))" -t "away/$n" -l >>"$DIR/refusals" &
+for first in 1 2 3; do
+	flood $first >>"$DIR/refusals" &
 	publishers+=($!)
 done
 for publisher in "${publishers[@]}"; do
