@@ -93,7 +93,7 @@ pub(crate) enum Notice {
     Backlog(ConnAddress, BacklogSummary),
     /// Inflight messages were renumbered to later queue positions, which are all before this position.
     Moved(ConnAddress, u64),
-    /// The Raft log has stopped queuing QoS 0 messages for the connection. Those in its backlog are before this position.
+    /// The Raft log has stopped queuing QoS 0 messages for the connection. The queued ones are before this position.
     DirectQos0(ConnAddress, u64),
     /// The answer to the read with this number.
     Fetched(u64, BlobContents),

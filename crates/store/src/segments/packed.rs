@@ -22,7 +22,7 @@ const FILES_MIN: usize = 8;
 /// Says which files are worth a copy of their live bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Packing {
-    /// Those that are less than half live.
+    /// Files that are less than half live.
     Cheap,
     /// For a short disk: also those with an eighth of dead bytes, unless another journal shares them.
     Tight,
