@@ -51,7 +51,6 @@ mod subscribe;
 #[cfg(test)]
 mod tests;
 mod unsubscribe;
-mod waiting_pings;
 mod zones;
 
 use std::collections::BTreeMap;

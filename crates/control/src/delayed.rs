@@ -3,7 +3,6 @@
 
 mod copies;
 mod driver;
-mod jumps;
 mod scheduler;
 
 pub use copies::{delete, needs_sync, sync_copies};

@@ -1,7 +1,6 @@
 //! Client attributes: named texts from a client's authentication, or from the expressions of its zone.
 
 use config::template::is_attribute_name;
-use serde::{Deserialize, Serialize};
 
 /// Maximum number of attributes of a client.
 const COUNT_MAX: usize = 64;
@@ -9,10 +8,10 @@ const COUNT_MAX: usize = 64;
 const BYTES_MAX: usize = 16 << 10;
 
 /// The attributes of a client, sorted by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Attributes(Vec<Attribute>);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Attribute {
     name: Box<str>,
     value: Box<str>,

@@ -83,9 +83,7 @@ impl Shard {
             }
             if self.settings.is_delayed(message.topic) {
                 self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
-            } else if published.ticket.qos() != QoS::ExactlyOnce
-                || !self.postpone_until_routed(slot, published.ticket, message, now, fx)
-            {
+            } else {
                 used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
             }
         }

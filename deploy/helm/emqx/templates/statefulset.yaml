@@ -169,7 +169,7 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ include "emqx.volumeSize" . }}
+            storage: {{ .Values.persistence.size }}
   {{- end }}
 ---
 apiVersion: policy/v1

@@ -9,11 +9,10 @@ use mqtt::Epoch;
 use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
 use crate::ConnectionEndCause;
 use crate::base::will_time::ConnectionEnd;
-use crate::replica::division::DivisionProgress;
 use crate::replica::image::{ImageLoader, SessionsImage};
 use crate::replica::notice::Notice;
 use crate::replica::queue::PACKET_IDS;
-use crate::replica::request::{Extension, Request, SessionUpdate, WillRequest};
+use crate::replica::request::{Extension, Request, SessionUpdate};
 use crate::replica::run::RequestReader;
 use crate::replica::session::DetachReason;
 use crate::timing::replica::SHARD_LAG_MS;
@@ -33,7 +32,6 @@ impl Sessions {
     ) -> bool {
         match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
-                Some(Extension::Will(WillRequest::NodeEnded(node))) => return self.end_silence(node, seen),
                 Some(extension) => self.apply_extension(from, extension, others),
                 None => self.publish(from, seen, by, frame.0, others),
             },
@@ -42,7 +40,6 @@ impl Sessions {
                     self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_packet_id_in_series(id))))
                 }
                 (Some(slot), change) => self.apply_session_update(slot, change, others.proposal),
-                (None, SessionUpdate::Detach { will: Some(will), .. }) => self.correct_will_end(from, handle, will),
                 (None, _) => {}
             },
             Request::Attach(attach) => self.attach(from, seen, attach),
@@ -71,25 +68,20 @@ impl Sessions {
                 }
             }
             Request::Reset => {
-                return self.detach_all_of_node(
-                    from,
-                    Some(ConnectionEnd::silent_before(self.at.unix)),
-                    DetachReason::NodeLost,
-                );
+                return self.detach_all_of_node(from, Some(ConnectionEnd::silent_before(self.at.unix)));
             }
         }
         self.fan_out.is_none()
     }
 
     /// Detaches all sessions that are connected to `node`. Returns false if the work budget ran out first.
-    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>, how: DetachReason) -> bool {
+    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) -> bool {
         while self.deliver_wills() {
             let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
                 return true;
             };
             end.inspect(|end| self.table[slot].set_will_end_time(*end));
-            self.work.needs_new_version |= how == DetachReason::NodeSilent;
-            self.evict_connection(slot, ConnectionEndCause::NoQuorum, how);
+            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::NodeLost);
             if !self.has_budget() {
                 break;
             }
@@ -128,12 +120,6 @@ impl Machine for Sessions {
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
         self.at = position;
         self.delayed.lost.remove(&from);
-        if !self.missed_wills.is_empty() && position.own == Some(from) {
-            self.announce_missed_wills();
-        }
-        if !self.silent.is_empty() && !self.end_silence(from, seen) {
-            return false;
-        }
         let mut requests = RequestReader::starting_at(proposal, self.applied_bytes);
         while self.deliver_wills() {
             let Some(request) = requests.next_request() else {
@@ -155,8 +141,7 @@ impl Machine for Sessions {
     fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool {
         self.at = position;
         let end = settled.map(|unix| ConnectionEnd::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
-        let how = if self.has_version_4() { DetachReason::NodeSilent } else { DetachReason::NodeLost };
-        let is_done = self.detach_all_of_node(node, end, how);
+        let is_done = self.detach_all_of_node(node, end);
         if is_done {
             self.start_wills_of_lost_node(node, end);
             if self.has_version_3() {
@@ -197,10 +182,6 @@ impl Machine for Sessions {
         self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
     }
 
-    fn is_ending(&self) -> bool {
-        matches!(self.division.progress, DivisionProgress::Closing(_))
-    }
-
     fn has_ended(&self) -> bool {
         self.division.has_ended()
     }
@@ -233,7 +214,7 @@ impl Machine for Sessions {
     }
 
     fn salvage_emitted_output(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.salvage_wills(fork.index)
+        self.salvage_wills(fork.index).into_iter().collect()
     }
 
     fn has_clients(&self, node: NodeKey) -> bool {

@@ -152,7 +152,8 @@ impl Shard {
             return;
         }
         if let State::Disconnected(kept) = &mut client.state {
-            let left = kept.left_of(secs, fx.steady_epoch());
+            let ended = Some(client.info.disconnected_at).filter(|at| *at > 0).unwrap_or(fx.epoch().0);
+            let left = (ended + u64::from(secs) * 1_000).saturating_sub(fx.epoch().0);
             kept.ends_at = (secs != NEVER).then(|| now.plus(left));
             kept.will_at = kept.will_at.map(|at| at.min(kept.ends_at.unwrap_or(at)));
         }

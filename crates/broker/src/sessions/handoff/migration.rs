@@ -28,8 +28,6 @@ const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
 // Earlier releases ignore this kind of handoff message.
 const WILL_PUBLISHED: u8 = 11;
-// Release 0.4 counts this kind as a bad frame.
-const STORING: u8 = 19;
 // This kind is sent only to a node that has asked about the owner of a session.
 const ADMISSION: u8 = 20;
 
@@ -192,8 +190,7 @@ pub(crate) enum HandoffMessage<'a> {
         claimant: &'a [u8],
     },
     /// Says whether the client may take over the session. It answers an `AskAs` that only queries the session's owner.
-    /// The bytes are the encoded [`crate::base::ownership::OwnedSubscriptions`], or empty.
-    Admission(TakeoverDecision, &'a [u8]),
+    Admission(TakeoverDecision),
     /// A session request that is passed on for the node with this key. That node asked the sender, but the sender had
     /// already handed the session to the receiver.
     AskFor {
@@ -203,8 +200,6 @@ pub(crate) enum HandoffMessage<'a> {
     },
     /// The encoded session; `None` if the sender has no such session.
     Give(Option<&'a [u8]>),
-    /// The new node still waits for its disk, so the old node has to keep the session.
-    Storing,
     /// All nodes send messages for the session to its new node now.
     Settled,
     /// Messages that reached the old node before all nodes knew the session's new routes.
@@ -244,8 +239,6 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) is_stored: bool,
     /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: &'a [u8],
-    /// An encoded [`crate::access::Grant`], or nothing. Release 0.4 ignores it.
-    pub(crate) grant: &'a [u8],
 }
 
 impl<'a> SessionOffer<'a> {
@@ -256,7 +249,6 @@ impl<'a> SessionOffer<'a> {
         out.extend_from_slice(&self.keepalive.to_be_bytes());
         out.push(u8::from(self.is_stored));
         put_bytes(out, self.header);
-        out.extend_from_slice(self.grant);
     }
 
     fn decode(reader: &mut ByteReader<'a>) -> Option<SessionOffer<'a>> {
@@ -268,7 +260,6 @@ impl<'a> SessionOffer<'a> {
             keepalive: reader.u16()?,
             is_stored: reader.byte()? != 0,
             header: reader.bytes()?,
-            grant: reader.0,
         })
     }
 }
@@ -288,10 +279,7 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&stamp.encode());
                 out.extend_from_slice(claimant);
             }
-            HandoffMessage::Admission(admission, subscriptions) => {
-                out.extend_from_slice(&[ADMISSION, *admission as u8]);
-                out.extend_from_slice(subscriptions);
-            }
+            HandoffMessage::Admission(admission) => out.extend_from_slice(&[ADMISSION, *admission as u8]),
             HandoffMessage::AskFor { key, discard, stamp } => {
                 out.extend_from_slice(&[ASK_FOR, u8::from(*discard)]);
                 out.extend_from_slice(&stamp.encode());
@@ -302,7 +290,6 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&[GIVE, 1]);
                 put_bytes(&mut out, session);
             }
-            HandoffMessage::Storing => out.push(STORING),
             HandoffMessage::Settled => out.push(SETTLED),
             HandoffMessage::Offer(offer) => {
                 out.push(OFFER);
@@ -353,7 +340,7 @@ impl HandoffMessage<'_> {
                     claimant => HandoffMessage::AskAs { discard, stamp, claimant },
                 }
             }
-            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?, reader.0),
+            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?),
             ASK_FOR => {
                 let discard = reader.byte()? != 0;
                 let stamp = Stamp::decode(reader.take(16)?)?;
@@ -361,7 +348,6 @@ impl HandoffMessage<'_> {
             }
             GIVE if reader.byte()? == 0 => HandoffMessage::Give(None),
             GIVE => HandoffMessage::Give(Some(reader.bytes()?)),
-            STORING => HandoffMessage::Storing,
             SETTLED => HandoffMessage::Settled,
             LATE => HandoffMessage::Late(decode_messages(&mut reader)?),
             OFFER => HandoffMessage::Offer(SessionOffer::decode(&mut reader)?),
@@ -413,7 +399,7 @@ impl ArrivingSession {
     pub(crate) fn abandon(self, client: &str, stamp: Stamp, fx: &mut impl Effects) {
         let message = match self.step {
             ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp },
-            ArrivingStep::TakenIn | ArrivingStep::Storing | ArrivingStep::Settled => HandoffMessage::Settled,
+            ArrivingStep::TakenIn | ArrivingStep::Settled => HandoffMessage::Settled,
         };
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
         if let Some(request) = self.next {
@@ -502,10 +488,9 @@ mod tests {
         for message in [
             HandoffMessage::Ask { discard: true, stamp },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
-            HandoffMessage::Admission(TakeoverDecision::Refuse, &[]),
+            HandoffMessage::Admission(TakeoverDecision::Refuse),
             HandoffMessage::Give(None),
             HandoffMessage::Give(Some(&[1, 2])),
-            HandoffMessage::Storing,
             HandoffMessage::Settled,
             HandoffMessage::Late(session().messages),
             HandoffMessage::Offer(SessionOffer {
@@ -515,7 +500,6 @@ mod tests {
                 keepalive: 3,
                 is_stored: true,
                 header: &[4],
-                grant: &[],
             }),
             HandoffMessage::OfferDeclined,
             HandoffMessage::Will { due_in_ms: 5, header: &[6] },

@@ -43,9 +43,7 @@ impl Worker {
         self.blocked.insert(at, next);
         // Refresh the keep-alive: the client's PINGREQ may be stuck behind this packet.
         self.shard.on_partial_packet(ConnId(at), now);
-        let BufferWaitState::WaitsSince(since) = next else { return false };
-        self.stalled.insert(at, since);
-        true
+        matches!(next, BufferWaitState::WaitsSince(_))
     }
 
     #[cold]
