@@ -67,7 +67,7 @@ data:
   EMQX_CLUSTER__K8S__SUFFIX: svc.cluster.local
   EMQX_MODULES__LOADED_FILE: etc/files/loaded_modules
   EMQX_NAME: emqx
-  EMQX_NODE__STOP_TIMEOUT: 55s
+  EMQX_NODE__STOP_TIMEOUT: 295s
   EMQX_NODE__STOP_WAIT_HEALTH_CHECK: 5s
   EMQX_PLUGINS__LOADED_FILE: etc/files/loaded_plugins
 ---
@@ -177,12 +177,12 @@ spec:
         app.kubernetes.io/name: emqx
         app.kubernetes.io/instance: emqx
       annotations:
-        checksum/config: 0c7fdafa789fde0e442a5db66e48ae44e92ffcb64971c8472e82c40835bf2f76
+        checksum/config: 004a7edb0378b5b5528f11e9446fe75b4578ef94c49f856d37553cdb91ce65ff
     spec:
       serviceAccountName: emqx
       automountServiceAccountToken: true
       # On SIGTERM the node hands over its clients and sessions within EMQX_NODE__STOP_TIMEOUT, which must be shorter.
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 300
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch

@@ -85,12 +85,6 @@ gateway_ports() {
 routed_to_b() { until_ok 30 routed_to_b_now "$1"; }
 routed_to_b_now() { "$nodes/a/bin/emqx_ctl" routes show "$1" | grep -qF "$1 -> b"; }
 
-# absent ID; queued : wait until the end of a persistent client's connection is committed, and until that client has a message.
-# A QoS 0 message may miss the queue while its subscriber disconnects or resumes.
-absent() { absent_id=$1; until_ok 30 absent_client_has connected=false; }
-queued() { until_ok 30 absent_client_has enqueued_msgs=1; }
-absent_client_has() { local n; [[ $(for n in a b; do "$nodes/$n/bin/emqx_ctl" clients show "$absent_id" || true; done) == *"$1"* ]]; }
-
 # blocks LANGUAGE FILE : the lines of its code blocks, without comments.
 blocks() { awk -v start="\`\`\`$1" '$0 == start {on = 1; next} $0 == "```" {on = 0} on' "$2" | sed 's/ *# .*//'; }
 
@@ -114,8 +108,6 @@ check() {
 $got
 and not
 $want"
-	[[ ! $1 =~ ^mosquitto_sub\ .*-i\ ([^ ]+)\ -c\ .*-E$ ]] || absent "${BASH_REMATCH[1]}"
-	[[ $1 != *'> /dev/tcp/'* || -z ${absent_id:-} ]] || queued
 	echo "ok: $1"
 }
 

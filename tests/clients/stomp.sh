@@ -10,9 +10,7 @@ cd "$nodes/a"
 run_pages 4 <(sed '/^## Logins/,$d' "$root/docs/guide/stomp.md")
 timeout 300 /usr/bin/python3 "$root/tests/clients/stomp_python.py" "$gateway" "$mqtt" guest
 mosquitto_sub -h 127.0.0.1 -p "$mqtt" -q 1 -i js -c -t js/up -E
-absent js
 NODE_PATH=$TARGET_DIR/clients/stompjs/node_modules timeout 120 node "$root/tests/clients/stomp_js.js" "$gateway" "$mqtt"
-queued
 check "mosquitto_sub -p 1883 -q 1 -i js -c -t js/up -C 1" zurück
 
 run_pages 1 <(sed -n '/^## Logins/,$p' "$root/docs/guide/stomp.md")

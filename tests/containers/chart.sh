@@ -64,3 +64,5 @@ restart_and_scale() {
 
 leave_retained() { mosquitto_pub -h "$service" -q 1 -t state -r -m kept; }
 expect_retained() { prints kept mosquitto_sub -h "$service" -t state -C 1 -W "$PATIENCE"; }
+
+volume_size() { kubectl get statefulset emqx --output 'jsonpath={.spec.volumeClaimTemplates[0].spec.resources.requests.storage}'; }

@@ -96,7 +96,7 @@ make_volumes() {
 		cat <<-T
 		---
 		{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume-$n}, spec: {
-		 capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], local: {path: /var/lib/volumes/$n},
+		 capacity: {storage: 8Gi}, accessModes: [ReadWriteOnce], local: {path: /var/lib/volumes/$n},
 		 nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}}}
 		T
 	done | kubectl create --validate=false --filename - >/dev/null

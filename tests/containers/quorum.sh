@@ -7,6 +7,7 @@ set -euo pipefail
 sandbox
 start_kubernetes
 install_chart $CHART
+prints 8Gi volume_size
 restart_and_scale
 begin_traffic "$service:1883"
 delete_all_pods

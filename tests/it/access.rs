@@ -355,6 +355,12 @@ fn the_acl_at_delivery_follows_changes_of_rules_and_settings() {
     assert_eq!(passing(), ["open/a x"]);
     node.ctl(&["acl", "explain", "reader", "receive", "secret/a"]).has("deny: own.acl line 1");
     node.ctl(&["acl", "explain", "reader", "subscribe", "#"]).has("allow: acl_read_check is delivery");
+    for (filter, code, verdict) in
+        [("$share/g/secret/#", 0x87, "deny: "), ("$share/g/secret/a", 0x87, "deny: "), ("$share/g/x/#", 1, "allow: ")]
+    {
+        assert_eq!(node.client("worker").subscribe_code(filter, 1, vec![]), code);
+        node.ctl(&["acl", "explain", "worker", "subscribe", filter]).has(verdict);
+    }
     node.ctl(&["broker", "metrics"]).has("delivery.dropped.not_authorized");
     node.ctl(&["acl", "add", "clientid", "reader", "secret/a", "receive", "allow"]).ok();
     node.ctl(&["acl", "add", "_all", "open/#", "sub", "deny"]).ok();

@@ -401,6 +401,18 @@ fn clients_with_revoked_certificates_are_refused() {
     assert_eq!(come(&node, 2), [false, false]);
     std::fs::write(&list, "").unwrap();
     node.ctl(&["pem_cache", "clean", "all"]).has("it holds no revocation list").fails();
+
+    // The last valid list stays in force, and does not keep a renewed certificate out.
+    let has_alarm = || node.ctl(&["alarms", "list"]).ok().contains("tls_file_invalid/mqtt:ssl:external");
+    until("the alarm begins", has_alarm);
+    assert_eq!(come(&node, 2), [false, false]);
+    let second = Authority::new(&node.root, "second");
+    let renewed = second.issue("renewed", &["localhost"]);
+    std::fs::copy(renewed.cert(), own.cert()).unwrap();
+    std::fs::copy(renewed.key(), own.key()).unwrap();
+    until("the certificate is renewed", || has_certificate_of(&node, 2, Path::new(second.file())));
+    std::fs::write(&list, authority.revoke(&[72])).unwrap();
+    until("the alarm ends", || !has_alarm());
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::alarms::request;
+use crate::http_api::{API, send};
 use crate::node::{Node, cluster, cluster_with, status_line, until};
 
 pub fn ready(node: &Node) -> (u16, String) {
@@ -67,6 +68,10 @@ fn all_signals_show_a_missing_copy_and_a_missing_quorum_until_the_nodes_are_back
     reports(last, last, "sessions_no_quorum");
     assert_eq!(ready(last).0, 503);
     assert_eq!(request(last, "GET", "/ready?ignore=cluster", "").0, 200);
+    for path in ["/status", "/api/v4/load_rebalance/availability_check"] {
+        assert_eq!(send(last, API, "", &format!("GET {path}"), "").status, 503, "{path}");
+    }
+    last.emqx(&["ping"]).ok();
     let plain = last.ctl(&["cluster", "status"]);
     assert_eq!((plain.ok(), &*plain.err), (&*status_line(&[last], &[&nodes[1], &nodes[2]]), ""));
     last.ctl(&["alarms", "deactivate", "sessions_no_quorum"]).ok();

@@ -184,6 +184,8 @@ fn nobody_comes_in_while_a_server_that_may_decide_is_down() {
     set(&node, &["a"], "");
     node.start();
     assert_eq!(node.connect("early").refused(), 0x87);
+    let sources = send(&node, API, "admin:public", "GET /api/v4/back_ends", "").body;
+    assert!(sources.contains(r#""failed":1"#) && !sources.contains(r#""denied":1"#), "{sources}");
     until("the alarm", || has_alarm(&node));
     let mut first = server(&node, "a", &["client.authenticate,session.subscribed,message.publish"]);
     until("the server is loaded", || enters(&node, "a-yes") && !has_alarm(&node));

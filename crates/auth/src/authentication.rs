@@ -194,7 +194,7 @@ impl Sources {
             }
             Ok(Answer::Provisional(true)) => self.allow_verified(None, request),
             Ok(Answer::Provisional(false)) => self.refuse_bad_credentials(request, zone),
-            Ok(Answer::Failed(why)) => {
+            Ok(Answer::Failed(why) | Answer::FailedClosed(why)) => {
                 let text = || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
                 trail.record_step(DecisionSource::User, Some(Verdict::Deny), text);
                 Decision::Deny(Denial::ServerUnavailable)
@@ -256,7 +256,9 @@ impl Sources {
                 (Ok(None), "It has a password here, and gets in if it sends the right one.")
             }
             Ok(Answer::Deny(reason)) => (Err(reason), "A source refuses it."),
-            Ok(Answer::Failed(_)) => (Err(Denial::ServerUnavailable), "auth.on_error = deny, and a source has failed."),
+            Ok(Answer::Failed(_) | Answer::FailedClosed(_)) => {
+                (Err(Denial::ServerUnavailable), "auth.on_error = deny, and a source has failed.")
+            }
             Ok(Answer::Unknown | Answer::Provisional(false)) => {
                 (Err(Denial::NotAuthorized), "No source of its listener knows it.")
             }
@@ -301,6 +303,7 @@ impl Sources {
             Some(SlowAnswer { answer: answer @ (Answer::Allow(_) | Answer::Deny(_)), .. }) => {
                 return Ok(answer);
             }
+            Some(SlowAnswer { answer: Answer::FailedClosed(_), .. }) => return Ok(Answer::Deny(Denial::NotAuthorized)),
             Some(SlowAnswer { index, answer, fallback, .. }) => (index + 1, self.next_fallback(fallback, answer)),
         };
         let methods = self.named_methods_for(request.listener, zone).chain(self.methods_for(zone));
@@ -310,7 +313,9 @@ impl Sources {
                 check = usage.instrument_check(check);
             }
             let (work, asked) = match check {
-                CheckOutcome::Done(answer @ (Answer::Allow(_) | Answer::Deny(_))) => return Ok(answer),
+                CheckOutcome::Done(answer @ (Answer::Allow(_) | Answer::Deny(_) | Answer::FailedClosed(_))) => {
+                    return Ok(answer);
+                }
                 CheckOutcome::Done(answer) => {
                     fallback = self.next_fallback(fallback, answer);
                     continue;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, Verdict};
+use broker::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
 use config::{HOOK_SOURCE, Zone};
 use platform::background::with_cpu_yields;
 
@@ -173,6 +173,11 @@ impl AccessControl {
             Some(thread) => thread.runtime.spawn(task).await.unwrap_or_default(),
             None => task.await,
         }
+    }
+
+    /// Returns the rules by which the ACL at delivery decides for a client.
+    pub fn read_rules(&self, request: &AclRequest, grant: Option<&Grant>) -> Option<ReadRules> {
+        self.sources.load().read_rules(&request.subject(grant))
     }
 
     /// Returns the rule that decides about an operation, in words. Back ends are not asked again.

@@ -74,9 +74,8 @@ impl Method for HookMethod {
                 Answer::Provisional(is_allowed)
             }
             HookAnswer::Final(true) | HookAnswer::AfterFailure { is_allowed: true, .. } => Answer::Allow(None),
-            HookAnswer::Final(false) | HookAnswer::AfterFailure { .. } | HookAnswer::Failed(_) => {
-                Answer::Deny(Denial::NotAuthorized)
-            }
+            HookAnswer::Failed(why) => Answer::FailedClosed(why),
+            HookAnswer::Final(false) | HookAnswer::AfterFailure { .. } => Answer::Deny(Denial::NotAuthorized),
         };
         let hook = self.0.clone();
         CheckOutcome::Asked(Box::new(move |done| hook.ask(request, Box::new(move |ruling| done(answer(ruling))))))

@@ -95,6 +95,8 @@ pub enum Answer {
     Provisional(bool),
     /// The method failed for the given reason. The next method is tried.
     Failed(String),
+    /// The method failed for the given reason, and its settings refuse the client then.
+    FailedClosed(String),
 }
 
 /// A login method, such as the built-in users.

@@ -441,6 +441,10 @@ impl Access for Authorizer {
         self.sources.version.load(Ordering::Acquire)
     }
 
+    fn has_back_end(&self) -> bool {
+        self.sources.has_remote_acl
+    }
+
     fn needs_back_end(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
         if !self.sources.has_remote_acl || login_grant_verdict(who, operation, topic).is_some() {
             return false;

@@ -176,6 +176,6 @@ fn outcome_of(answer: &Answer) -> Outcome<'_> {
         Answer::Deny(Denial::ServerUnavailable | Denial::ServerBusy) => Err(UNDECIDED),
         Answer::Deny(_) => Ok(Some(Verdict::Deny)),
         Answer::Unknown | Answer::Provisional(_) => Ok(None),
-        Answer::Failed(error) => Err(error),
+        Answer::Failed(error) | Answer::FailedClosed(error) => Err(error),
     }
 }

@@ -83,8 +83,6 @@ pub enum AllowedPackets {
     Subscriptions,
     /// PUBLISH, and acknowledgements of the broker's messages.
     Messages,
-    /// Like `Messages`, plus PINGREQ. The PINGRESP then overtakes the other answers.
-    MessagesAndPings,
 }
 
 /// The driver of a shard. No method has a default body, so each driver states what it leaves out.
@@ -96,6 +94,11 @@ impl<T: NodeEffects + ConnectionEffects + PeerEffects + StorageEffects + Observe
 pub trait NodeEffects {
     /// Returns the wall clock time, for times that outlive the process. The clock is read once per event loop iteration.
     fn epoch(&self) -> Epoch;
+
+    /// The wall-clock time without its jumps since the start of the process.
+    fn steady_epoch(&self) -> Epoch {
+        self.epoch()
+    }
 
     /// Returns a new hybrid logical timestamp, which is later than all earlier ones.
     fn next_stamp(&mut self) -> Stamp;
@@ -148,10 +151,6 @@ pub trait ConnectionEffects {
     /// Holds back all incoming packets of a connection, except one kind, until [`ConnectionEffects::resume`]. An answer is
     /// outstanding, and answers to later packets must not overtake it.
     fn hold_back_input(&mut self, conn: ConnId, but: AllowedPackets);
-
-    /// Also lets PINGREQ pass while input is held back: [`AllowedPackets::Messages`] becomes
-    /// [`AllowedPackets::MessagesAndPings`].
-    fn let_pings_pass(&mut self, conn: ConnId);
 
     /// Keeps the output of a connection back until all destinations know the routes of this shard.
     fn hold_until_routed(&mut self, conn: ConnId);

@@ -54,3 +54,4 @@ pub use sessions::{
 };
 pub use settings::Settings;
 pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};
+pub use timing::shard::{DELIVERY_LIMIT_MS, PING_WAIT_MS};

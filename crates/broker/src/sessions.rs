@@ -19,7 +19,7 @@
 //! | other file | task |
 //! |---|---|
 //! | `state`, `durability`, `transit`, `step` | the state of a shard, of a client, and of a session that moves |
-//! | `takeover`, `claims`, `ownership`, `owner_checks` | the right of a connection to its client id |
+//! | `takeover`, `claims`, `ownership`, `owner_checks`, `resumed_rights` | the right of a connection to its client id |
 //! | `queue`, `wills`, `will_rights` | the mailbox and the will of a session; the right to publish that will |
 //! | `bulk`, `evict`, `shortage`, `allowance` | inputs of the driver for many sessions: a stop, an evacuation, a shortage of memory |
 
@@ -35,6 +35,7 @@ mod owner_checks;
 mod ownership;
 mod queue;
 mod quorum;
+mod resumed_rights;
 mod shortage;
 mod state;
 mod step;

@@ -51,6 +51,7 @@ mod subscribe;
 #[cfg(test)]
 mod tests;
 mod unsubscribe;
+mod waiting_pings;
 mod zones;
 
 use std::collections::BTreeMap;

@@ -117,14 +117,21 @@ fn split_at_path(url: &str) -> (&str, &str) {
     url.split_at(url[start..].find(['/', '?', '#']).map_or(url.len(), |end| start + end))
 }
 
-/// An `@` behind a slash belongs to the path if a host precedes it. Otherwise it may end a password that has a slash.
+/// An `@` behind a slash belongs to the path if a host precedes it. Otherwise it ends a password that has a slash. If it can be
+/// either, each side of it can be a secret.
 fn without_login(url: &str) -> String {
     let (origin, path) = split_at_path(url);
     let origin = split_credentials(origin).0;
-    let authority = origin.rsplit('/').next().unwrap_or_default();
+    let (scheme, authority) = origin.split_at(origin.rfind('/').map_or(0, |at| at + 1));
     let (host, port) = authority.split_once(':').unwrap_or((authority, "0"));
-    let is_host = (host.contains('.') || host == "localhost") && port.parse::<u16>().is_ok();
-    if is_host { origin + path } else { split_credentials(url).0 }
+    let has_port = port.parse::<u16>().is_ok();
+    if !path.contains('@') || host.starts_with('[') || (has_port && (host.contains('.') || host == "localhost")) {
+        origin + path
+    } else if has_port {
+        format!("{scheme}{HIDDEN}")
+    } else {
+        split_credentials(url).0
+    }
 }
 
 fn hide_in_query(url: &str) -> String {
@@ -175,6 +182,8 @@ mod tests {
         for (text, expected) in [
             ("https://joe:s3@h.example/T1/s3@s3?x=s3", "https://h.example/******"),
             ("http://joe:s3/s3@h", "http://h"),
+            ("http://hooks:80/s3@s3", "http://******"),
+            ("http://[::1]:80/s3@s3", "http://[::1]:80/******"),
             ("http://a:1/,http://b:2?s3", "http://a:1/,http://b:2/******"),
             ("ü (HTTP://h/s3): file:///etc/a, :// http://", "ü (HTTP://h/******): file:///etc/a, :// http://"),
         ] {

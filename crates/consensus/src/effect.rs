@@ -69,7 +69,7 @@ pub enum Event {
     Merged,
     /// The node has dropped its outdated state, as the disk has no space for a snapshot beside it.
     Discarded,
-    /// A placed group has grown beyond the memory of this node during its absence. The node has dropped its replica.
+    /// The group has grown beyond the memory or the disk of this node. The node has dropped its replica.
     Outgrown,
     /// The cluster no longer needs this replica, and the node has cleared its journal. Pending blob loads get no answer.
     Removed,

@@ -41,6 +41,20 @@ pub(crate) enum Frame<'a> {
     Dismiss(Dismissal),
     /// The undivided log has ended with this committed entry.
     Ended(LogEnd),
+    /// Precedes each status to the receiver of a snapshot. The answer is `Received` or `Lost`. Release 0.4 ignores it.
+    Sent(SentParts),
+    /// The receiver lacks a part of this attempt, or has dropped it.
+    Lost {
+        attempt: u64,
+    },
+}
+
+/// The progress of the sender of a snapshot. Frames keep their order, so a part that has not arrived before this is lost.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct SentParts {
+    pub attempt: u64,
+    pub index: u64,
+    pub parts: u64,
 }
 
 /// True for the frame with which a snapshot begins. Two groups of a node must not get such frames at the same time, or both
@@ -177,9 +191,27 @@ pub(crate) struct Status {
 pub(crate) struct StatusTail {
     #[serde(deserialize_with = "codec::or_default")]
     pub lacks_memory: bool,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub room: RoomStatus,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub is_replicant: bool,
+}
+
+/// The facts for the [`crate::ReplicaBudget`] of the receiver, and the verdict of the sender's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RoomStatus {
+    pub is_disk_nearly_full: bool,
+    /// True if the node expects to give up its replica.
+    pub is_unfit: bool,
+    /// From the leader of a placed group: the last entry that a quorum without the receiver has applied.
+    pub applied_by_others: Option<(u64, u64)>,
 }
 
 impl Status {
+    pub fn is_reliable(&self) -> bool {
+        !self.is_stuck && !self.is_stopping
+    }
+
     pub fn lacks_memory(&self) -> bool {
         self.tail.lacks_memory || self.overflows_memory
     }
@@ -194,7 +226,9 @@ impl Status {
         let Status { last, applied, sync_ms, memory_free, settled, regard, .. } = *other;
         let PlacedStatus { received, is_sparse, size, .. } = other.placed;
         let placed = PlacedStatus { received, is_sparse, size, ..self.placed };
-        Status { last, applied, sync_ms, memory_free, settled, regard, placed, ..*self } == *other
+        let room = RoomStatus { applied_by_others: other.tail.room.applied_by_others, ..self.tail.room };
+        let tail = StatusTail { room, ..self.tail };
+        Status { last, applied, sync_ms, memory_free, settled, regard, placed, tail, ..*self } == *other
     }
 }
 
@@ -340,7 +374,7 @@ mod tests {
     #[test]
     fn the_status_of_release_0_3_has_defaults_for_the_later_fields() {
         let bytes = [crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9, 2, 8, 2, 0, 1, 1, 5, 6, 1];
-        let Some(Frame::Status(status, StatusTail { lacks_memory: false })) = codec::decode(&bytes) else {
+        let Some(Frame::Status(status, StatusTail { lacks_memory: false, .. })) = codec::decode(&bytes) else {
             panic!("a status")
         };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (2, 8)));

@@ -12,11 +12,13 @@ mod install;
 mod lead;
 mod loads;
 mod moves;
-mod outgrown;
 mod outlook;
 mod placing;
 mod reads;
+mod replicants;
 mod report;
+mod retiring;
+mod room;
 mod shortage;
 mod slow_disk;
 mod snapshots;
@@ -27,7 +29,7 @@ mod view;
 
 use bytes::Bytes;
 
-use crate::capacity::Capacity;
+use crate::capacity::{Capacity, Fit};
 use crate::clock::LogClock;
 use crate::codec::{self, Raw};
 use crate::engine::RaftEngine;
@@ -52,6 +54,7 @@ pub use outlook::CommitOutlook;
 pub use placing::Placement;
 use reads::JournalReads;
 pub use report::{GroupReport, MoveReport, MoveStage, Role};
+pub use room::ReplicaBudget;
 pub use slow_disk::SlowDiskSyncTimes;
 
 /// Maximum number of Raft `Ready` rounds in one turn. A long log is applied in many turns.
@@ -71,6 +74,8 @@ pub struct Setup {
     /// The availability zone (rack) of this node. The leader chooses voters from different zones; a node without one counts
     /// as its own zone.
     pub rack: Option<Rack>,
+    /// True if the disk of this node is lost with its process. See `group/replicants.rs`.
+    pub is_replicant: bool,
     /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
     pub log_bytes: u64,
     /// The work budget of the state machine for one turn, in its own units. A larger entry takes several turns.
@@ -125,6 +130,8 @@ pub struct Group<M: Machine, T> {
     /// The last term in which this process has led.
     own_term: u64,
     incoming: Option<IncomingSnapshot<M::Loader>>,
+    /// The sender and the attempt of a snapshot whose loss is not reported yet.
+    lost_snapshot: Option<(NodeKey, u64)>,
     /// The time since which this node, the survivor with the longest log, is due to restart the Raft log without quorum.
     heir_since: Option<u64>,
     countdown: Option<AloneCountdown>,
@@ -135,11 +142,16 @@ pub struct Group<M: Machine, T> {
     is_restoring: bool,
     /// True if the journal was intact at the start, and the group had no other replica.
     was_only_copy: bool,
+    /// True if this process had no replica of any group at its start or its join.
+    began_empty: bool,
     /// The term of a leader whose Raft log conflicts with the locally applied entries, and the time of the first conflict.
     contradicted: Option<(u64, u64)>,
     /// True if this node may create a new Raft log, see [`Group::set_may_bootstrap`].
     may_found: bool,
     capacity: Capacity,
+    fit: Fit,
+    /// True if the last replica was dropped for lack of room.
+    was_outgrown: bool,
     /// The bytes of a snapshot for which the disk or the memory has no space.
     unfit_snapshot: Option<u64>,
     /// True if disk space was short at the last tick.
@@ -186,14 +198,18 @@ impl<M: Machine, T> Group<M, T> {
             leadership: None,
             own_term: 0,
             incoming: None,
+            lost_snapshot: None,
             heir_since: None,
             countdown: None,
             torn_id: None,
             is_restoring: is_copy && !is_damaged,
             was_only_copy: false,
+            began_empty: stored.is_none(),
             contradicted: None,
             may_found: true,
             capacity: Capacity::default(),
+            fit: Fit::Fits,
+            was_outgrown: false,
             unfit_snapshot: None,
             lacked_disk: false,
             marks: MarkedEntryProgress::default(),
@@ -234,6 +250,8 @@ impl<M: Machine, T> Group<M, T> {
         import.into_iter().for_each(|fork| self.set_aside_for_import(fork));
         self.clear_journal();
         self.journal.is_used = false;
+        // The answer to a running sync may arrive while the node has no group.
+        self.journal.mark_synced(self.journal.end);
         let recovery = Recovery { journal: self.journal, salvaged: self.proposals.salvaged, ..Recovery::new(empty, 0) };
         (recovery, self.out)
     }
@@ -270,7 +288,7 @@ impl<M: Machine, T> Group<M, T> {
     where
         T: ProposalTag,
     {
-        let is_for_client = tag.is_for_client() && !bytes.is_empty();
+        let is_for_client = tag.is_for_client(&bytes) && !bytes.is_empty();
         self.proposals.push(Some(tag), self.seen_index(), bytes, is_for_client);
     }
 
@@ -327,7 +345,7 @@ impl<M: Machine, T> Group<M, T> {
             }
             Frame::Dismiss(dismissal) if is_placed => self.receive_dismissal(&dismissal, now),
             Frame::Ended(end) => self.learn_end(&end, now),
-            Frame::Raft(..) | Frame::Propose(..) | Frame::Snapshot { .. } if self.is_over() => {}
+            Frame::Raft(..) | Frame::Propose(..) | Frame::Snapshot { .. } | Frame::Sent(_) if self.is_over() => {}
             Frame::Raft(group, message) if self.is_part_of(group, now) => {
                 self.receive_raft_message(from, &message, bytes, now)
             }
@@ -339,6 +357,8 @@ impl<M: Machine, T> Group<M, T> {
             }
             Frame::Snapshot { index, number, part } => self.receive_snapshot_part(from, index, number, part, now),
             Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
+            Frame::Sent(sent) => self.check_sent_parts(from, sent, now),
+            Frame::Lost { attempt } => self.end_lost_snapshot(from, attempt, now),
             Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
             Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
             Frame::Status(..) | Frame::PlacedStatus(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
@@ -346,6 +366,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn receive_raft_message(&mut self, from: NodeKey, message: &RaftMessage<'_>, frame: &Bytes, now: Now) {
+        let is_paused = self.is_paused();
         let (Some(engine), Some(message)) = (&mut self.engine, message.to_message(frame)) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // A follower ignores messages while its disk is stuck, so that entries do not pile up in memory.
@@ -354,7 +375,7 @@ impl<M: Machine, T> Group<M, T> {
         if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
-        if self.placed.is_abandoned() && !message.entries.is_empty() {
+        if is_paused && !message.entries.is_empty() {
             return;
         }
         if self.setup.is_placed {
@@ -381,7 +402,6 @@ impl<M: Machine, T> Group<M, T> {
             self.tick_at = self.next_tick_at(now);
         }
         self.follow_heard_end(now);
-        self.drop_replica_if_outgrown(now);
         if !self.is_over() {
             self.advance_log(is_tick, now);
         }
@@ -391,6 +411,7 @@ impl<M: Machine, T> Group<M, T> {
         self.advance_loads(now);
         self.send_snapshots(now);
         self.confirm_snapshot_parts(now);
+        self.report_lost_snapshot(now);
         self.trim_log();
         self.write_checkpoint(now);
         self.reads.end_turn(&mut self.journal, now, &mut self.out);
@@ -431,9 +452,8 @@ impl<M: Machine, T> Group<M, T> {
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
-        let has_work =
-            (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.placed.is_abandoned())
-                || self.leadership.as_ref().is_some_and(is_sending);
+        let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.is_paused())
+            || self.leadership.as_ref().is_some_and(is_sending);
         let paced = self.leadership.as_ref().and_then(|leadership| leadership.paced_until).unwrap_or(u64::MAX);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at.min(paced) })
     }
@@ -442,6 +462,7 @@ impl<M: Machine, T> Group<M, T> {
         if self.engine.is_none() {
             return;
         }
+        self.note_retired_members(now);
         let (is_superseded, notes) = (self.is_superseded(now), self.journal_notes(now));
         let sync_ms = self.usual_sync_ms(now);
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };

@@ -41,20 +41,21 @@ mod timing;
 
 pub use blob::{AddressMap, Blob, BlobContents, JournaledBytes, LiveBlobSet, PendingPiece};
 pub use bytes::Bytes;
-pub use capacity::{Capacity, Shortage};
+pub use capacity::{Capacity, DiskUse, Shortage};
 pub use division::{Division, Ending};
 pub use effect::{CheckpointStep, Effect, Event, JournalRead};
 pub use format_1::Format1Converter;
 pub use frame::{MarkedEntryProgress, begins_snapshot};
 pub use group::{
-    CommitOutlook, Group, GroupReport, MoveReport, MoveStage, Placement, ReplicaView, Role, Setup, SlowDiskSyncTimes,
+    CommitOutlook, Group, GroupReport, MoveReport, MoveStage, Placement, ReplicaBudget, ReplicaView, Role, Setup,
+    SlowDiskSyncTimes,
 };
 pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::{Fork, LogEnd};
 pub use machine::{EntryInfo, Image, Machine, StateSize, WorkSinceCheckpoint};
 pub use peers::MemberState;
-pub use placed::{Continuity, Position, Transfers};
+pub use placed::{Continuity, Position, StopRisk, Transfers};
 pub use proposals::ProposalTag;
 pub use recovery::Recovery;
 pub use timing::PACE_MS;

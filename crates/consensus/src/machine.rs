@@ -38,6 +38,19 @@ pub struct StateSize {
     pub memory: u64,
 }
 
+impl std::ops::Add for StateSize {
+    type Output = StateSize;
+
+    fn add(self, other: StateSize) -> StateSize {
+        StateSize {
+            image: self.image + other.image,
+            blobs: self.blobs + other.blobs,
+            backlog: self.backlog + other.backlog,
+            memory: self.memory + other.memory,
+        }
+    }
+}
+
 /// The reasons for a checkpoint, other than the length of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkSinceCheckpoint {
@@ -92,6 +105,10 @@ pub trait Machine {
     fn take_blobs(&mut self) -> Vec<u8>;
     /// The log time of the next timer. The state machine needs a new entry at that time.
     fn due_at(&self) -> Option<u64>;
+    /// True from the first step that leads to the end of the log. No node continues alone then.
+    fn is_ending(&self) -> bool {
+        false
+    }
     /// True once the log has ended: no entry after the current one is applied. An image has to include this fact.
     fn has_ended(&self) -> bool {
         false

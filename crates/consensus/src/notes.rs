@@ -44,12 +44,14 @@ pub(crate) struct ReplicaProgress {
 /// The value of [`ReplicaProgress::applied`] for a node that is written off. Release 0.4 discards the entry with those of all
 /// other nodes that are no members.
 const WRITTEN_OFF: u64 = u64::MAX;
+/// The same for a retired member. The entry names no history, so no release compares this number with a log.
+const RETIRED: u64 = u64::MAX - 1;
 
 impl ReportedProgress {
     pub fn record_status(&mut self, &Status { group, replica, applied: (_, applied), machine_version, .. }: &Status) {
         let new = ReplicaProgress { group, replica, applied, machine_version };
         match self.0.iter_mut().find(|old| old.replica.node() == replica.node()) {
-            Some(old) if (old.group, old.replica) == (group, replica) => {
+            Some(old) if (old.group, old.replica) == (group, replica) && old.applied != RETIRED => {
                 *old = ReplicaProgress { applied: applied.max(old.applied), ..new };
             }
             Some(old) => *old = new,
@@ -75,6 +77,18 @@ impl ReportedProgress {
 
     pub fn is_written_off(&self, node: NodeKey) -> bool {
         self.progress_of(node).is_some_and(|progress| progress.applied == WRITTEN_OFF)
+    }
+
+    /// Notes that the node of this id has retired. The arguments count only if that node was never heard.
+    pub fn retire(&mut self, replica: ReplicaId, machine_version: u8) {
+        match self.0.iter_mut().find(|old| old.replica.node() == replica.node()) {
+            Some(old) => (old.group, old.applied) = (None, RETIRED),
+            None => self.0.push(ReplicaProgress { group: None, replica, applied: RETIRED, machine_version }),
+        }
+    }
+
+    pub fn is_retired(&self, node: NodeKey) -> bool {
+        self.progress_of(node).is_some_and(|progress| progress.applied == RETIRED)
     }
 
     /// Keeps the progress of members. A node stays written off until it returns.

@@ -37,6 +37,7 @@ struct Peer {
     status: Option<Status>,
     /// The time at which the last status arrived. Without a status, the time since which the node is known.
     heard_at: u64,
+    known_since: u64,
     /// The time before which all of the peer's proposals are applied, as last reported for the local Raft history
     /// ([`Status::settled`]).
     settled: Option<u64>,
@@ -46,7 +47,8 @@ impl Peers {
     pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, MemberState)>, now: u64) {
         let peer = |(node, standing)| {
             let (status, heard_at) = self.get(node).map_or((None, now), |old| (old.status, old.heard_at));
-            Peer { node, standing, status, heard_at, settled: self.proposals_applied_until(node) }
+            let known_since = self.get(node).map_or(now, |old| old.known_since);
+            Peer { node, standing, status, heard_at, known_since, settled: self.proposals_applied_until(node) }
         };
         self.0 = nodes.collect::<BTreeMap<_, _>>().into_iter().map(peer).collect();
     }
@@ -114,7 +116,7 @@ impl Peers {
 
     /// True if the reliable peers with such a status are a majority of `voters`.
     pub fn are_quorum(&self, voters: &[ReplicaId], counts: impl Fn(&Status) -> bool, now: u64) -> bool {
-        let reliable = self.recent_statuses(now).filter(|it| !it.is_stuck && !it.is_stopping);
+        let reliable = self.recent_statuses(now).filter(|it| it.is_reliable());
         2 * reliable.filter(|it| voters.contains(&it.replica) && counts(it)).count() > voters.len()
     }
 
@@ -134,6 +136,12 @@ impl Peers {
     pub fn applied_by_running(&self, group: GroupId) -> u64 {
         let following = self.statuses_of_running().filter(|status| status.group == Some(group) && !status.is_stuck);
         following.map(|status| status.applied.1).min().unwrap_or(u64::MAX)
+    }
+
+    /// True if a running member has joined after the last status of a node.
+    pub fn has_newcomer_since(&self, node: NodeKey) -> bool {
+        let heard_at = self.get(node).map_or(u64::MAX, |peer| peer.heard_at);
+        self.0.iter().any(|peer| peer.standing == MemberState::Running && peer.known_since > heard_at)
     }
 
     /// Milliseconds since the last status of a node.

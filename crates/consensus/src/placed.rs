@@ -25,6 +25,7 @@ pub(crate) struct PlacedState {
     pub is_leaving: bool,
     /// The journal before this address says that the last membership change is committed.
     pub membership_address: u64,
+    pub copy_pace: CopyPace,
     /// The snapshots of the other groups of this node.
     pub others: Transfers,
     /// The interval of [`crate::timing::STATUS_MS`] in which the last heartbeat was due.
@@ -32,14 +33,34 @@ pub(crate) struct PlacedState {
 }
 
 impl PlacedState {
-    pub fn is_abandoned(&self) -> bool {
-        self.catch_up.is_some_and(|catch_up| catch_up.is_abandoned)
-    }
-
     /// Postpones optional moves.
     pub fn unsettle(&mut self, now: Now) {
         self.calm_at = now.at + SETTLE_MS;
     }
+}
+
+/// The state in which stopping nodes would leave a group, from harmless to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StopRisk {
+    #[default]
+    None,
+    /// A placed group goes on with a single voter.
+    OneCopy,
+    NoQuorum,
+    /// All running voters stop.
+    NoCopy,
+}
+
+/// The speed of the copies of a group (ADR 0108).
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum CopyPace {
+    /// [`crate::Setup::move_rate`] applies.
+    #[default]
+    Limited,
+    /// A stop waits for a copy.
+    Full,
+    /// A stop waits for a more urgent group. A running copy ends at full speed, and no learner gets a new one.
+    Yielding,
 }
 
 /// A replica applies the entries that its group has committed while this node was out of touch.
@@ -47,10 +68,8 @@ impl PlacedState {
 pub(crate) struct CatchUp {
     /// The last of those entries.
     pub index: u64,
-    /// The memory of the replica at the time when its node had none left for copies.
-    pub memory_when_full: Option<u64>,
-    /// True while the replica takes and applies no further entries, as it is about to be dropped.
-    pub is_abandoned: bool,
+    /// True if the replica needs a snapshot for which its node has no room.
+    pub needs_unfit_snapshot: bool,
 }
 
 /// The latest membership that another node has reported.

@@ -23,7 +23,7 @@ const COPY: Cost = 3;
 pub(crate) struct Layout {
     /// The number of replicas that each group should have.
     pub copies: usize,
-    /// The members that do not leave, sorted by key.
+    /// The members that neither leave nor retire, sorted by key.
     pub nodes: Vec<Candidate>,
     pub groups: Vec<GroupView>,
 }

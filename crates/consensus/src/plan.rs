@@ -4,6 +4,7 @@ mod placed;
 
 use serde::{Deserialize, Serialize};
 
+use crate::NodeKey;
 use crate::id::{Rack, ReplicaId};
 pub(crate) use placed::Goal;
 
@@ -32,6 +33,8 @@ pub(crate) enum Health {
     Silent,
     /// The replica has stopped, its disk is stuck, or it has not been heard for a long time.
     Failing,
+    /// The node is down, and others have taken its place. See `group/retiring.rs`.
+    Retiring,
     Gone,
 }
 
@@ -46,6 +49,9 @@ pub(crate) struct ReplicaSurvey {
     pub are_stops_known: bool,
     /// The voter with the fastest disk, if that of the leader is much slower than those of a quorum.
     pub faster: Option<ReplicaId>,
+    /// The replicants that should not vote.
+    pub surplus: Vec<NodeKey>,
+    pub is_leader_surplus: bool,
     pub leader_rack: Option<Rack>,
     /// The racks of the other replicas, for each replica that has a rack.
     pub racks: Vec<(ReplicaId, Rack)>,
@@ -83,8 +89,10 @@ impl ReplicaSurvey {
     /// Chooses the next membership change or leadership transfer. `wanted` is the target number of voters.
     pub fn next_step(&self, wanted: usize) -> Option<PlanStep> {
         let find = |list: &[(Health, ReplicaId)], health| list.iter().find(|(h, _)| *h == health).map(|r| r.1);
-        if self.leader != Health::Fit
-            && let Some(successor) = find(&self.voters, Health::Fit)
+        let is_surplus = |id: &ReplicaId| self.surplus.contains(&id.node());
+        let fit_voters = self.voters.iter().filter(|(health, _)| *health == Health::Fit).map(|(_, id)| *id);
+        if let Some(successor) = fit_voters.min_by_key(is_surplus)
+            && (self.leader != Health::Fit || (self.is_leader_surplus && !is_surplus(&successor)))
         {
             return Some(PlanStep::HandOver(successor));
         }
@@ -94,12 +102,20 @@ impl ReplicaSurvey {
         let reliable = self.count_voters(&[Health::Fit, Health::Behind, Health::Silent]);
         let gone = find(&self.voters, Health::Gone).or(find(&self.learners, Health::Gone));
         let fit = self.learners.iter().filter(|(health, _)| *health == Health::Fit).map(|(_, id)| *id);
-        let promoted = fit.min_by_key(|id| self.voters_in_same_rack(*id));
-        let promoted = promoted.filter(|id| reliable < wanted || self.improves_rack_spread(*id, wanted));
+        let has_surplus = self.is_leader_surplus || self.voters.iter().any(|(_, id)| is_surplus(id));
+        let promoted = fit.filter(|id| !is_surplus(id)).min_by_key(|id| self.voters_in_same_rack(*id));
+        let promoted = promoted.filter(|id| reliable < wanted || has_surplus || self.improves_rack_spread(*id, wanted));
         // Demote absent voters before a stopping voter, as each change needs a quorum. Demote no more than necessary: a
         // voter that returns helps at once if another voter has failed meanwhile.
-        let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.would_stop_break_quorum());
-        let demoted = self.voters.iter().max_by_key(|(health, id)| (*health, self.voters_in_same_rack(*id), *id));
+        let has_retiring =
+            find(&self.voters, Health::Retiring).is_some() && find(&self.learners, Health::Behind).is_none();
+        let has_too_many = self.voters.len() >= wanted
+            || has_retiring
+            || (has_surplus && !self.is_leader_surplus)
+            || (self.are_stops_known && self.would_stop_break_quorum());
+        let demoted = self.voters.iter().max_by_key(|(health, id)| {
+            (*health > Health::Behind, is_surplus(id), *health, self.voters_in_same_rack(*id), *id)
+        });
         let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
             .or(self.joiner.map(Change::Learner))
@@ -125,6 +141,8 @@ mod tests {
             joiner: None,
             are_stops_known: true,
             faster: None,
+            surplus: Vec::new(),
+            is_leader_surplus: false,
             leader_rack: None,
             racks: Vec::new(),
         };

@@ -14,7 +14,7 @@ const WINDOW_BYTES: usize = 4 << 20;
 pub trait ProposalTag {
     /// True if the proposal comes from a client; false for maintenance that each Raft history does by itself. A history with
     /// only maintenance proposals need not be imported.
-    fn is_for_client(&self) -> bool;
+    fn is_for_client(&self, proposal: &[u8]) -> bool;
 }
 
 pub(crate) struct PendingProposal<T> {

@@ -92,11 +92,11 @@ pub(crate) const SETTLE_MS: u64 = FRESH_MS;
 pub(crate) const STOP_COPY_MS: u64 = 3_000;
 /// Pause before an optional transfer of the leadership is tried again. A failed one holds up all proposals.
 pub(crate) const HAND_OVER_MS: u64 = 10_000;
-/// Time without progress after which a snapshot begins anew.
+/// Time without progress after which a snapshot ends, if its other side is down, has given up, or cannot report a loss.
 pub(crate) const SNAPSHOT_TIMEOUT_MS: u64 = 3_000;
 /// Interval at which each side of a snapshot shows that it only waits for its disk.
 pub(crate) const SNAPSHOT_KEEPALIVE_MS: u64 = SNAPSHOT_TIMEOUT_MS / 3;
-/// Time that a placed group leaves to the other groups of its node after a failed snapshot. Further failures double it.
+/// Pause after a failed snapshot, in which other groups of the node may send. In a placed group, timeouts in a row double it.
 pub(crate) const SNAPSHOT_PAUSE_MS: u64 = 250;
 /// Time for which a node without space for a snapshot leaves its sender to the other receivers.
 pub(crate) const DECLINE_MS: u64 = 5_000;

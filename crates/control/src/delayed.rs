@@ -3,6 +3,7 @@
 
 mod copies;
 mod driver;
+mod jumps;
 mod scheduler;
 
 pub use copies::{delete, needs_sync, sync_copies};

@@ -15,6 +15,7 @@ mod own_entries;
 mod peer_tables;
 mod peers;
 mod replica_view;
+mod returns;
 mod sync;
 mod sys_filters;
 mod tables;
@@ -133,6 +134,7 @@ impl<D: Driver> Control<D> {
         let wipe = self.fx.deferred.wipe.take().inspect(|why| self.log_wipe(why));
         self.start_requested_syncs();
         self.finish_syncs();
+        self.advance_returns();
         self.finish_exclusive_rounds(self.fx.driver.now());
         self.fx.publish_routes();
         self.answer_peer_syncs();

@@ -23,6 +23,8 @@ pub enum ShardInput {
     Interrupted(Destination),
     /// The peer is up, with this incarnation.
     Unmasked(Destination, Incarnation),
+    /// Follows `Unmasked` and `Interrupted`, behind all claims that the peer had then.
+    ClaimsKnown(Destination),
     /// Sets the name of the peer.
     Named(Destination, String),
     /// The peer has left the cluster.
@@ -51,6 +53,7 @@ impl ShardInput {
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),
             Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, fx),
             Self::Unmasked(peer, _) => shard.handle_peer_back(peer, now, fx),
+            Self::ClaimsKnown(peer) => shard.handle_peer_claims_known(peer),
             Self::Forgotten(peer) => shard.handle_peer_left(peer, now, fx),
             Self::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
             Self::Exclusive { ticket, ref granted } => shard.exclusive_answered(ticket, granted, now, fx),

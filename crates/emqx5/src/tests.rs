@@ -240,6 +240,7 @@ fn discovery_is_set_as_by_the_chart_and_the_operator() {
         &installation.settings(dns),
         "
         node.name = rel@rel-0.rel-headless.ns.svc.cluster.local
+        node.role = replicant
         cluster.dns.app = rel
         cluster.dns.type = srv",
     );
@@ -320,8 +321,7 @@ fn the_recorded_settings_load_and_loading_their_display_changes_nothing() {
     let settings = installation.settings("");
     assert_eq!(settings.warnings, [""; 0]);
     let ignored = &settings.layers.translated.as_ref().unwrap().ignored;
-    for key in ["node.role", "rpc.mode", "force_gc.count", "listeners.tcp.default.acceptors", "durable_sessions.enable"]
-    {
+    for key in ["rpc.mode", "force_gc.count", "listeners.tcp.default.acceptors", "durable_sessions.enable"] {
         assert!(ignored.iter().any(|(_, it)| it == key), "{key}");
     }
     let shown = hocon::write(&crate::to_document(&settings));

@@ -56,6 +56,8 @@ pub struct Pipes {
     reading: Option<SessionId>,
     coalescing: WakeupCoalescer,
     packet: Vec<u8>,
+    /// Number of messages that were dropped after their session had ended, and that no shard has counted yet.
+    late_drops: usize,
 }
 
 struct Pipe {
@@ -94,6 +96,7 @@ impl Pipes {
             reading: None,
             coalescing: WakeupCoalescer::default(),
             packet: Vec::new(),
+            late_drops: 0,
         }
     }
 
@@ -189,6 +192,7 @@ impl Pipes {
 
     /// Returns the minimum time between the starts of this loop iteration and the next, if wake-ups are coalesced.
     pub(crate) fn end_iteration(&mut self, now: Now) -> Option<Duration> {
+        self.report_late_drops();
         self.packet.clear();
         self.packet.shrink_to(UNREAD_BYTES);
         let may_pause = self.ready.is_empty() && self.node.coalesces_wakeups();
@@ -215,11 +219,23 @@ impl Pipes {
         packets::to_event(packet)
     }
 
+    fn report_late_drops(&mut self) {
+        if self.late_drops > 0 {
+            self.node.count_gateway_drops(std::mem::take(&mut self.late_drops));
+        }
+    }
+
     fn remove(&mut self, session: SessionId) -> Option<Pipe> {
         self.reading.take_if(|reading| *reading == session);
         self.logins.end(session);
         self.partial.remove(&session);
         self.pipes.try_remove(session.0 as usize)
+    }
+}
+
+impl Drop for Pipes {
+    fn drop(&mut self) {
+        self.report_late_drops();
     }
 }
 
@@ -229,7 +245,9 @@ impl Sessions for Pipes {
     }
 
     fn request(&mut self, session: SessionId, mut request: Request<'_>) {
-        let Some(pipe) = self.pipes.get_mut(session.0 as usize) else { return };
+        let Some(pipe) = self.pipes.get_mut(session.0 as usize) else {
+            return self.late_drops += usize::from(matches!(request, Request::Dropped { .. }));
+        };
         self.coalescing.record_request(&mut pipe.activity);
         pipe.send_quota -= match request {
             Request::Publish(publish) => (publish.qos == QoS::AtLeastOnce).into(),

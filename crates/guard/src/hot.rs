@@ -160,8 +160,6 @@ impl ConnectionEffects for MemoryEffects {
 
     fn hold_back_input(&mut self, _: ConnId, _: AllowedPackets) {}
 
-    fn let_pings_pass(&mut self, _: ConnId) {}
-
     fn hold_until_routed(&mut self, _: ConnId) {}
 
     fn hold_until_stored(&mut self, _: ConnId) {}

@@ -1,5 +1,6 @@
 //! Measures how long this node was down, for the expiry of sessions with durability `local`. They expire by the wall clock,
 //! which may be hours ahead after a start. So downtime counts only as far as the uptime of the host confirms it.
+//! The sessions and the file have times of [`Clock::steady_epoch`], so a jump during the last run does not count either.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,18 +24,18 @@ pub fn host_uptime() -> Uptime {
 }
 
 /// Returns the milliseconds of downtime that the wall clock shows but the host uptime does not confirm.
-pub fn unconfirmed_downtime_ms(data_dir: &Path) -> u64 {
+pub fn unconfirmed_downtime_ms(data_dir: &Path, clock: &Clock) -> u64 {
     let text = fs::read_to_string(data_dir.join(FILE)).unwrap_or_default();
     let numbers: Vec<u64> = text.split_whitespace().filter_map(|number| number.parse().ok()).collect();
     let [unix, boot, ms] = numbers[..] else { return 0 };
-    Clock::epoch().0.saturating_sub(unix).saturating_sub(host_uptime().since(Uptime { boot, ms }))
+    clock.steady_epoch().0.saturating_sub(unix).saturating_sub(host_uptime().since(Uptime { boot, ms }))
 }
 
 /// Periodically writes the wall clock time and the host uptime to disk, until the future is dropped.
-pub async fn record_last_run(data_dir: PathBuf) {
+pub async fn record_last_run(data_dir: PathBuf, clock: &Clock) {
     loop {
         let (file, Uptime { boot, ms }) = (data_dir.join(FILE), host_uptime());
-        let text = format!("{} {boot} {ms}\n", Clock::epoch().0);
+        let text = format!("{} {boot} {ms}\n", clock.steady_epoch().0);
         // If the write fails, the older file remains, and less of the next downtime counts.
         let _ = tokio::task::spawn_blocking(move || crate::atomic_file::write_atomically(&file, text.as_bytes())).await;
         tokio::time::sleep(NOTE_EVERY).await;

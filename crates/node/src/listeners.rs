@@ -165,6 +165,11 @@ impl Listeners {
         self.tls_states().flat_map(|tls| tls.certificates.lock().clone()).collect()
     }
 
+    /// Returns the listeners whose changed TLS files cannot be used, with the reasons.
+    pub fn reload_faults(&self) -> Vec<(String, String)> {
+        self.tls_states().filter_map(|tls| tls.reload_fault.lock().clone().map(|why| (tls.id.clone(), why))).collect()
+    }
+
     pub(crate) async fn stop(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;

@@ -1,7 +1,7 @@
-//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (ADR 0066, 0074).
+//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (ADR 0066, 0074, 0117).
 //!
 //! A failure is *confirmed* if, since the previous failure, the receiver has passed a health probe or accepted another
-//! record.
+//! record. For the error of a web server only the records of other keys count.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use mqtt::Now;
 
 use crate::health::{DeliveryCounters, ReceiverHealth};
 use crate::record::order_key;
-use crate::stall::FailureStreak;
+use crate::stall::{FailureStreak, MANY_KEYS};
 
 /// Time after which a record that keeps failing counts as bad (a poison message). No attempt is made that would end later.
 pub(crate) const PATIENCE_MS: u64 = 20_000;
@@ -43,6 +43,8 @@ struct SuspectKey {
     /// Number of this key's records that kept failing (`bad`), and that made the receiver reject a whole batch (`rejected`).
     bad: u32,
     rejected: u32,
+    /// Number of bad records since the key's last delivery.
+    bad_in_a_row: u32,
     /// The hash of the last error text, and the receiver's delivery counters at that time.
     cause: u64,
     history: DeliveryCounters,
@@ -60,6 +62,8 @@ pub(crate) struct RecordEvidence {
     failed_at: Now,
     failures: u32,
     confirmed: u32,
+    /// The first failure before which the receiver had taken a record for each failing key.
+    singled_out_at: Option<Now>,
     /// True if the receiver has written another record between two failures of this key, so they do not indicate an outage.
     is_proven: bool,
 }
@@ -69,8 +73,24 @@ impl RecordEvidence {
         &FailedAttempt { number, sent, now, .. }: &FailedAttempt<'_>,
         history: DeliveryCounters,
     ) -> Box<RecordEvidence> {
-        let (failures, confirmed, is_proven) = Default::default();
-        Box::new(RecordEvidence { number, since: sent, history, failed_at: now, failures, confirmed, is_proven })
+        let (failures, confirmed, singled_out_at, is_proven) = Default::default();
+        Box::new(RecordEvidence {
+            number,
+            since: sent,
+            history,
+            failed_at: now,
+            failures,
+            confirmed,
+            singled_out_at,
+            is_proven,
+        })
+    }
+
+    /// True if the record has failed for the whole patience while the receiver took other records. A server that recovers
+    /// takes some records that had failed, which discards this evidence.
+    fn has_failed_beside_others(&mut self, failure: &FailedAttempt<'_>, health: &ReceiverHealth) -> bool {
+        health.delivered_since(self.history) >= failure.failing_keys.min(MANY_KEYS) as u64
+            && failure.now.since(*self.singled_out_at.get_or_insert(failure.now)) >= failure.patience_ms
     }
 }
 
@@ -89,6 +109,11 @@ pub(crate) struct FailedAttempt<'a> {
     pub cause: &'a str,
     /// True if the outcome was [`crate::Outcome::Blocked`]: an error that usually concerns all records.
     pub is_blocked: bool,
+    /// True if the outcome was [`crate::Outcome::ServerError`].
+    pub is_server_error: bool,
+    /// Number of keys that fail now, with this one.
+    pub failing_keys: usize,
+    pub created: Now,
     /// True if the record must not be given up, regardless of the evidence.
     pub is_spared: bool,
     /// Number of records of the same key that are queued behind this record.
@@ -98,6 +123,14 @@ pub(crate) struct FailedAttempt<'a> {
     pub sent: Now,
     pub now: Now,
     pub patience_ms: u64,
+}
+
+impl FailedAttempt<'_> {
+    /// True if a few failing keys fill the buffer or read window, so that no other key can show whether the receiver works.
+    fn hides_other_keys(&self, is_known: bool, health: &ReceiverHealth) -> bool {
+        let is_stalled = health.stall.as_ref().is_some_and(|stall| self.now.since(stall.since) >= self.patience_ms);
+        !self.has_room && self.failing_keys < MANY_KEYS && (is_known || is_stalled)
+    }
 }
 
 pub(crate) enum BadRecordVerdict {
@@ -120,17 +153,18 @@ impl BadRecordDetector {
     ) -> BadRecordVerdict {
         let &FailedAttempt { number, key, is_blocked, sent, now, patience_ms, .. } = failure;
         let (cause, doubt) = (order_key(failure.cause.as_bytes()), health.suspect_since());
-        let (bad_before, was_proven) = self
+        let (bad_before, bad_in_a_row, was_proven) = self
             .keys
             .get(&key)
             .filter(|it| now < it.until && doubt.is_none() && health.is_reliable_since(it.history))
             .filter(|it| !is_blocked || it.cause == cause)
-            .map_or((0, false), |it| (it.bad, it.is_proven));
+            .map_or((0, 0, false), |it| (it.bad, it.bad_in_a_row, it.is_proven));
+        let needs_others = failure.is_server_error && !failure.hides_other_keys(bad_before > 0, health);
         let needs_probe = !is_blocked || bad_before > 0;
         let sign_since = |time| {
             if health.has_delivered_since(time) || (needs_probe && health.probes.has_written_since(time)) {
                 HealthEvidence::Writes
-            } else if needs_probe && health.probes.has_passed_since(time) {
+            } else if needs_probe && !needs_others && health.probes.has_passed_since(time) {
                 HealthEvidence::Answers
             } else {
                 HealthEvidence::None
@@ -157,17 +191,27 @@ impl BadRecordDetector {
         let sign_min = if stall.looks_like_outage() { HealthEvidence::Writes } else { HealthEvidence::Answers };
         // Do not try later records if a lock or a standby blocks the receiver: if the block ended meanwhile, a good record
         // would be judged bad.
-        let may_scan = failure.waiting > 0 && !(is_blocked && stall.is_slow);
+        let may_scan = failure.waiting > 0 && !needs_others && !(is_blocked && stall.is_slow);
         let is_scan_due = may_scan && now >= stall.scan_at;
 
         // If the receiver itself may be faulty, wait as long as it had been suspect when this record first failed. The wait
         // then grows, so fewer and fewer records are rejected.
         let patience_ms = doubt.map_or(0, |doubt| evidence.since.since(doubt)).max(patience_ms);
         let age_ms = now.since(evidence.since) + now.since(sent);
-        let is_confirmed = sign >= sign_min
-            && ((age_ms >= patience_ms && evidence.confirmed >= CONFIRMED_MIN)
-                || (bad_before > 0 && evidence.confirmed >= QUICK_CONFIRMED));
-        let is_habit = bad_before >= HABIT_FROM && !health.breaker.is_down() && recent_sign >= sign_min;
+        let (has_outlasted, has_bad_run) = match needs_others {
+            true => (
+                evidence.has_failed_beside_others(failure, health),
+                bad_in_a_row >= HABIT_FROM && health.has_delivered_since(failure.created),
+            ),
+            false => (
+                sign >= sign_min && age_ms >= patience_ms && evidence.confirmed >= CONFIRMED_MIN,
+                bad_before >= HABIT_FROM,
+            ),
+        };
+        // A probe follows each early retry, but the records of other keys come at their own pace.
+        let retries = if needs_others { evidence.failures - 1 } else { evidence.confirmed };
+        let is_confirmed = has_outlasted || (sign >= sign_min && bad_before > 0 && retries >= QUICK_CONFIRMED);
+        let is_habit = has_bad_run && !health.breaker.is_down() && recent_sign >= sign_min;
         let is_bad = (is_confirmed || is_habit) && !failure.is_spared;
         let is_quick = !is_bad && bad_before > 0 && evidence.failures <= QUICK_CONFIRMED;
 
@@ -186,9 +230,15 @@ impl BadRecordDetector {
         health.record_bad_record(evidence.since, bad_before == 0);
         if let Some(known) = self.track_key(key, now) {
             (known.bad, known.cause, known.history) = (bad_before.saturating_add(1), cause, health.history);
-            known.is_proven = evidence.is_proven;
+            (known.bad_in_a_row, known.is_proven) = (bad_in_a_row.saturating_add(1), evidence.is_proven);
         }
         BadRecordVerdict::Bad
+    }
+
+    pub fn record_good_record(&mut self, key: u64) {
+        if let Some(known) = self.keys.get_mut(&key) {
+            known.bad_in_a_row = 0;
+        }
     }
 
     /// Records proof of a bad record: the receiver has refused a record of this key, and has accepted a later record.

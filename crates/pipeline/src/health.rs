@@ -128,6 +128,11 @@ impl ReceiverHealth {
         self.delivered_at >= Some(time)
     }
 
+    /// Returns the number of records that were delivered without a failure since the counters were `before`.
+    pub fn delivered_since(&self, before: DeliveryCounters) -> u64 {
+        self.history.delivered - before.delivered
+    }
+
     pub fn has_failed_probe_since(&self, time: Now) -> bool {
         self.probes.failed_at >= Some(time) && !self.has_delivered_since(time)
     }

@@ -46,6 +46,9 @@ pub enum Outcome {
     /// The record may be at fault. It is retried, and rejected after 20 s in which the receiver has passed its health probes
     /// or has accepted other records.
     Failed(String),
+    /// An error of a web server's handler, which no probe reaches. The record is retried, and rejected 20 s after the receiver
+    /// has begun to accept the records of other keys.
+    ServerError(String),
     /// An error that usually affects all records and that no health probe detects: a missing table or privilege, or a lock.
     /// The record is retried, and rejected only after 20 s in which the receiver has accepted other records.
     Blocked(String),

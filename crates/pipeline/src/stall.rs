@@ -9,7 +9,7 @@ use mqtt::Now;
 const RUN_FROM: usize = 4;
 /// If the read window is full, an outage is assumed only with this many failing keys. The bad records of fewer keys could
 /// fill the window and hide the good records of other keys.
-const MANY_KEYS: usize = 10;
+pub(crate) const MANY_KEYS: usize = 10;
 /// Minimum and maximum pause after a look-ahead scan that has delivered no record. The pause doubles after each such scan.
 const PAUSE_MS_MIN: u64 = 1_000;
 const PAUSE_MS_MAX: u64 = 60_000;

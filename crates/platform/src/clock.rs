@@ -9,6 +9,7 @@ use mqtt::{Epoch, Now};
 /// The clocks of a node. Its stamps increase across all threads.
 pub struct Clock {
     started: Instant,
+    started_at: Epoch,
     last: AtomicU64,
     node: AtomicU64,
 }
@@ -16,7 +17,12 @@ pub struct Clock {
 impl Clock {
     /// Creates the clock of the node with that id.
     pub fn new(node: NodeId) -> Clock {
-        let clock = Clock { started: Instant::now(), last: AtomicU64::new(0), node: AtomicU64::new(0) };
+        let clock = Clock {
+            started: Instant::now(),
+            started_at: Clock::epoch(),
+            last: AtomicU64::new(0),
+            node: AtomicU64::new(0),
+        };
         clock.set_node(node);
         clock
     }
@@ -38,6 +44,11 @@ impl Clock {
     pub fn epoch() -> Epoch {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         Epoch(since.map_or(0, |d| d.as_millis() as u64))
+    }
+
+    /// Returns the wall-clock time without its jumps since the start of the process.
+    pub fn steady_epoch(&self) -> Epoch {
+        Epoch(self.started_at.0 + self.started.elapsed().as_millis() as u64)
     }
 
     /// Returns the monotonic time and the wall-clock time as the type that the `cluster` crate uses.

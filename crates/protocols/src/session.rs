@@ -76,7 +76,8 @@ pub enum Request<'a> {
     Moved(SocketAddr),
     /// Keeps a persistent session for at least these seconds after the loss of its connection; 0 restores the zone's expiry.
     KeepSession(u32),
-    /// Counts and reports a message that the gateway could not deliver. The message must still be acknowledged.
+    /// Counts and reports a message that the gateway could not deliver, also after [`Event::Ended`]. Before that, the
+    /// message must still be acknowledged.
     Dropped { topic: &'a str, qos: QoS, loss: LossReason },
 }
 

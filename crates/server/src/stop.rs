@@ -41,10 +41,15 @@ pub fn spawn_watchdog() -> io::Result<()> {
             "the node did not stop in time and is ended. Retained messages that were acknowledged, users and bans are on disk; \
              everything else that waited for the disk is lost"
         );
-        platform::log::flush_and_stop();
-        std::process::exit(1);
+        exit_with_failure();
     };
     std::thread::Builder::new().name("stop-limit".into()).spawn(limiting).map(drop)
+}
+
+/// Writes the rest of the log, and ends the process with status 1.
+pub fn exit_with_failure() -> ! {
+    platform::log::flush_and_stop();
+    std::process::exit(1)
 }
 
 /// Waits for a signal that stops this process. The handlers are registered by this call, not by the first poll: the kernel

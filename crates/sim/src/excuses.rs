@@ -45,7 +45,7 @@ quotes! {
         SECOND_SESSION: "If a client got a second session during a network split, only the newer session remains afterwards.",
         SESSION_ENDS: "`local` sessions return with the node, all others end.",
         WILL_AT_END: "All others end, and the node publishes their wills, even those with a delay.",
-        WILL_AT_LEAVE: "The sessions of a node that leaves end, and it publishes their wills.",
+        WILL_AT_LEAVE: "The other sessions of a node that leaves end, and it publishes their wills.",
         IN_TRANSIT: "Messages in transit to or from the node are lost.",
         NODE_DOWN: "While a node is down, the others keep no messages for its sessions.",
         LOCAL_TWICE: "After a crash, a QoS 2 message may arrive twice.",
@@ -96,23 +96,14 @@ quotes! {
 pub mod defects {
     quotes! {
         "dev/defects.md" {
-            EARLY_EXPIRY: "With twelve groups, a session can expire up to 6 s early.",
-            LATE_WILL: "After a stall of seconds, a persistent subscriber can get an old will behind the next announcement.",
+            LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
-            LEAVE_ENDS_SESSIONS: "With `memory` or `local`, `cluster leave` moves no sessions.",
-            EARLY_DELAYED: "A delayed message is published early by as much as a wall clock jumps ahead",
-            ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
+            EARLY_DELAYED: "A delayed message is early by as much as a wall clock is ahead if its node restarts, or another node takes it over.",
             UNCOMMITTED_TWICE: "A QoS 2 message that its publisher repeats before the commit arrives twice at clean sessions, and at subscriptions with QoS 0.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 both live and from its queue",
-            BEHIND_MOVE: "A `memory` or `local` session that moves while a data lane to its old node is disconnected loses the messages in that lane.",
-            LOCAL_EXPIRY: "A `local` session expires early if the wall clock jumps ahead during its absence, and its node then restarts.",
-            STUCK_JOIN: "A node that joins during a sync of its journal takes its disk for stuck.",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
-            WAITING_CONNECT: "A CONNECT that has waited for a snapshot is refused with 0x88 if a node was down meanwhile",
             MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",
-            VOID_DELAYED: "A delayed message that becomes due on a node that lags during a division waits until that node restarts.",
-            MERGED_WILL: "The will of a clean session can be lost if its node crashes while it runs alone, and merges right after its start.",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }
     }

@@ -24,15 +24,8 @@ impl Flow {
         self.passing.is_none_or(|passing| match packet {
             Packet::Subscribe(_) => passing == AllowedPackets::Subscriptions,
             Packet::Publish(_) => passing != AllowedPackets::Subscriptions,
-            Packet::Pingreq => passing == AllowedPackets::MessagesAndPings,
             Packet::Ack(ack) => passing != AllowedPackets::Subscriptions && ack.kind != AckKind::Pubrel,
             _ => false,
         })
-    }
-
-    pub fn let_pings_pass(&mut self) {
-        if self.passing == Some(AllowedPackets::Messages) {
-            self.passing = Some(AllowedPackets::MessagesAndPings);
-        }
     }
 }

@@ -11,6 +11,8 @@ pub struct Holds {
     pub syncs: bool,
     /// The shards get no routes before this time.
     pub routes_until: u64,
+    /// The shards get no new connections for their data lanes before this time.
+    pub lanes_until: u64,
     /// The shards get no answer `AskAgain`.
     pub loses_ask_again: bool,
     /// By the sending host.

@@ -182,10 +182,10 @@ impl Lanes {
         Some((known.id, frames))
     }
 
-    /// Reports the flushes whose frames have all arrived. Lanes without a connection are not waited for.
+    /// Reports the flushes whose frames have all arrived. Peers that are down are not waited for.
     pub fn report_flushes(&mut self, notes: &mut Vec<ShardNotification>) {
         let is_open = |(id, frames): &(LaneId, u64)| {
-            self.all.iter().any(|it| it.id == *id && it.stream.is_some() && it.lane.acked_or_dropped_frames() < *frames)
+            self.all.iter().any(|it| it.id == *id && !it.is_peer_down && it.lane.acked_or_dropped_frames() < *frames)
         };
         let ended = self.flushes.extract_if(.., |(_, marks)| !marks.iter().any(is_open));
         notes.extend(ended.map(|(flush, _)| ShardNotification::LanesFlushed(flush)));

@@ -14,6 +14,8 @@ type Receipt = (usize, Option<LogPosition>, Reply<()>);
 pub struct Life {
     pub shards: usize,
     pub replicates: bool,
+    /// The wall clock minus the simulated time, at the start.
+    pub clock_offset: u64,
     pub service: RefCell<ServiceState>,
     /// The node stops when this is dropped.
     pub stop_signal: RefCell<Option<Reply<()>>>,

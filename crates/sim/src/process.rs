@@ -33,6 +33,8 @@ pub struct Disk {
     pub retained: BTreeMap<Vec<u8>, (Stamp, Option<Vec<u8>>)>,
     /// The log of each shard's sessions.
     pub sessions: BTreeMap<usize, StoredSessions>,
+    /// The [`Life::clock_offset`] of the process that has written these sessions.
+    pub clock_offset: u64,
     pub journals: Journals,
     pub delayed: DelayedStore,
 }
@@ -191,7 +193,12 @@ impl Process {
 
         let memory = Rc::new(MemoryGauge { started_at: now.at, ..MemoryGauge::default() });
         workers.iter_mut().for_each(|worker| worker.io.memory = memory.clone());
-        let life = Rc::new(Life { shards, replicates: replication.is_quorum(), ..Life::default() });
+        let life = Rc::new(Life {
+            shards,
+            clock_offset: now.unix - now.at,
+            replicates: replication.is_quorum(),
+            ..Life::default()
+        });
         (control.driver_mut().life, control.driver_mut().memory) = (life.clone(), memory.clone());
         Self {
             run: *run,

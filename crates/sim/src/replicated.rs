@@ -35,6 +35,7 @@ pub struct Replication {
     /// `mqtt.session_groups = 12`.
     pub wants_division: bool,
     pub rack: Option<&'static str>,
+    pub is_replicant: bool,
 }
 
 impl Replication {
@@ -54,6 +55,7 @@ impl Replication {
             slice: Sessions::SLICE,
             wants_division: false,
             rack: None,
+            is_replicant: false,
         }
     }
 
@@ -66,6 +68,7 @@ impl Replication {
             awaits_discovery: self.is_quorum(),
             voters,
             rack: self.rack.map(Rack::from_name),
+            is_replicant: self.is_replicant,
             alone_after,
             move_rate,
             log_bytes,

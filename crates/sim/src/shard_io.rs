@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use broker::access::{Operation, WillQuery};
 use broker::retained::RetainedSearch;
 use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
@@ -85,6 +86,8 @@ pub struct ShardIo {
     /// New delayed messages.
     pub delayed: Vec<(delayed::Key, Message)>,
     pub memory: std::rc::Rc<crate::memory::MemoryGauge>,
+    /// The open queries to an ACL back end. A scenario answers them.
+    pub acl_queries: Vec<(WillQuery, Vec<(Operation, String)>)>,
     pub rule: Option<Rule>,
     pub actions: crate::actions::Actions,
     /// Forwarded frames that a full lane has refused.
@@ -106,6 +109,7 @@ impl ShardIo {
             storing: Vec::new(),
             delayed: Vec::new(),
             memory: Default::default(),
+            acl_queries: Vec::new(),
             rule: None,
             actions: Default::default(),
             refused: 0,
@@ -159,6 +163,10 @@ impl NodeEffects for ShardEffects<'_> {
         Epoch(self.now.unix)
     }
 
+    fn steady_epoch(&self) -> Epoch {
+        Epoch(self.now.at + self.control.driver().life.clock_offset)
+    }
+
     fn next_stamp(&mut self) -> Stamp {
         self.control.driver_mut().stamp()
     }
@@ -169,6 +177,10 @@ impl NodeEffects for ShardEffects<'_> {
 
     fn accepts_client_messages(&self) -> bool {
         true
+    }
+
+    fn ask_about_will(&mut self, query: WillQuery, _: broker::Profile<'_>, wanted: Vec<(Operation, String)>) {
+        self.io.acl_queries.push((query, wanted));
     }
 
     fn accepts_offer(&self, bytes: u64) -> bool {
@@ -191,10 +203,6 @@ impl ConnectionEffects for ShardEffects<'_> {
 
     fn hold_back_input(&mut self, conn: ConnId, but: AllowedPackets) {
         self.io.socket(conn).flow.passing = Some(but);
-    }
-
-    fn let_pings_pass(&mut self, conn: ConnId) {
-        self.io.socket(conn).flow.let_pings_pass();
     }
 
     fn hold_until_routed(&mut self, conn: ConnId) {

@@ -33,6 +33,7 @@ use bytes::Bytes;
 use catalog::JournalFile;
 pub use catalog::{Catalog, hard_link_journal};
 pub use checkpoint::{COPIES as CHECKPOINT_FILES, NewCheckpoint};
+pub use packed::Packing;
 pub use record::HEADER_BYTES;
 use unsynced::UnsyncedRecords;
 

@@ -25,7 +25,8 @@ recreatePods: true
 # Choose the size at the installation: `helm upgrade` cannot change it.
 persistence:
   enabled: true
-  size: 1Gi
+  # Empty: 8Gi for a new release, and the present size for an existing one. `helm template` cannot tell them apart, and takes 1Gi.
+  size: ""
   accessMode: ReadWriteOnce
   # storageClass: that of the cluster
   # existingClaim: one claim for all pods
@@ -104,7 +105,8 @@ serviceAccount:
 # With OrderedReady a pod without a quorum counts as ready and gets clients, as the others would never start.
 podManagementPolicy: Parallel
 # The time of a pod to hand over its clients and sessions: at least 10. The setting node.stop_timeout is 5 s less.
-terminationGracePeriodSeconds: 60
+# At a scale-down the pods stop together, and may have to copy their volumes. A pod with nothing to hand over ends at once.
+terminationGracePeriodSeconds: 300
 # The DNS domain of the Kubernetes cluster. It is part of the node names.
 clusterDomain: cluster.local
 priorityClassName: ""

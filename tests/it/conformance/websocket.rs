@@ -108,3 +108,19 @@ fn a_close_frame_is_answered() {
         assert!(matches!(answer, Ok(Message::Close(_))), "{connect}: {answer:?}");
     }
 }
+
+#[test]
+fn packets_before_a_close_frame_outlast_a_rate_limit() {
+    let mut node = Node::new();
+    node.set("zone.external.rate_limit.conn_messages_in", "5,1s");
+    node.start();
+    let mut watcher = node.client("watcher");
+    watcher.subscribe("t", 1);
+    let (mut socket, _) = open(&node, &["mqtt"]);
+    send(&mut socket, &bytes(&format!("{V311} 'hasty'")));
+    gets(&mut socket, "20 02 00 00");
+    let packets = Vec::from_iter((1..=9).flat_map(|n| bytes(&format!("32 * 't' 00 0{n} 3{n}"))));
+    socket.write(Message::binary(packets)).expect("the frame is buffered");
+    socket.close(None).expect("the node reads");
+    assert_eq!(watcher.lines_until("9").len(), 8);
+}

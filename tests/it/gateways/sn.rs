@@ -102,6 +102,19 @@ fn logins_bans_the_acl_lists_and_kicks_apply_and_garbage_changes_nothing() {
 }
 
 #[test]
+fn the_messages_of_a_sleeper_count_as_dropped_at_a_kick() {
+    let node = started(PLUGIN, "");
+    let mut application = node.client("application");
+    let sensor = Sensor::connected(&node, "sleeper", CLEAN);
+    sensor.send(b"\x12\x02\0\x01ab").gets(b"\x13\0\0\0\0\x01\0").send(b"\x18\x02\0").gets(DISCONNECT);
+    (0..3).for_each(|_| application.publish("ab", "x", 1));
+    let metric = |name: &str| crate::rules::get(&node, "metrics")[0]["metrics"][name].take();
+    until("the gateway has the messages", || metric("messages.qos0.sent") == 3);
+    node.ctl(&["clients", "kick", "sleeper"]).ok();
+    until("they are counted", || metric("delivery.dropped.expired") == 3);
+}
+
+#[test]
 fn a_sleeper_gets_its_messages_behind_a_new_port_and_oversleeps_with_its_will() {
     let node = started(PLUGIN, "");
     let mut application = node.client("application");

@@ -86,6 +86,8 @@ fn a_full_buffer_holds_its_publishers_until_it_has_room() {
     becomes(json!(1), || total(node, "queued"));
     watcher.subscribe("t", 1);
     held.send_publish("t", b"1", 1, false, vec![]);
+    // The second PINGREQ arrives when the node has stopped reading.
+    (0..2).for_each(|_| held.ping());
     let mut free = node.client("free");
     free.publish("t", "lost", 0);
     becomes(json!(1), || total(node, "dropped"));

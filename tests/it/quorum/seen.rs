@@ -42,3 +42,19 @@ fn a_filling_queue_and_a_node_that_is_alone_are_seen_until_they_are_over() {
         until(&format!("{alarm} ends"), || nodes.iter().all(|node| !has_alarm(node, alarm)));
     }
 }
+
+#[test]
+fn a_node_stays_alone_after_autoclean_until_its_peer_is_forced_out() {
+    let mut nodes = quorum_with(2, |node| {
+        node.set("mqtt.session_groups", "1");
+        node.set("mqtt.session_alone_after", "1s");
+        node.set("cluster.autoclean", "4s");
+    });
+    nodes[1].kill();
+    let (node, lost) = (&nodes[0], &nodes[1].name);
+    until("autoclean removes the peer", || replica(node)["copies_wanted"] == 1);
+    assert_eq!(replica(node)["is_alone"], true);
+    until("the node says that it is alone", || has_alarm(node, "sessions_alone"));
+    node.ctl(&["cluster", "force-leave", lost]).ok();
+    until("the alarm ends", || !has_alarm(node, "sessions_alone"));
+}

@@ -54,10 +54,10 @@ fn refused_with(node: &Node, id: &str, status: u16, delivery: &str) -> std::sync
 }
 
 #[test]
-fn the_answer_500_makes_a_dead_letter_and_those_that_concern_all_records_make_none() {
+fn the_answer_500_makes_a_dead_letter_only_beside_the_records_of_other_clients() {
     let node = started();
     let mut device = node.client("device");
-    let [_broken, waiting @ ..] = [500, 401, 404, 409, 429, 502, 504].map(|status| {
+    let waiting = [500, 401, 404, 409, 429, 502, 504].map(|status| {
         let id = format!("r{status}");
         let receiver = refused_with(&node, &id, status, "best_effort");
         device.publish(&id, "reading", 1);
@@ -73,14 +73,15 @@ fn the_answer_500_makes_a_dead_letter_and_those_that_concern_all_records_make_no
     hook.answer_with(500);
     load(&node, &hook.url, "message.publish", "web.hook.request_timeout = 60s");
     device.publish("status", "online", 1);
+    until("the event has failed", || !get(&node, "web_hook")[0]["last_error"].is_null());
+    node.client("healthy").publish("status", "welcome", 1);
 
-    gives_up_a_record(&node, "r500");
     until("the event is a dead letter", || get(&node, "web_hook")[0]["dead_letters"] == 1);
     gives_up_a_record(&node, "unknown");
     assert_eq!(unknown.accepted(), ["welcome"]);
     keeps_its_records(&node, "outage");
-    // The first request of a healthy device shows that the server works.
-    device.publish("outage", "welcome", 1);
+    // A request of a healthy device for each failing one shows that the server works.
+    (0..2).for_each(|_| device.publish("outage", "welcome", 1));
     outage.gets(&["200 POST", "welcome"]);
     gives_up_a_record(&node, "outage");
     for (id, receiver) in &waiting {

@@ -28,7 +28,10 @@ fn local_certificates(admin: &Admin) -> Vec<Certificate> {
     all
 }
 
-/// Raises alarms about certificates that expire soon. Runs until the future is dropped.
+/// Raises alarms about certificates that expire soon or cannot be renewed. Runs until the future is dropped.
 pub async fn watch_expiry(admin: Arc<Admin>) {
-    observe::alarms::certificates::watch(admin.node.alarms().clone(), || local_certificates(&admin)).await;
+    use observe::alarms::certificates::{watch, watch_reloads};
+    let faults = || [admin.node.listeners().reload_faults(), admin.http_ports.reload_faults()].concat();
+    let alarms = admin.node.alarms();
+    tokio::join!(watch(alarms.clone(), || local_certificates(&admin)), watch_reloads(alarms, faults));
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node::Node;
 use node::doctor::{Finding, Verdict};
-use node::status::ReplicaStatus;
+use node::status::{GroupStatus, ReplicaStatus};
+use platform::format::size;
 
 use super::health::{ALARMS_LIMIT, NO_ANSWER, Problem, active_alarms, problems};
 use crate::exposures;
@@ -12,6 +13,10 @@ use crate::state::Admin;
 
 /// Number of members from which twelve session groups cost less than one.
 const DIVIDE_FROM: usize = 5;
+/// Assumptions about a hand-over: the speed of a modest disk, the size of a session, and the time for elections and the last steps.
+const COPY_BYTES_A_SECOND: u64 = 50 << 20;
+const SESSION_BYTES: u64 = 200;
+const HAND_OVER_SECS: u64 = 6;
 
 /// Examines the connection to a node, or to all members.
 pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Finding> {
@@ -29,6 +34,8 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     findings.extend(discovery_finding(admin).await);
     if let Some(replica) = admin.node.stored_sessions().await.and_then(|stored| stored.replica) {
         let members = admin.node.cluster_status().await;
+        let limit = admin.node.settings().node.stop_timeout.as_secs();
+        findings.extend(stop_time_finding(admin.node.name(), &replica.groups, &members.running_nodes, limit));
         findings.extend(session_findings(
             admin.node.name(),
             &replica,
@@ -134,6 +141,23 @@ fn session_findings(node: &str, replica: &ReplicaStatus, members: usize) -> Vec<
     findings
 }
 
+/// Returns a warning if `limit` seconds are too few for one of the `running` nodes to get all groups that it lacks.
+fn stop_time_finding(node: &str, groups: &[GroupStatus], running: &[String], limit: u64) -> Option<Finding> {
+    let lacking = |name: &String| {
+        let others = groups.iter().filter(|group| !group.copies.contains(name));
+        others.map(|group| group.queued_bytes + group.sessions * SESSION_BYTES).sum::<u64>()
+    };
+    let bytes = running.iter().map(lacking).max().filter(|bytes| *bytes > 0)?;
+    let needed = HAND_OVER_SECS + bytes / COPY_BYTES_A_SECOND;
+    let found = format!(
+        "a scale-down may have to copy {} to one node, which takes about {needed} s, but node.stop_timeout is {limit} s",
+        size(bytes)
+    );
+    let advice = "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `emqx_ctl cluster leave`";
+    let (node, check, advice) = (node.to_owned(), "session groups".into(), advice.into());
+    (needed > limit).then_some(Finding { node, check, result: Verdict::Warning, found, advice })
+}
+
 /// Returns a finding about the state of automatic discovery. `None` if nodes are joined manually.
 async fn discovery_finding(admin: &Admin) -> Option<Finding> {
     let strategy = discovery_strategy(&admin.node);
@@ -178,9 +202,16 @@ pub(super) fn discovery_strategy(node: &Node) -> String {
 
 #[cfg(test)]
 mod tests {
-    use node::status::GroupStatus;
-
     use super::*;
+
+    #[test]
+    fn a_stop_needs_the_time_to_copy_the_groups_that_a_node_lacks() {
+        let nodes = ["a", "b"].map(str::to_owned);
+        let groups = [GroupStatus { copies: nodes[..1].into(), queued_bytes: 2_000 << 20, ..GroupStatus::default() }];
+        let found = |running, limit| stop_time_finding("a", &groups, running, limit).map(|it| it.found);
+        assert!(found(&nodes[..], 30).unwrap().contains("about 46 s"));
+        assert_eq!([found(&nodes[..], 55), found(&nodes[..1], 1)], [None, None]);
+    }
 
     #[test]
     fn the_division_is_advised_from_five_nodes_on_and_racks_are_judged_by_group() {

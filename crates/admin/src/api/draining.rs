@@ -21,7 +21,7 @@ use crate::state::Admin;
 const CHANGE_LIMIT: Duration = query::TIMEOUT.saturating_mul(6);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/load_rebalance/availability_check" availability, "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts or stops." -> Text;
+    GET "/api/v4/load_rebalance/availability_check" availability, "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts, stops or has no quorum." -> Text;
     GET "/api/v4/load_rebalance/status" status, "Returns the progress of this node if it is evacuated or is a donor." -> WithoutEnvelope<Status>;
     GET "/api/v4/load_rebalance/{node}/status" status, "Returns the progress of a node if it is evacuated or is a donor." -> WithoutEnvelope<Status>;
     GET "/api/v4/load_rebalance/global_status" global_status, "Lists the evacuations and rebalances of the cluster." -> WithoutEnvelope<GlobalStatus>;
@@ -82,7 +82,7 @@ pub struct EvictionStats {
 }
 
 async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
-    Ok(match unavailable_reason(&admin.node) {
+    Ok(match unavailable_reason(&admin.node).or_else(|| super::nodes::outage(&admin.node)) {
         Some(reason) => Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not available: {reason}\n")),
         None => Answer::Text(StatusCode::OK, "available\n".into()),
     })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use auth::expression::{self, ClientFacts};
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
-use broker::access::{Attributes, Operation, Verdict, is_checked_at_subscribe};
+use broker::access::{Attributes, Grant, Operation, Verdict, is_checked_at_subscribe};
 use broker::{ConnInfo, Pressure};
 use config::Zone;
 use mqtt::packet::Connect;
@@ -255,6 +255,22 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
         }
         Err(_) => {}
     }
+    if let Ok(shared @ mqtt::topic::ParsedFilter::Shared { .. }) = subscribed
+        && zone.checks_deliveries()
+    {
+        let (filter, qos) = (shared.filter(), QoS::from_bits(attempt.qos).unwrap_or_default());
+        let (query, grant) =
+            acl_request(node, attempt, vec![(Operation::Receive { qos }, filter.to_owned())], zone).await;
+        if !mqtt::topic::has_wildcard(filter) {
+            steps.extend(node.access_control().explain_acl(query, grant).await);
+        } else if node
+            .access_control()
+            .read_rules(&query, grant.as_deref())
+            .is_some_and(|rules| !rules.allow_any_of(filter, qos))
+        {
+            steps.push(deny_step(DecisionSource::Zone, "The client may read no topic of this shared filter."));
+        }
+    }
     steps
 }
 
@@ -280,6 +296,17 @@ async fn explain_acl(
         let text = format!("enable_acl is off in the zone {}: everything is allowed.", zone.name);
         return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
     }
+    let (query, grant) = acl_request(node, attempt, wanted, zone).await;
+    node.access_control().explain_acl(query, grant).await
+}
+
+/// Returns the request that a shard would make, with the rights of the client's login.
+async fn acl_request(
+    node: &Node,
+    attempt: &ClientAttempt,
+    wanted: Vec<(Operation, String)>,
+    zone: &Arc<Zone>,
+) -> (AclRequest, Option<Arc<Grant>>) {
     let id = attempt.clientid.clone().unwrap_or_default();
     let (grant, connected) = node.client_login(&id).await;
     let mut client = ClientProfile::new(id, attempt.username.clone(), address(attempt));
@@ -296,8 +323,7 @@ async fn explain_acl(
         Some(grant) => grant.attributes.clone(),
         None => derived_attributes(&client, zone),
     };
-    let query = AclRequest { client: client.into(), zone: zone.clone(), wanted };
-    node.access_control().explain_acl(query, grant).await
+    (AclRequest { client: client.into(), zone: zone.clone(), wanted }, grant)
 }
 
 /// Returns the attributes that the expressions of a zone give a client by its names.

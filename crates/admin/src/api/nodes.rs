@@ -15,7 +15,7 @@ use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpo
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/status" status, "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503." -> Text;
+    GET "/status" status, "Returns whether the node runs, as text: 200 once its listeners are open and it can acknowledge messages, otherwise 503." -> Text;
     GET "/api/v4/brokers" brokers, "Lists version and uptime of all running nodes." -> Vec<Broker>;
     GET "/api/v4/brokers/{node}" brokers, "Returns version and uptime of one node." -> Broker;
     GET "/api/v4/nodes" nodes, "Lists load, memory and connections of all members. Stopped members have only a name." -> Vec<NodeInfo>;
@@ -101,6 +101,8 @@ pub struct NodeDetails {
     pub root: String,
     /// `None` if the node writes no log file.
     pub log_dir: Option<String>,
+    #[serde(default)]
+    pub is_replicant: bool,
 }
 
 /// The values of some metrics for each node.
@@ -135,11 +137,16 @@ pub struct Vm {
     pub ports: Map<String, Value>,
 }
 
-async fn status(admin: &Admin, _: Request) -> Result<Answer> {
+async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let name = admin.node.name();
     // Queries the control thread, so that the health check fails if that thread hangs.
     Ok(if local_broker(admin).await.node_status == "Running" {
-        Answer::Text(StatusCode::OK, format!("Node {name} is started\nemqx is running"))
+        match outage(&admin.node).filter(|_| request.port.is_some() && !request.is_probe) {
+            None => Answer::Text(StatusCode::OK, format!("Node {name} is started\nemqx is running")),
+            Some(_) => {
+                Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("Node {name} is started\nemqx is not_running"))
+            }
+        }
     } else {
         Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("Node {name} is starting\nemqx is not_running"))
     })
@@ -246,6 +253,7 @@ async fn local_details(admin: &Admin) -> NodeDetails {
         info: local_info(admin).await,
         uptime_ms: u64::try_from(admin.node.uptime().await.as_millis()).unwrap_or(u64::MAX),
         sessions: admin.metrics.stats().await.get("sessions.count").copied().unwrap_or(0),
+        is_replicant: settings.node.is_replicant,
         root: settings.root.display().to_string(),
         log_dir: (settings.log.to != config::LogTo::Console).then(|| settings.log.dir.display().to_string()),
     }
@@ -275,6 +283,11 @@ async fn local_info(admin: &Admin) -> RunningNode {
         connections: count("connections.count"),
         live_connections: count("live_connections.count"),
     }
+}
+
+/// Returns the problem for which this running node cannot acknowledge messages, if there is one.
+pub(crate) fn outage(node: &Node) -> Option<&'static str> {
+    node.problems().first().filter(|row| row.impact == node::status::Impact::Unavailable).map(|row| row.summary)
 }
 
 /// Returns the reason why this node should get no new clients, if there is one. Alarms are not considered.

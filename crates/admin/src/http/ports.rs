@@ -36,6 +36,7 @@ pub struct HttpPort {
     pub connections: Arc<AtomicU64>,
     pub is_open: AtomicBool,
     certificate: Mutex<Option<Certificate>>,
+    reload_fault: Mutex<Option<String>>,
 }
 
 impl HttpPort {
@@ -45,6 +46,7 @@ impl HttpPort {
             connections: Arc::default(),
             is_open: AtomicBool::new(false),
             certificate: Mutex::default(),
+            reload_fault: Mutex::default(),
         })
     }
 
@@ -89,6 +91,14 @@ impl HttpPorts {
     /// The certificates of the open HTTPS ports.
     pub fn certificates(&self) -> Vec<Certificate> {
         self.list().iter().filter_map(|port| port.certificate.lock().clone()).collect()
+    }
+
+    /// Returns the ports whose changed TLS files cannot be used, with the reasons.
+    pub fn reload_faults(&self) -> Vec<(String, String)> {
+        self.list()
+            .iter()
+            .filter_map(|port| Some((port.listener.name.clone(), port.reload_fault.lock().clone()?)))
+            .collect()
     }
 
     /// Checks that [`HttpPorts::replace`] can open its ports.
@@ -207,6 +217,7 @@ async fn renew_certificates(
             current.send_replace(config);
             port.update_certificate_info();
         });
+        *port.reload_fault.lock() = outcome.as_ref().err().map(ToString::to_string);
         tls::watch::log_reload_outcome(&listener.name, outcome.map_err(|why| why.to_string()));
     }
 }

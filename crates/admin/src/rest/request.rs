@@ -6,7 +6,7 @@ use std::time::Duration;
 use auth::AccountKind;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request as HttpRequest};
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::Response;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use serde_json::Value;
@@ -70,6 +70,13 @@ pub(crate) struct Request {
     pub is_api_key: bool,
     /// True on the Unix socket, and for an account with the role of an administrator.
     pub is_administrator: bool,
+    /// See [`is_kubelet`].
+    pub is_probe: bool,
+}
+
+/// True for a probe of Kubernetes. Its request does not tell whether a failure kills the container.
+pub(crate) fn is_kubelet(headers: &HeaderMap) -> bool {
+    headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"kube-probe/"))
 }
 
 impl Request {
@@ -85,6 +92,7 @@ impl Request {
             account: account.to_owned(),
             is_api_key: kind == AccountKind::Application,
             is_administrator: false,
+            is_probe: false,
         }
     }
 
@@ -94,6 +102,7 @@ impl Request {
         let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
         let is_api_key = http.extensions().get::<ApiKeyMarker>().is_some();
         let is_administrator = port.is_none() || http.extensions().get() == Some(&auth::Role::Administrator);
+        let is_probe = is_kubelet(http.headers());
         let (mut parts, body) = http.into_parts();
         let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
@@ -118,6 +127,7 @@ impl Request {
                     account,
                     is_api_key,
                     is_administrator,
+                    is_probe,
                 });
             }
             Ok(Err(error)) => (error.status(), error.body_text()),

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::alarms::{AlarmJson, NodeAlarms};
-use crate::api::nodes::{NodeDetails, details_of_all};
+use crate::api::nodes::{NodeDetails, details_of_all, outage};
+use crate::rest::request::is_kubelet;
 use crate::state::Admin;
 
 /// The version whose API is served. Tools compare it to choose their requests, so the product's own version stands beside it.
@@ -35,6 +36,12 @@ async fn status(admin: &Admin, request: Request) -> Result<Reply> {
     // The control thread answers this, so that the health check fails if that thread hangs.
     admin.node.uptime().await;
     let (status, broker, app) = match admin.node.phase() {
+        // Charts also use this path for liveness, and a restart brings no quorum back.
+        LifecyclePhase::Running
+            if outage(&admin.node).is_some() && request.port.is_some() && !is_kubelet(&request.headers) =>
+        {
+            (StatusCode::SERVICE_UNAVAILABLE, "started", "not_running")
+        }
         LifecyclePhase::Running => (StatusCode::OK, "started", "running"),
         LifecyclePhase::Starting => (StatusCode::SERVICE_UNAVAILABLE, "starting", "not_running"),
         LifecyclePhase::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping", "not_running"),
@@ -58,7 +65,7 @@ fn node_json(details: &NodeDetails, cluster_sessions: u64) -> Value {
         "version": API_VERSION,
         "otp_release": format!("{PRODUCT} {}", info.version),
         "edition": "Opensource",
-        "role": "core",
+        "role": if details.is_replicant { "replicant" } else { "core" },
         "uptime": uptime_ms,
         "load1": load(&info.load1),
         "load5": load(&info.load5),

@@ -1,6 +1,7 @@
 //! Client attributes: named texts from a client's authentication, or from the expressions of its zone.
 
 use config::template::is_attribute_name;
+use serde::{Deserialize, Serialize};
 
 /// Maximum number of attributes of a client.
 const COUNT_MAX: usize = 64;
@@ -8,10 +9,10 @@ const COUNT_MAX: usize = 64;
 const BYTES_MAX: usize = 16 << 10;
 
 /// The attributes of a client, sorted by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attributes(Vec<Attribute>);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Attribute {
     name: Box<str>,
     value: Box<str>,

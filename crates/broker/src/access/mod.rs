@@ -9,6 +9,7 @@ pub(crate) mod mountpoint;
 pub(crate) mod permissions;
 mod read_rules;
 pub mod rules;
+mod stored_grant;
 mod will_query;
 
 use config::PlaceholderRules;
@@ -185,6 +186,11 @@ pub trait Access: Send {
 
     /// A number that changes whenever the rules change, which invalidates cached verdicts.
     fn version(&self) -> u32;
+
+    /// False if [`Access::needs_back_end`] is false for all operations.
+    fn has_back_end(&self) -> bool {
+        false
+    }
 
     /// True if a slow back end must be queried before [`Access::check_permission`]. [`crate::Shard::store_verdicts`] takes
     /// its answer.

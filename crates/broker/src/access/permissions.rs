@@ -356,6 +356,12 @@ impl Permissions {
         }
     }
 
+    /// True if back ends may decide about the subscriptions of a zone.
+    #[inline]
+    pub(crate) fn asks_about_subscriptions(&self, zone: &config::Zone) -> bool {
+        zone.enable_acl && zone.acl_read_check != ReadCheck::Delivery && self.rules.has_back_end()
+    }
+
     /// True if a back end decides about the operation, even if its answer is cached now.
     pub(crate) fn depends_on_back_end(&self, client: &Client, operation: Operation, topic: &str) -> bool {
         client.zone.enable_acl && self.rules.needs_back_end(&client.acl_subject(), operation, topic)

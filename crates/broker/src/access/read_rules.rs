@@ -97,7 +97,7 @@ impl ReadRules {
 
     /// True if some topic that a filter matches may be received. For each rule that allows, the most general topics that it
     /// shares with the filter are tried.
-    pub(super) fn allow_any_of(&self, filter: &str, qos: QoS) -> bool {
+    pub fn allow_any_of(&self, filter: &str, qos: QoS) -> bool {
         let allowing = self.rules.iter().filter(|rule| rule.verdict == Verdict::Allow);
         let of_rules = allowing.filter_map(|rule| str::from_utf8(rule.filter.as_deref()?).ok());
         of_rules.chain(["#"]).any(|allowed| {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use config::Pattern;
 use mqtt::QoS;
+use serde::{Deserialize, Serialize};
 
 pub use super::filter::{filter_covers, unknown_placeholders};
 use super::{Access, AclSubject, Operation, ReadRules, Verdict};
@@ -43,7 +44,7 @@ pub enum Field {
 }
 
 /// The operations that a rule applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operations {
     Publish,
     /// Subscriptions and deliveries.
@@ -55,7 +56,7 @@ pub enum Operations {
 }
 
 /// The topics that a rule applies to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Topics {
     All,
     /// Topics that match the filter, which may have placeholders: see [`filter_covers`].
@@ -65,7 +66,7 @@ pub enum Topics {
 }
 
 /// The QoS and the retain flag that a rule applies to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditions {
     /// A bit for each QoS; 0: any.
     pub(super) qos: u8,

@@ -17,6 +17,8 @@ pub(crate) enum WillQueryKind {
     /// A back end has failed, or the sources have changed.
     Repeated,
     Due,
+    /// The query is not about a will, but about the subscriptions that a login would resume.
+    Resume,
 }
 
 /// The reason why a will is not published.

@@ -42,6 +42,14 @@ pub(crate) struct Claimant<'a> {
     pub created_at: u64,
 }
 
+/// The subscriptions of a session, and the user who has them. They follow an answer about its owner, where release 0.4 ignores them.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct OwnedSubscriptions {
+    pub username: Option<String>,
+    /// Each filter with its mountpoint and its group, and the packed options.
+    pub filters: Vec<(String, u32)>,
+}
+
 /// Says whether a [`Claimant`] may take a session. Of two decisions, the greater (stricter) one applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TakeoverDecision {

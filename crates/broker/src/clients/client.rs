@@ -135,6 +135,8 @@ pub(crate) enum State {
 #[derive(Default)]
 pub(crate) struct DisconnectedSession {
     pub(crate) inflight: InflightState,
+    /// The end of the last connection by [`crate::NodeEffects::steady_epoch`]; 0 if it is unknown.
+    pub(crate) absent_since: u64,
     /// When the session expires.
     pub(crate) ends_at: Option<Now>,
     /// When the will is published.
@@ -142,11 +144,18 @@ pub(crate) struct DisconnectedSession {
 }
 
 impl DisconnectedSession {
+    /// The milliseconds that are left of an interval which began with the end of the last connection.
+    pub(crate) fn left_of(&self, secs: u32, steady: Epoch) -> u64 {
+        let absent_ms = if self.absent_since == 0 { 0 } else { steady.0.saturating_sub(self.absent_since) };
+        (u64::from(secs) * 1_000).saturating_sub(absent_ms)
+    }
+
     /// The session of a client that disconnects now.
     pub(crate) fn starting_at(now: Now, expiry_secs: u32, will: Option<&Will>) -> DisconnectedSession {
         let in_secs = |secs: u32| now.plus(u64::from(secs) * 1000);
         DisconnectedSession {
             inflight: InflightState::default(),
+            absent_since: 0,
             ends_at: (expiry_secs != NEVER).then(|| in_secs(expiry_secs)),
             will_at: will.map(|will| in_secs(will.delay.min(expiry_secs))),
         }
@@ -246,7 +255,7 @@ impl Client {
         self.names.as_ref().is_some_and(|names| names.is_mount_granted)
     }
 
-    /// False for a restored or moved session whose login had more than the names that a session stores.
+    /// False for a restored or moved session that has come without the rights of its login, as from release 0.4.
     pub(crate) fn has_known_login(&self) -> bool {
         self.serial > 0 || self.grant().is_some()
     }

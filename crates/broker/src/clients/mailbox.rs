@@ -82,6 +82,8 @@ struct MailboxContents {
     /// is set, new QoS 0 messages must wait for them.
     elsewhere: u32,
     holds_qos0: bool,
+    /// True if a direct QoS 0 message may also come from the Raft log.
+    has_two_paths: bool,
     /// Pending deliveries of retained messages to new subscriptions.
     replays: VecDeque<RetainedReplay>,
     wills: Option<Box<QueuedWills>>,
@@ -240,13 +242,17 @@ impl Mailbox {
     /// True if QoS 0 messages are queued that later QoS 0 messages must not overtake.
     pub(crate) fn has_qos0(&self) -> bool {
         let behind_wills = |contents: &MailboxContents| contents.wills.as_ref().map_or(0, |wills| wills.followers);
-        self.0.as_ref().is_some_and(|contents| contents.qos0 > behind_wills(contents) || contents.holds_qos0)
+        self.0.as_ref().is_some_and(|contents| {
+            contents.qos0 > behind_wills(contents) || contents.holds_qos0 || contents.has_two_paths
+        })
     }
 
     /// A quick check: false if a new QoS 0 message certainly need not be queued behind other messages.
     #[inline]
     pub(crate) fn may_need_to_queue_qos0(&self) -> bool {
-        self.0.as_ref().is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0 || contents.wills.is_some())
+        self.0.as_ref().is_some_and(|contents| {
+            contents.qos0 > 0 || contents.holds_qos0 || contents.has_two_paths || contents.wills.is_some()
+        })
     }
 
     /// True if QoS 0 messages are queued in memory. Messages that are only in the Raft log are not considered.
@@ -257,6 +263,11 @@ impl Mailbox {
     /// True if older messages of QoS 0 may still come from the Raft log.
     pub(crate) fn awaits_qos0_from_log(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.holds_qos0)
+    }
+
+    pub(crate) fn set_has_two_paths(&mut self, has_two_paths: bool) {
+        self.0.get_or_insert_default().has_two_paths = has_two_paths;
+        self.shrink();
     }
 
     pub(crate) fn set_raft_log_backlog(&mut self, messages: usize, holds_qos0: bool) {
@@ -341,7 +352,7 @@ impl Mailbox {
             return;
         }
         match &mut self.0 {
-            Some(contents) if contents.elsewhere > 0 => {}
+            Some(contents) if contents.elsewhere > 0 || contents.has_two_paths => {}
             Some(contents) if contents.dropped > 0 => {
                 **contents = MailboxContents { dropped: contents.dropped, ..MailboxContents::default() }
             }

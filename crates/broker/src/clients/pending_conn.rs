@@ -44,6 +44,8 @@ pub(crate) struct PendingConn {
     pub(crate) conn: ConnId,
     pub(crate) info: ConnInfo,
     pub(crate) clean_start: bool,
+    /// The filters of its session that a back end has denied to this login, without the mountpoint.
+    pub(crate) denied_filters: Box<[String]>,
     /// The CONNECT packet without client id and password.
     connect: OwnedConnect,
 }
@@ -88,7 +90,7 @@ pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
 impl PendingConn {
     pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> PendingConn {
         let kept = OwnedConnect::new(&Connect { client_id: "", password: None, ..*connect });
-        PendingConn { conn, info, clean_start: connect.clean_start, connect: kept }
+        PendingConn { conn, info, clean_start: connect.clean_start, denied_filters: Box::default(), connect: kept }
     }
 
     pub(crate) fn username(&self) -> Option<&str> {

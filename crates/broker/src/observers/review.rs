@@ -39,6 +39,14 @@ pub(crate) struct PostponedPacket {
     pub is_dup: bool,
 }
 
+/// A PUBLISH that has passed its checks, and waits for the routes of some session groups.
+pub(crate) struct UnroutedPublish {
+    pub packet: PostponedPacket,
+    pub message: Message,
+    pub revision: ReviewResult,
+    pub awaited: crate::base::session_group::SessionGroups,
+}
+
 impl PostponedMessage {
     /// True if the message came in a PUBLISH that gets an acknowledgement.
     pub fn needs_ack(&self) -> bool {

@@ -66,6 +66,8 @@ pub struct DelayedSyncTasks {
 pub(super) struct BackupCopyState {
     /// The other cluster members, which may return after an outage.
     pub members: Vec<NodeKey>,
+    /// The members whose processes may run.
+    pub maybe_running: Vec<NodeKey>,
     /// The wills to cancel because their clients have connected to this node: client id and timestamp.
     cancelled: BTreeSet<(Arc<str>, u64)>,
     cancel_at: u64,
@@ -229,7 +231,7 @@ impl Replica {
     pub(super) fn copy_flags(&self, node: NodeKey, now: Now) -> CopyFlags {
         let (all, chores) = (&self.sessions().delayed, self.chores_of(node, 1, now));
         CopyFlags {
-            is_lost: all.lost.contains_key(&node),
+            is_lost: self.sessions().awaits_return_of(node),
             has_tombstones: all.tombstones.keys(node, 0).next().is_some(),
             has_chores: !chores.overdue.is_empty() || chores.orphans.is_some(),
         }
@@ -322,8 +324,14 @@ impl Replica {
                 Extension::Delayed(DelayedRequest::Forget(*node)).encode_into(&mut requests);
             }
         }
+        for node in sessions
+            .silent_nodes()
+            .filter(|node| *node != self.node && is_leader && !self.copying.maybe_running.contains(node))
+        {
+            Extension::Will(WillRequest::NodeEnded(node)).encode_into(&mut requests);
+        }
         // Propose even without requests if the Raft log counts this node as lost, because any proposal clears that state.
-        if !requests.is_empty() || delayed.lost.contains_key(&self.node) {
+        if !requests.is_empty() || sessions.awaits_return_of(self.node) {
             self.copying.is_proposing = true;
             self.group.propose(ProposalOrigin::Upkeep, requests);
         }

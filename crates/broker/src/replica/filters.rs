@@ -1,7 +1,7 @@
 //! The index of the subscriptions of replicated sessions, and the routes to the Raft log that follow from it.
 //!
-//! A delivery with QoS 1 or 2 goes through the Raft log. A delivery with QoS 0 does so only if the client is offline or the
-//! subscription is shared. Otherwise the shard of the connection delivers it.
+//! A delivery with QoS 1 or 2 goes through the Raft log. A delivery with QoS 0 does so only if the client is offline, has just
+//! resumed, or the subscription is shared. Otherwise the shard of the connection delivers it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -84,19 +84,20 @@ impl SubscriptionCounts {
 pub(super) struct Subscriber {
     slot: u32,
     is_attached: bool,
-    keeps_qos0: bool,
+    queues_qos0: bool,
     upgrades_qos: bool,
 }
 
 impl Subscriber {
     pub fn from_session(slot: u32, session: &Session) -> Subscriber {
-        let (keeps_qos0, upgrades_qos) = (session.rules.keeps_qos0, session.rules.upgrades_qos);
-        Subscriber { slot, is_attached: session.is_attached(), keeps_qos0, upgrades_qos }
+        let (is_attached, rules) = (session.is_attached(), session.rules);
+        let queues_qos0 = rules.keeps_qos0 && (!is_attached || session.qos0_since().is_some());
+        Subscriber { slot, is_attached, queues_qos0, upgrades_qos: rules.upgrades_qos }
     }
 
     fn subscription_counts(self, options: u32) -> SubscriptionCounts {
         let is_acknowledged = Options::unpack(options).qos > 0;
-        let all = (self.keeps_qos0 && !self.is_attached) || (self.upgrades_qos && is_acknowledged);
+        let all = self.queues_qos0 || (self.upgrades_qos && is_acknowledged);
         SubscriptionCounts {
             acknowledged: u32::from(is_acknowledged || self.upgrades_qos),
             all: u32::from(all),
@@ -252,7 +253,7 @@ impl SubscriptionIndex {
         RouteChange::Shared { key: Arc::clone(key), count }
     }
 
-    /// Lists all routes. Routes that the temporary catch-all route `#` cannot replace come first.
+    /// Lists all routes. Shared groups and filters with `$` come first, as incomplete routes serve them worst.
     pub fn all_routes(&self) -> VecDeque<RouteChange> {
         let groups =
             self.groups.iter().map(|(key, of)| RouteChange::Shared { key: Arc::clone(key), count: of.count() });

@@ -26,6 +26,8 @@ use super::walk::{QueueOwner, QueueWalk};
 /// Prefix of a fake group key that stores a session's slot and QoS 2 fingerprints in a snapshot. A fake group is used
 /// because release 0.3 refuses unknown record kinds, but ignores an empty group after the last session.
 const FINGERPRINTS: &str = "\0fingerprints ";
+/// The same for the slot of a session with [`Session::silent_since`]. Release 0.4 ignores it.
+const SILENT: &str = "\0silent ";
 const PIECE_BYTES: usize = 256 << 10;
 /// Upper bound for session slots in an image. No node has the memory for more sessions.
 const SLOTS_MAX: u32 = 1 << 28;
@@ -39,7 +41,7 @@ enum ImageRecord<'a> {
     Counters(Counters),
     /// One session. Sessions are written in ascending order of slots.
     Session(SessionRecord<'a>),
-    /// The key of a shared group with a work queue, or a text that begins with [`FINGERPRINTS`].
+    /// The key of a shared group with a work queue, or a text that begins with [`FINGERPRINTS`] or [`SILENT`].
     Group(&'a str),
     /// Queue items of the preceding session or group, see [`ItemDeltaCodec`].
     Items(Raw<'a>),
@@ -75,8 +77,8 @@ pub struct SessionsImage {
     walk: QueueWalk,
     /// The records of wills and delayed messages, which are written after the queues.
     copies: CopyRecords,
-    /// The QoS 2 fingerprints of the sessions written so far, as texts. They are also written after the queues.
-    fingerprints: Vec<String>,
+    /// The fake group keys of the sessions written so far. They are also written after the queues.
+    fake_groups: Vec<String>,
     piece: Vec<u8>,
     has_addresses: bool,
 }
@@ -109,7 +111,7 @@ impl SessionsImage {
         if counters.are_readers_suspended {
             codec::put(&mut piece, &ImageRecord::ReadersSuspended);
         }
-        SessionsImage { walk, copies, fingerprints: Vec::new(), piece, has_addresses: true }
+        SessionsImage { walk, copies, fake_groups: Vec::new(), piece, has_addresses: true }
     }
 
     /// Returns the pieces of the image without journal addresses, so that they are equal on all replicas.
@@ -128,7 +130,8 @@ impl consensus::Image for SessionsImage {
             match (step.is_first, step.owner, step.session) {
                 (true, QueueOwner::Session(slot), Some(session)) => {
                     codec::put(&mut piece, &ImageRecord::Session(SessionRecord::new(*slot, session, &step.queue)));
-                    self.fingerprints.extend(fingerprints_text(*slot, &session.awaiting_rel.fingerprints));
+                    self.fake_groups.extend(session.silent_since().map(|_| format!("{SILENT}{slot}")));
+                    self.fake_groups.extend(fingerprints_text(*slot, &session.awaiting_rel.fingerprints));
                     if step.queue.pace != DeliveryRate::NONE {
                         codec::put(&mut piece, &ImageRecord::Pace(step.queue.pace));
                     }
@@ -160,7 +163,7 @@ impl consensus::Image for SessionsImage {
             codec::put(&mut piece, &record);
         }
         while piece.len() < PIECE_BYTES
-            && let Some(text) = self.fingerprints.pop()
+            && let Some(text) = self.fake_groups.pop()
         {
             codec::put(&mut piece, &ImageRecord::Group(&text));
         }
@@ -207,6 +210,9 @@ impl ImageLoader {
                 }
                 ImageRecord::Group(text) if text.starts_with(FINGERPRINTS) => {
                     self.add_fingerprints(&text[FINGERPRINTS.len()..])?
+                }
+                ImageRecord::Group(text) if text.starts_with(SILENT) => {
+                    self.sessions.restore_silence(text[SILENT.len()..].parse().ok()?)?
                 }
                 ImageRecord::Group(key) => self.owner = Some(QueueOwner::Group(key.into())),
                 ImageRecord::Ended(ended) => self.sessions.ended.push(ended),

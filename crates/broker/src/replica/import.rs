@@ -4,6 +4,7 @@
 
 pub(super) mod known;
 pub(super) mod proposal;
+mod relayed;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -15,7 +16,7 @@ use consensus::{Blob, BlobContents, EntryInfo, Fork, NodeKey, PendingPiece};
 use super::backlog::{Backlog, BlockPool};
 use super::item::{PRESUMED_WILL, QueueItem, WILL};
 use super::queue::{Queue, packet_id};
-use super::relay;
+use super::relay::{self, AppliedMarks};
 use super::request::{AdoptedSession, Extension, ImportedSessionState, Recipient, Request, SessionParameters};
 use super::session::{DetachReason, Session, SessionPresence};
 use super::sessions::Sessions;
@@ -31,7 +32,10 @@ const PROPOSAL_BYTES: usize = 256 << 10;
 /// The sessions and messages that a Raft history has got since it forked from the other history.
 pub struct DivergedState {
     fork: Fork,
+    group: SessionGroup,
     sessions: Vec<DivergedSession>,
+    /// The relay queue towards each other group, and the marks of the items from that group.
+    relays: BTreeMap<SessionGroup, (Backlog, AppliedMarks)>,
     groups: Vec<(Arc<str>, QueueToImport)>,
 }
 
@@ -87,9 +91,19 @@ impl Sessions {
     /// Copies the sessions and messages that another Raft history may lack since `fork`. Because the result is a copy, this
     /// state can be freed to make space for the state of the other history.
     pub fn diverged_since(&self, fork: Fork) -> DivergedState {
-        let mut remainder = DivergedState { fork, sessions: Vec::new(), groups: Vec::new() };
+        let mut remainder = DivergedState {
+            fork,
+            group: self.group,
+            relays: BTreeMap::new(),
+            sessions: Vec::new(),
+            groups: Vec::new(),
+        };
         let mut pool = BlockPool::default();
         for (_, session) in self.table.iter() {
+            if let Some(other) = relay::target_of(&session.id) {
+                remainder.relays.insert(other, (session.queue().backlog.clone(), AppliedMarks::decode(&session.facts)));
+                continue;
+            }
             let usage = (was_used_since_fork(session, fork) && !session.is_buffer()).then(|| UseSinceFork {
                 created_at: session.created_at,
                 only_on: Some(session.node).filter(|_| !session.has_been_attached_since(fork.index)),
@@ -102,9 +116,7 @@ impl Sessions {
                 let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
                 let groups = filters.map(|s| (group_tag(&s.filter), s.filter.clone())).collect();
                 let mut requests = Vec::new();
-                if relay::target_of(&session.id).is_none() {
-                    encode_session_import(&mut requests, session, fork, self.at);
-                }
+                encode_session_import(&mut requests, session, fork, self.at);
                 let source = QueueToImport {
                     subgroup: self.subgroup_for_import(session),
                     client: Arc::from(&*session.id),
@@ -122,12 +134,12 @@ impl Sessions {
         remainder
     }
 
-    /// The subgroup that imports a session. A relay queue goes to its target, and a buffer stays in its subgroup.
+    /// The subgroup that imports a session. A buffer stays in its subgroup.
     fn subgroup_for_import(&self, session: &Session) -> SessionGroup {
-        match relay::target_of(&session.id) {
-            Some(target) => target,
-            None if session.is_buffer() => self.group.max(SessionGroup::FIRST),
-            None => SessionGroup::subgroup_for(session.id.as_bytes()),
+        if session.is_buffer() {
+            self.group.max(SessionGroup::FIRST)
+        } else {
+            SessionGroup::subgroup_for(session.id.as_bytes())
         }
     }
 
@@ -160,8 +172,7 @@ impl DivergedState {
         let known = KnownQueues::new(&surviving, &ids);
         let (mut import, mut pool) = (Import::default(), BlockPool::default());
         for DivergedSession { mut source, requests, is_needed, usage } in self.sessions {
-            let is_relayed = relay::target_of(&source.client).is_some();
-            let other = known.session(source.subgroup, &source.client).filter(|_| !is_relayed);
+            let other = known.session(source.subgroup, &source.client);
             // True if the session has expired in the other Raft history while this history served its client. The other
             // history has then also lost the messages from before the fork.
             let has_ended_there = usage.is_some_and(|UseSinceFork { created_at, only_on }| {
@@ -171,11 +182,8 @@ impl DivergedState {
             let fork = if has_ended_there { Fork::default() } else { self.fork };
             // Drop the wills that were published only because the other node seemed lost. That node knows which of its
             // clients really died, and these wills would arrive after newer messages of live clients.
-            if self.fork.index > 0 && !is_relayed {
+            if self.fork.index > 0 {
                 source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
-            }
-            if is_relayed {
-                source.items = relay::number_twins(source.items.iter(0)).collect();
             }
             source.items = missing_in_other_queue(source.items, other, fork);
             source.items.dedup_all_blocks(&mut pool);

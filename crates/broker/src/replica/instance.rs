@@ -21,7 +21,7 @@ use super::id_filter::IdFilter;
 use super::notice::{Notice, Notices, ReplicaMode};
 use super::remote::state::Remote;
 use super::remote::wire::{self, Call};
-use super::request::{Extension, RequestBatch, has_subscription, withdraw_refused};
+use super::request::{Extension, RequestBatch, has_only_node_reports, has_subscription, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
 use super::sessions::Sessions;
@@ -29,7 +29,7 @@ use super::shortage::ShortageState;
 use super::sweep::{QueueMetrics, Sweep, TopQueues};
 use crate::base::session_group::SessionGroup;
 use crate::collections::shrink::Shrink;
-use crate::routing::routes::Change;
+use crate::routing::routes::{Change, RouteKnowledge};
 use crate::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 
 /// Maximum number of nearly full queues that the metrics name.
@@ -42,6 +42,7 @@ pub(super) enum ProposalOrigin {
     Shard { shard: u16, batch: u64, has_routes: bool },
     Replica,
     Import,
+    ImportBarrier,
     Copies { query: u64, removals: usize },
     Upkeep,
     Shorten,
@@ -51,14 +52,11 @@ pub(super) enum ProposalOrigin {
 }
 
 impl ProposalTag for ProposalOrigin {
-    fn is_for_client(&self) -> bool {
-        matches!(
-            self,
-            ProposalOrigin::Shard { .. }
-                | ProposalOrigin::Import
-                | ProposalOrigin::Copies { .. }
-                | ProposalOrigin::Buffer { .. }
-        )
+    fn is_for_client(&self, proposal: &[u8]) -> bool {
+        match self {
+            ProposalOrigin::Shard { .. } => !has_only_node_reports(proposal),
+            _ => matches!(self, ProposalOrigin::Import | ProposalOrigin::Copies { .. } | ProposalOrigin::Buffer { .. }),
+        }
     }
 }
 
@@ -103,8 +101,8 @@ pub struct ReplicaMetrics {
 
 /// A committed batch whose routes are not yet known to every node.
 struct UnroutedBatch {
-    shard: u16,
-    batch: u64,
+    /// The shard and the number of its batch; `None` for an import.
+    origin: Option<(u16, u64)>,
     entry: u64,
     until: u64,
 }
@@ -205,7 +203,7 @@ impl Replica {
         let routes = match self.mode {
             _ if self.session_group.is_subgroup() => route_feed::forget_routes(self.session_group),
             ReplicaMode::Off => Vec::new(),
-            _ => vec![route_feed::catch_all_route(self.session_group)],
+            _ => vec![Change::Knowledge(self.session_group, RouteKnowledge::Awaited)],
         };
         let (old, mut empty) = (self.group.machine(), self.group.machine().new_empty_like());
         let refusing = old.refusing.keys().chain(self.remote.guest.iter().flat_map(|guest| &guest.refusing));
@@ -223,6 +221,8 @@ impl Replica {
             nodes.iter().filter(|(_, standing)| *standing == MemberState::Running).map(|(node, _)| *node).collect();
         self.copying.members =
             nodes.iter().filter(|(_, standing)| *standing != MemberState::Gone).map(|(node, _)| *node).collect();
+        let maybe_running = nodes.iter().filter(|(_, it)| matches!(it, MemberState::Running | MemberState::Down));
+        self.copying.maybe_running = maybe_running.map(|(node, _)| *node).collect();
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 
@@ -290,7 +290,9 @@ impl Replica {
     }
 
     pub fn import(&mut self, proposal: Vec<u8>) {
-        self.group.propose(ProposalOrigin::Import, proposal);
+        // A subgroup finds the members of a shared group in other subgroups by their routes.
+        let is_barrier = proposal.is_empty() && self.session_group.is_subgroup();
+        self.group.propose(if is_barrier { ProposalOrigin::ImportBarrier } else { ProposalOrigin::Import }, proposal);
     }
 
     /// Sets whether the node leaves its cluster, so that its replica has to move away.
@@ -306,6 +308,7 @@ impl Replica {
 
     /// Does all work that inputs have caused or that timers make due.
     pub fn turn(&mut self, now: Now) -> ReplicaOutput {
+        self.group.drop_replica_if_outgrown(now);
         let mut effects = self.group.take_effects();
         let is_step = self.session_group.is_subgroup() && self.begin_remote_step(now);
         self.become_guest_if_due(now);
@@ -333,7 +336,6 @@ impl Replica {
         self.serve_consumers(now);
         self.publish_id_filters(now);
         let routes = self.next_route_changes(now);
-        self.notify_lack_of_routes(now);
         let imported = self.handle_applied_proposals(now);
         effects.append(&mut self.group.take_effects());
         if self.session_group.is_subgroup() {
@@ -391,7 +393,8 @@ impl Replica {
         let crowded = sessions.crowded.keys().filter_map(|owner| sessions.queue_of(owner)).take(CROWDED_MAX);
         let metrics = || ReplicaMetrics {
             group: self.group.report(now),
-            is_waiting: self.mode == ReplicaMode::Waiting,
+            is_waiting: self.mode == ReplicaMode::Waiting
+                || (sessions.is_ending() && self.group.voter_nodes().count() == 1),
             sessions: totals.sessions,
             queued: totals.queued,
             queued_bytes: totals.queued_bytes,
@@ -445,15 +448,19 @@ impl Replica {
             self.copying.on_proposal_applied(&tag);
             self.consumers.on_proposal_applied(&tag);
             imported += usize::from(matches!(tag, ProposalOrigin::Import));
-            let ProposalOrigin::Shard { shard, batch, has_routes } = tag else { continue };
-            self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
+            let (origin, has_routes) = match tag {
+                ProposalOrigin::Shard { shard, batch, has_routes } => {
+                    self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
+                    (Some((shard, batch)), has_routes)
+                }
+                tag => (None, matches!(tag, ProposalOrigin::ImportBarrier)),
+            };
             if has_routes {
                 let entry = self.subscribed_in();
-                self.unrouted.push_back(UnroutedBatch { shard, batch, entry, until: now.at + ROUTES_MS });
+                self.unrouted.push_back(UnroutedBatch { origin, entry, until: now.at + ROUTES_MS });
             }
         }
-        self.notify_routed_batches(now);
-        imported
+        imported + self.notify_routed_batches(now)
     }
 
     /// Frees the memory that is left over from a peak.

@@ -16,10 +16,15 @@ use super::request::{AttachmentToken, ConnAddress, Subscription};
 use crate::base::session_group::SessionGroup;
 use crate::base::will_time::ConnectionEnd;
 use crate::routing::groups::PassStep;
+use crate::routing::routes::RouteKnowledge;
 use crate::{ConnectionEndCause, DropReason, SessionChange};
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
 pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
+/// A bit of [`AttachedSession::late_until`]: the Raft log still queues the session's QoS 0 messages.
+pub(crate) const LOGS_QOS0: u64 = 1 << 63;
+/// A bit of the round of a flush: it waits neither for members that are down, nor for relay queues.
+pub(crate) const OF_RUNNING_NODES: u64 = 1 << 63;
 
 /// The notices of one session group in one turn for one shard, in the order of the Raft log.
 #[derive(Debug)]
@@ -43,10 +48,12 @@ impl Notices {
         Notices::new(source, vec![Notice::Refusing(RelayLimit::Full.filter(target).into(), is_full)])
     }
 
-    /// For tests: loses the answers `AskAgain`, as a snapshot does that replaces their entries.
+    /// For tests: loses the answers `AskAgain`, as a snapshot does that replaces their entries. A look-up has no entry.
     #[doc(hidden)]
     pub fn remove_ask_again(&mut self) {
-        self.list.retain(|notice| !matches!(notice, Notice::Answer(_, AttachAnswer::AskAgain { .. })));
+        if self.list.iter().any(|notice| matches!(notice, Notice::Confirmed(_))) {
+            self.list.retain(|notice| !matches!(notice, Notice::Answer(_, AttachAnswer::AskAgain { .. })));
+        }
     }
 }
 
@@ -62,8 +69,8 @@ pub(crate) enum Notice {
     /// Bloom filters of the client ids with a session and with a will copy. `None` means that any client id may have a
     /// session.
     Ids(Option<[IdFilter; 2]>),
-    /// True while a guest has no routes of its group, because no upstream has answered during its start.
-    LacksRoutes(bool),
+    /// The state of the routes that the shard sees in `Interest`, for the admission of messages.
+    Knowledge(RouteKnowledge),
     Scarcity(ShortageRefusal),
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),
@@ -86,6 +93,8 @@ pub(crate) enum Notice {
     Backlog(ConnAddress, BacklogSummary),
     /// Inflight messages were renumbered to later queue positions, which are all before this position.
     Moved(ConnAddress, u64),
+    /// The Raft log has stopped queuing QoS 0 messages for the connection. The queued ones are before this position.
+    DirectQos0(ConnAddress, u64),
     /// The answer to the read with this number.
     Fetched(u64, BlobContents),
     /// Says whether messages that match this filter are refused because a subscriber's queue is full.

@@ -146,6 +146,13 @@ pub(crate) enum RelayRequest<'a> {
         target: SessionGroup,
         message: Raw<'a>,
     },
+    /// Like `Return`, while the leader lacks the routes of `target`. If no session here takes the message, it waits in the relay
+    /// queue for that group, which may have members. Needs state machine version 4.
+    ReturnOrRelay {
+        history: u32,
+        position: u64,
+        target: SessionGroup,
+    },
 }
 
 /// The receivers of an item of a relay queue.
@@ -222,19 +229,6 @@ impl RelayRecipients {
 /// The low bits of the Raft history in which an item was queued. A new history may use the positions of lost entries again.
 pub(crate) fn history_of(item: &QueueItem) -> u32 {
     item.options >> HISTORY_SHIFT
-}
-
-/// Numbers equal messages of a relay queue, so that an import does not take them for duplicates. The `group` field of each item
-/// for plain subscribers gets the number of earlier items with the same checksum.
-pub(super) fn number_twins(items: impl Iterator<Item = QueueItem>) -> impl Iterator<Item = QueueItem> {
-    let mut counts = BTreeMap::new();
-    items.map(move |item| match (RelayRecipients::from_item(&item), item.stored) {
-        (RelayRecipients::Subscribers { .. } | RelayRecipients::Will, Some(stored)) => {
-            let group = *counts.entry(stored.blob.sum).and_modify(|count| *count += 1).or_insert(0);
-            QueueItem { group, affinity: 0, ..item }
-        }
-        _ => item,
-    })
 }
 
 /// The positions up to which a group has applied the items of one source, for the last four Raft histories of that source. The
@@ -344,6 +338,7 @@ pub(crate) struct RelayOffer {
     pub items: Vec<Delivery>,
     /// The number of earlier offers that began with the same item.
     pub attempt: u32,
+    pub has_version_4: bool,
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::timing::replica::{EFFECT_MS, QUEUES_PER_MS, RELIEF_PAUSE_MS};
 
 /// Shortening the queues during a shortage frees this fraction (1/N) of all backlogs.
 const FREED_SHARE: u64 = 4;
-/// A backlog counts as large above this fraction (1/N) of the size to which queues are cut.
+/// A backlog counts as large above this fraction (1/N) of the size to which queues are cut, or of the room that is left.
 const LARGE_SHARE: u64 = 16;
 /// Maximum number of topic filters that are recorded for large backlogs. If unrecorded backlogs use up the reserve of disk
 /// or memory, all messages are refused.
@@ -38,10 +38,13 @@ pub(super) struct ReliefConditions {
     pub may_cut: bool,
     /// The bytes of the largest queue on this node, in any session group. All groups share one disk.
     pub largest_bytes: u64,
-    /// Memory use of all subgroups on this node, counted in items: all backlogs, the delayed messages among them, and the sum of
+    /// Set if cuts may come too late, so that large backlogs must stop growing even if they can be shortened. It is the amount that
+    /// is left until all messages are refused, as far as this node knows it.
+    pub room: Option<u64>,
+    /// The [`resource_usage`] of all subgroups on this node, that of their delayed messages, and the sum of
     /// [`ShortageRelief::kept_items`]. All three are 0 in an undivided cluster.
-    pub node_items: u64,
-    pub node_delayed_items: u64,
+    pub node_usage: u64,
+    pub node_delayed_usage: u64,
     pub node_kept_items: u64,
 }
 
@@ -51,22 +54,30 @@ pub(super) struct ShortageRelief {
     next_at: u64,
     /// The time of the last cut, and the size of all backlogs before it.
     last_cut: Option<(u64, u64)>,
-    /// The lowest value of [`ReliefConditions::node_items`] at which a cut of the current series has begun.
-    node_items_at_cut: u64,
+    /// The lowest value of [`ReliefConditions::node_usage`] at which a cut of the current series has begun.
+    node_usage_at_cut: u64,
     /// The items of the large backlogs that cannot be shortened, as of the last round of a memory shortage.
     pub kept_items: u64,
+    /// The bytes of the largest backlog, as of the last round of this shortage.
+    pub largest_bytes: Option<u64>,
+    /// Whether a node has asked for a cut at the last turn, and the time until which the previous cut may lack its effect.
+    overflows: bool,
+    effect_at: u64,
 }
 
 struct ReliefRound {
     need: ReliefConditions,
     last: Option<QueueOwner>,
     sizes: BacklogHistogram,
+    largest_bytes: u64,
     /// The results of the second pass; `None` during the first pass.
     findings: Option<SecondPassResults>,
 }
 
 struct SecondPassResults {
     level: u64,
+    /// The size above which a backlog is large.
+    large: u64,
     cuts: bool,
     filters: BTreeMap<Arc<str>, u32>,
     buffers: BTreeSet<Arc<str>>,
@@ -78,7 +89,7 @@ impl ReliefConditions {
     /// True if the large backlogs that cannot be shortened have little of the node's memory. They do not cause the shortage
     /// then, so their messages need not be refused.
     fn can_spare(&self, kept_items: u64, group_items: u64) -> bool {
-        let all = self.node_items.max(group_items);
+        let all = self.node_usage.max(group_items);
         (1..=all / LARGE_SHARE).contains(&kept_items) && self.node_kept_items <= all / FREED_SHARE
     }
 }
@@ -89,19 +100,25 @@ impl ShortageRelief {
     }
 
     pub fn cancel_round(&mut self) {
-        (self.round, self.kept_items) = (None, 0);
+        (self.round, self.kept_items, self.largest_bytes, self.overflows) = Default::default();
+    }
+
+    /// Records whether a node asks for a cut. Returns true if it does so within [`EFFECT_MS`] of the previous cut.
+    pub fn overflows_again(&mut self, overflows: bool, now: Now) -> bool {
+        if std::mem::replace(&mut self.overflows, overflows) && !overflows {
+            self.effect_at = now.at + EFFECT_MS;
+        }
+        overflows && now.at < self.effect_at
     }
 
     /// Returns true, and records the cut, if backlogs with the size `total` may be cut now. After a cut the next one waits for
     /// [`EFFECT_MS`], unless the backlogs of this group or of this node have grown back to their earlier size.
     fn begin_cut_if_due(&mut self, total: u64, need: ReliefConditions, now: Now) -> bool {
         let recent = self.last_cut.filter(|(at, _)| now.at < at + EFFECT_MS);
-        let is_refilled = matches!(need.shortage, Shortage::Memory(_))
-            && need.node_items > 0
-            && need.node_items >= self.node_items_at_cut;
+        let is_refilled = need.node_usage > 0 && need.node_usage >= self.node_usage_at_cut;
         let is_due = is_refilled || recent.is_none_or(|(_, before)| total >= before);
         if is_due {
-            self.node_items_at_cut = need.node_items.min(recent.map_or(u64::MAX, |_| self.node_items_at_cut));
+            self.node_usage_at_cut = need.node_usage.min(recent.map_or(u64::MAX, |_| self.node_usage_at_cut));
             self.last_cut = Some((now.at, total));
         }
         is_due
@@ -120,6 +137,7 @@ impl ShortageRelief {
                 need,
                 last: None,
                 sizes: BacklogHistogram::default(),
+                largest_bytes: 0,
                 findings: None,
             })
         };
@@ -135,7 +153,7 @@ impl ShortageRelief {
                 let is_memory = matches!(round.need.shortage, Shortage::Memory(_));
                 // Check the share of delayed messages in this group and on this node, as the node with the shortage may be
                 // another one.
-                let is_small_on_node = is_memory && need.node_delayed_items < need.node_items / FREED_SHARE;
+                let is_small_on_node = need.node_delayed_usage < need.node_usage / FREED_SHARE;
                 let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
                 self.kept_items = if is_memory { kept } else { 0 };
                 if need.can_spare(self.kept_items, all) {
@@ -143,6 +161,7 @@ impl ShortageRelief {
                 }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
             } else {
+                self.largest_bytes = Some(round.largest_bytes);
                 let total = round.sizes.total;
                 // Delayed or inflight messages may cause the shortage instead of the backlogs.
                 round.need.is_shortening &= 2 * total >= resource_usage(sessions.size(), round.need.shortage);
@@ -150,14 +169,14 @@ impl ShortageRelief {
                 let cuts = may_cut && self.begin_cut_if_due(total, round.need, now);
                 // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their
                 // sizes.
-                let least = if let Shortage::Disk(_) = round.need.shortage {
-                    round.sizes.largest.max(round.need.largest_bytes)
-                } else {
-                    0
+                let (in_group, on_node) = match round.need.shortage {
+                    Shortage::Disk(_) => (round.sizes.largest, round.need.largest_bytes),
+                    Shortage::Memory(_) => (0, 0),
                 };
-                let level = round.sizes.target_backlog_size().max(least - least / FREED_SHARE);
+                let level = round.sizes.target_backlog_size().max(after_cut(in_group));
+                let large = level.max(after_cut(on_node)).min(round.need.room.unwrap_or(u64::MAX)) / LARGE_SHARE;
                 let (filters, buffers) = Default::default();
-                round.findings = Some(SecondPassResults { level, cuts, filters, buffers, kept: 0 });
+                round.findings = Some(SecondPassResults { level, large, cuts, filters, buffers, kept: 0 });
             }
         }
         self.round = Some(round);
@@ -180,6 +199,7 @@ impl ReliefRound {
         } else {
             size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
         };
+        self.largest_bytes = self.largest_bytes.max(queue.backlog.bytes);
         let Some(findings) = &mut self.findings else { return self.sizes.add(size - qos0, qos0) };
         let is_shortened = self.need.is_shortening && !is_buffer && !queue.limits.refuses;
         if findings.cuts && (qos0 > 0 || (is_shortened && size > findings.level)) {
@@ -192,7 +212,7 @@ impl ReliefRound {
         // A short relay queue is no stalled backlog: its messages are in flight to another group.
         let is_passing =
             is_buffer && target_of(name).is_some() && !RelayLimit::Long.is_reached(queue.len(), queue.bytes());
-        if is_shortened || is_passing || size - qos0 <= findings.level / LARGE_SHARE {
+        if (is_shortened && self.need.room.is_none()) || is_passing || size - qos0 <= findings.large {
             return;
         }
         findings.kept += size - qos0;
@@ -208,6 +228,11 @@ impl ReliefRound {
     }
 }
 
+/// The size that the largest backlog keeps in a shortage of the disk.
+pub(super) fn after_cut(size: u64) -> u64 {
+    size - size / FREED_SHARE
+}
+
 fn backlog_usage(backlog: &Backlog, shortage: Shortage) -> u64 {
     match shortage {
         Shortage::Memory(_) => backlog.len,
@@ -216,7 +241,7 @@ fn backlog_usage(backlog: &Backlog, shortage: Shortage) -> u64 {
 }
 
 /// The use of the scarce resource by the state machine or a part of it: items for memory, bytes for disk.
-fn resource_usage(size: StateSize, shortage: Shortage) -> u64 {
+pub(super) fn resource_usage(size: StateSize, shortage: Shortage) -> u64 {
     match shortage {
         Shortage::Memory(_) => size.backlog / ITEM_BYTES,
         Shortage::Disk(_) => size.blobs,

@@ -23,7 +23,9 @@ mod turn;
 use std::collections::BTreeMap;
 
 use config::Zones;
-use consensus::{Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Placement, Setup, StateSize};
+use consensus::{
+    Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Placement, ReplicaBudget, Setup, StateSize,
+};
 
 use super::buffer_query::{BufferAnswer, BufferQuery};
 use super::copies::{DelayedCopyAnswer, DelayedCopyQuery};
@@ -82,6 +84,7 @@ pub struct Replicas {
     read_rule_source: Option<ReadRuleSource>,
     capacity: Capacity,
     growth: QueueGrowth,
+    budget: ReplicaBudget,
     may_found: bool,
     is_stopping: bool,
     is_leaving: bool,
@@ -116,6 +119,7 @@ impl Replicas {
             read_rule_source: None,
             capacity: Capacity::default(),
             growth: QueueGrowth::default(),
+            budget: ReplicaBudget::default(),
             may_found: true,
             is_stopping: false,
             is_leaving: false,
@@ -229,6 +233,11 @@ impl Replicas {
     /// Sets whether the node is about to stop. Returns true if the other nodes can continue without it.
     pub fn set_stopping(&mut self, is_stopping: bool, now: Now) -> bool {
         self.announce_departure(is_stopping, false, now)
+    }
+
+    /// The worst harm to a group if this stopping node exits now.
+    pub fn risk_of_exit(&self, now: Now) -> consensus::StopRisk {
+        self.participants.iter().map(|participant| participant.group.risk_of_exit(now)).max().unwrap_or_default()
     }
 
     /// Sets whether the node is about to leave its cluster. Returns true once its replicas have moved to other nodes.
@@ -383,15 +392,7 @@ impl Replicas {
 
     /// The size of all replicas on this node.
     pub fn size(&self) -> StateSize {
-        self.participants.iter().map(|participant| participant.sessions().size()).fold(
-            StateSize::default(),
-            |all, one| StateSize {
-                image: all.image + one.image,
-                blobs: all.blobs + one.blobs,
-                backlog: all.backlog + one.backlog,
-                memory: all.memory + one.memory,
-            },
-        )
+        self.participants.iter().fold(StateSize::default(), |all, one| all + one.sessions().size())
     }
 
     /// The metrics of each group; none while no node asks for replicated sessions or has any.

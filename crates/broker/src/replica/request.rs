@@ -67,6 +67,8 @@ pub(crate) enum SessionProbe {
     Queue,
     /// Asks for the owner of the session. The address in this look-up has no slot.
     Owner,
+    /// Asks when the latest connection of the session began. An upstream gets this look-up as `Owner`.
+    Rival,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -172,6 +174,20 @@ pub(crate) enum Extension<'a> {
     ForgetReader(AttachmentToken),
     /// Sets whether the read rules of all absent sessions are ignored. Needs state machine version 3.
     SuspendReaders(bool),
+    /// Clears [`ConnectionFacts::qos0_since`]. This variant and the next need state machine version 4.
+    DirectQos0(AttachmentToken),
+    MissedQos0(#[serde(borrow)] MissedMessages<'a>),
+}
+
+/// The direct QoS 0 messages that a connection had not sent at its end, and those that came later.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MissedMessages<'a> {
+    pub id: &'a str,
+    pub attached_in: u64,
+    /// The queue may have some of the messages from this position on.
+    pub taken: u64,
+    /// Each message with the queue position before which it belongs, and its options.
+    pub messages: Vec<(u64, u32, CheckedMessageBytes<'a>)>,
 }
 
 /// The state of an imported session, in addition to the state in [`AdoptedSession`].
@@ -278,8 +294,10 @@ pub(crate) enum WillRequest<'a> {
     /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
     /// The connection has ended at this [`crate::base::will_time::ConnectionEnd::Seen`] time, but its copy has to stay until other
-    /// groups have the will. Only subgroups get this request.
+    /// groups have the will.
     Ended { id: &'a str, stamp: u64, time: u64 },
+    /// A lost node has ended or is no member, so the expiry of its sessions begins. Needs state machine version 4.
+    NodeEnded(NodeKey),
 }
 
 /// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].
@@ -442,6 +460,10 @@ pub(crate) struct ConnectionFacts<'a> {
     /// The encoded [`crate::access::ReadRules`] of an absent client, or nothing. Used from state machine version 3 on.
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub read_rules: Raw<'a>,
+    /// Set while no connection has sent direct messages since this entry. The session then queues the QoS 0 messages of all nodes
+    /// that have seen the entry, even while it is attached. Only state machine version 4 sets it.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub qos0_since: Option<u64>,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So
@@ -577,5 +599,20 @@ pub(super) fn has_subscription(mut proposal: &[u8]) -> bool {
         Request::Session(_, update) | Request::Absent(_, update) => matches!(update, SessionUpdate::Subscribe(_)),
         Request::Prepare(_, subscriptions) => !subscriptions.is_empty(),
         _ => false,
+    })
+}
+
+/// True if a proposal has only `$SYS` messages that no client of this node has caused.
+pub(super) fn has_only_node_reports(mut proposal: &[u8]) -> bool {
+    std::iter::from_fn(|| codec::take::<Request<'_>>(&mut proposal)).all(|request| {
+        let Request::Publish { by: Publisher::Any, frame: Raw(bytes) } = request else { return false };
+        let frame = crate::routing::frame::parse(bytes).filter(|_| Extension::parse(bytes).is_none());
+        frame.and_then(|frame| mqtt::message::decode(frame.message).ok()).is_some_and(|it| {
+            let is_about_lost_node =
+                || str::from_utf8(it.payload).is_ok_and(|it| it.contains(r#""reason":"node_down""#));
+            it.publisher.is_empty()
+                && it.topic.starts_with("$SYS/")
+                && (!it.topic.contains("/clients/") || is_about_lost_node())
+        })
     })
 }

@@ -5,9 +5,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use consensus::CommitOutlook;
+
 use super::filters::{Demand, RouteChange};
 use crate::base::session_group::SessionGroup;
-use crate::routing::routes::{Change, Destination};
+use crate::routing::routes::{Change, Destination, RouteKnowledge};
 
 /// Maximum number of routes in one batch. The control thread takes some milliseconds to apply them.
 const STEP: usize = 8_192;
@@ -20,35 +22,25 @@ pub(super) struct RouteFeed {
     under_way: Option<(u64, bool)>,
     /// All shards have the routes of the subscriptions up to this Raft log index.
     pub in_force: u64,
-    /// True while the catch-all route sends all QoS 1 and 2 messages to the Raft log; `None` before the first changes.
-    takes_all: Option<bool>,
+    /// The knowledge in the last changes; `None` before the first ones.
+    knowledge: Option<RouteKnowledge>,
+    reaches_quorum: Option<bool>,
     /// True once the first route changes have reached the shards.
     pub has_begun: bool,
     /// True once the shards have had all routes.
     pub was_complete: bool,
-    /// The value last sent to the shards in [`super::notice::Notice::LacksRoutes`].
-    pub is_lacking: bool,
-}
-
-/// The state of the replica that the routes are taken from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RouteSourceState {
-    /// The replica is applying a long Raft log.
-    Busy,
-    /// The replica may lack subscriptions.
-    Behind,
-    Current,
-}
-
-/// The route change that sends all QoS 1 and 2 messages to the Raft log.
-pub(super) fn catch_all_route(group: SessionGroup) -> Change {
-    Change::Add { destination: Destination::log_unknown(group), filter: "#".into() }
+    /// The value last sent to the shards in [`super::notice::Notice::Knowledge`].
+    pub told: RouteKnowledge,
 }
 
 /// The route changes that remove all routes of a group.
 pub(super) fn forget_routes(group: SessionGroup) -> Vec<Change> {
-    let all = [Destination::log(group), Destination::log_acknowledged(group), Destination::log_unknown(group)];
-    all.map(|destination| Change::Forget { destination }).into()
+    vec![
+        Change::Forget { destination: Destination::log(group) },
+        Change::Forget { destination: Destination::log_acknowledged(group) },
+        Change::Knowledge(group, RouteKnowledge::Current),
+        Change::Quorum { group, is_reachable: true },
+    ]
 }
 
 impl RouteFeed {
@@ -61,9 +53,13 @@ impl RouteFeed {
         self.under_way.is_none()
     }
 
-    /// True if the routes are complete without the catch-all route.
-    pub fn is_exact(&self) -> bool {
-        self.takes_all == Some(false)
+    pub fn is_current(&self) -> bool {
+        self.knowledge == Some(RouteKnowledge::Current)
+    }
+
+    /// Returns a change of the knowledge once, when the shards see its routes.
+    pub fn take_visible_knowledge(&mut self) -> Option<RouteKnowledge> {
+        self.knowledge.filter(|new| self.under_way.is_none() && std::mem::replace(&mut self.told, *new) != *new)
     }
 
     /// Returns the next route changes, which must become visible together. `routes` is `None` if the source has none yet,
@@ -73,7 +69,7 @@ impl RouteFeed {
         routes: Option<&mut VecDeque<RouteChange>>,
         is_anew: bool,
         subscribed_in: u64,
-        source: RouteSourceState,
+        (source, outlook): (RouteKnowledge, Option<CommitOutlook>),
     ) -> Vec<Change> {
         debug_assert!(self.is_idle(), "only one list of route changes is in flight");
         let (mut changes, group, is_missing) = (Vec::new(), self.group, routes.is_none());
@@ -81,8 +77,7 @@ impl RouteFeed {
             let old = [Destination::log(group), Destination::log_acknowledged(group)];
             changes.extend(old.map(|destination| Change::Forget { destination }));
         }
-        // After a change of the upstream, replace all routes in one step. Between two steps the catch-all route would have to
-        // stand in, and it misses QoS 0 and shared groups.
+        // After a change of the upstream, replace all routes in one step. Between two steps the group would miss QoS 0.
         let step = if is_anew && group.is_subgroup() && self.was_complete { usize::MAX } else { STEP };
         let is_complete = routes.is_some_and(|routes| {
             routes.drain(..routes.len().min(step)).for_each(|route| push_interest_changes(group, route, &mut changes));
@@ -91,11 +86,19 @@ impl RouteFeed {
             }
             routes.is_empty()
         });
-        let takes_all = source != RouteSourceState::Current
-            || (!is_complete && (is_anew || is_missing || self.takes_all == Some(true)));
-        if self.takes_all.replace(takes_all) != Some(takes_all) {
-            let only_known = Change::Remove { destination: Destination::log_unknown(group), filter: "#".into() };
-            changes.push(if takes_all { catch_all_route(group) } else { only_known });
+        let knowledge = match (self.knowledge, source) {
+            _ if is_complete => source,
+            (Some(RouteKnowledge::Unavailable), _) => RouteKnowledge::Unavailable,
+            (_, RouteKnowledge::Current) if is_anew || is_missing => RouteKnowledge::Awaited,
+            (Some(earlier), RouteKnowledge::Current) => earlier,
+            _ => source,
+        };
+        if self.knowledge.replace(knowledge) != Some(knowledge) {
+            changes.push(Change::Knowledge(group, knowledge));
+        }
+        let is_reachable = outlook != Some(CommitOutlook::NoQuorum);
+        if self.reaches_quorum.replace(is_reachable) != Some(is_reachable) {
+            changes.push(Change::Quorum { group, is_reachable });
         }
         let entry = if is_complete { subscribed_in } else { self.in_force };
         if changes.is_empty() {

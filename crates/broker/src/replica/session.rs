@@ -55,12 +55,23 @@ pub(super) enum SessionPresence {
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub(super) enum DetachReason {
     Disconnected,
     NodeLost,
     /// The session is still in the memory of a node.
     Prepared,
+    /// The node is lost, but may still serve the connection. The session does not expire, see `sessions/silence.rs`.
+    #[serde(skip)]
+    NodeSilent,
+}
+
+impl Serialize for DetachReason {
+    /// Writes `NodeSilent` as `NodeLost`, which release 0.4 knows. Another record of the image tells them apart.
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = if *self == DetachReason::NodeSilent { DetachReason::NodeLost } else { *self };
+        serializer.serialize_unit_variant("DetachReason", stored as u32, "")
+    }
 }
 
 impl SessionPresence {
@@ -161,6 +172,19 @@ impl Session {
         codec::take::<ConnectionFacts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
     }
 
+    /// See [`ConnectionFacts::qos0_since`].
+    pub fn qos0_since(&self) -> Option<u64> {
+        codec::take::<ConnectionFacts<'_>>(&mut &*self.facts)?.qos0_since
+    }
+
+    pub fn set_qos0_since(&mut self, qos0_since: Option<u64>) {
+        if let Some(facts) = codec::take(&mut &*self.facts) {
+            let mut bytes = Vec::new();
+            codec::put(&mut bytes, &ConnectionFacts { qos0_since, ..facts });
+            self.facts = bytes.into();
+        }
+    }
+
     pub fn is_still_in_node_memory(&self) -> bool {
         matches!(self.presence, SessionPresence::Detached { how: DetachReason::Prepared, .. })
     }
@@ -232,8 +256,16 @@ impl Session {
         self.will.take()
     }
 
+    /// The index of the entry that has detached the session, as long as its node may still serve the connection.
+    pub fn silent_since(&self) -> Option<u64> {
+        match self.presence {
+            SessionPresence::Detached { how: DetachReason::NodeSilent, index, .. } => Some(index),
+            _ => None,
+        }
+    }
+
     pub fn expires_at(&self) -> Option<u64> {
-        self.presence.expires_at(self.rules)
+        self.presence.expires_at(self.rules).filter(|_| self.silent_since().is_none())
     }
 
     pub fn next_timer_at(&self) -> Option<u64> {

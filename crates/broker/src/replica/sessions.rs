@@ -13,11 +13,13 @@ mod machine;
 mod merge;
 mod messages;
 mod presence;
+mod qos0;
 mod queues;
 mod readers;
 mod relayed;
 mod relays;
 mod release;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -35,7 +37,7 @@ use super::backlog::BlockPool;
 use super::division::DivisionState;
 use super::ended::EndedSubscriptions;
 use super::filters::{Subscriber, SubscriptionIndex};
-use super::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
+use super::notice::{FlushBarrier, LoggedWill, Notice, StoredProfile, WantedEvents};
 use super::relay::RelayProgress;
 use super::remote::audience::Audience;
 use super::request::{AttachmentToken, SessionUpdate, Subscription};
@@ -51,6 +53,7 @@ use readers::AbsentReader;
 
 /// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
 const MACHINE_VERSION_3: u8 = 3;
+const MACHINE_VERSION_4: u8 = 4;
 /// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
@@ -118,6 +121,8 @@ pub struct Sessions {
     timers: BTreeSet<Timer>,
     /// The sessions that have a connection, as node and slot.
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
+    /// The sessions that a lost node may still serve, as node, [`Session::silent_since`] and slot.
+    silent: BTreeSet<(NodeKey, u64, u32)>,
     /// The number of offline sessions and of their subscriptions, by the node of the last connection.
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
     /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
@@ -153,8 +158,8 @@ pub struct Sessions {
     pub(super) backlogs: BTreeSet<u32>,
     /// Slots of absent sessions that may need new limits or read rules, as their connection has ended or their facts have changed.
     pub(super) parted: Vec<u32>,
-    /// The flushes in progress, by the node and the shard that wait for each.
-    pub(super) flushes: BTreeMap<(NodeKey, u16), FlushBarrier>,
+    /// The flushes in progress, by the node and the shard that wait for each, and by whether running nodes suffice.
+    pub(super) flushes: BTreeMap<(NodeKey, u16, bool), FlushBarrier>,
     pub(super) loans: PinnedAddresses,
     pool: BlockPool,
     pub(super) wanted: WantedEvents,
@@ -173,13 +178,15 @@ pub struct Sessions {
     applied_bytes: usize,
     fan_out: Option<FanOut>,
     due_wills: VecDeque<DueWill>,
+    /// Wills that were published while this node was lost. Its shards get them when it has caught up.
+    missed_wills: Vec<LoggedWill>,
     /// The numbers of session timers and of will copy timers that the current entry has run.
     timers_run: (usize, usize),
 }
 
 impl Sessions {
     /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`].
-    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_3;
+    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_4;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
     pub const SLICE: u64 = 8_192;
@@ -197,6 +204,7 @@ impl Sessions {
             filters: SubscriptionIndex::new(seed),
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
+            silent: BTreeSet::new(),
             detached: BTreeMap::new(),
             buffers: BTreeSet::new(),
             readers: BTreeMap::new(),
@@ -229,6 +237,7 @@ impl Sessions {
             applied_bytes: 0,
             fan_out: None,
             due_wills: VecDeque::new(),
+            missed_wills: Vec::new(),
             timers_run: (0, 0),
         }
     }
@@ -244,6 +253,10 @@ impl Sessions {
 
     pub(super) fn has_version_3(&self) -> bool {
         self.counters.machine_version >= MACHINE_VERSION_3
+    }
+
+    pub fn has_version_4(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_4
     }
 
     pub fn supports_extensions(&self) -> bool {
@@ -404,6 +417,7 @@ impl Sessions {
             return;
         }
         self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
+        self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
@@ -421,6 +435,9 @@ impl Sessions {
             return;
         }
         self.readers.remove(&slot);
+        if let Some(index) = session.silent_since() {
+            self.silent.remove(&(session.node, index, slot));
+        }
         if let Some(at) = session.next_timer_at() {
             debug_assert!(self.timers.contains(&Timer { at, slot }), "a will or an expiry changes only with its timer");
             self.timers.remove(&Timer { at, slot });

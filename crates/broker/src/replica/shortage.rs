@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use consensus::{Capacity, Machine, Now, StateSize};
+use consensus::{Capacity, DiskUse, Machine, Now, Shortage, StateSize};
 
 use super::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use super::notice::Notice;
-use super::relief::{ReliefConditions, ShortageRelief};
-use super::sessions::ITEM_BYTES;
+use super::relief::{ReliefConditions, ShortageRelief, after_cut, resource_usage};
 use crate::base::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::timing::replica::WEIGHTS_PER_MS;
@@ -32,29 +31,17 @@ pub(super) struct ShortageState {
 /// The queued messages of one participant, or of several participants of a node.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ParticipantLoad {
-    memory: SumAndMax,
-    disk: SumAndMax,
+    size: StateSize,
+    delayed: StateSize,
+    disk: DiskUse,
+    /// The largest [`StateSize::backlog`] of a group.
+    group_memory_max: u64,
+    /// The largest queue of the last sweep, with its messages in flight.
     largest_queue_bytes: u64,
-    delayed_memory: u64,
+    /// See [`ShortageRelief::largest_bytes`]. It is an upper bound until the first round of a shortage has ended.
+    largest_backlog_bytes: u64,
     /// See [`ShortageRelief::kept_items`].
     kept_items: u64,
-}
-
-#[derive(Clone, Copy, Default)]
-struct SumAndMax {
-    sum: u64,
-    max: u64,
-}
-
-impl SumAndMax {
-    fn add(self, other: SumAndMax) -> SumAndMax {
-        SumAndMax { sum: self.sum + other.sum, max: self.max.max(other.max) }
-    }
-
-    /// True if `own` is at least half of the largest value.
-    fn is_large(self, own: u64) -> bool {
-        own > 0 && 2 * own >= self.max
-    }
 }
 
 impl std::ops::Add for ParticipantLoad {
@@ -62,10 +49,12 @@ impl std::ops::Add for ParticipantLoad {
 
     fn add(self, other: ParticipantLoad) -> ParticipantLoad {
         ParticipantLoad {
-            memory: self.memory.add(other.memory),
-            disk: self.disk.add(other.disk),
+            size: self.size + other.size,
+            delayed: self.delayed + other.delayed,
+            disk: self.disk.combine(other.disk, u64::saturating_add),
+            group_memory_max: self.group_memory_max.max(other.group_memory_max),
             largest_queue_bytes: self.largest_queue_bytes.max(other.largest_queue_bytes),
-            delayed_memory: self.delayed_memory + other.delayed_memory,
+            largest_backlog_bytes: self.largest_backlog_bytes.max(other.largest_backlog_bytes),
             kept_items: self.kept_items + other.kept_items,
         }
     }
@@ -92,33 +81,30 @@ impl ShortageState {
 impl Replica {
     pub(super) fn load(&self) -> ParticipantLoad {
         let size = self.sessions().size();
-        let [memory, disk] = [size.backlog, size.blobs].map(|own| SumAndMax { sum: own, max: own });
-        let largest_queue_bytes = self.largest_queue_bytes().min(size.blobs);
-        let delayed_memory = self.sessions().delayed.add_to_size(StateSize::default()).backlog;
         ParticipantLoad {
-            memory,
-            disk,
-            largest_queue_bytes,
-            delayed_memory,
+            size,
+            delayed: self.sessions().delayed.add_to_size(StateSize::default()),
+            disk: self.group.disk_use(),
+            group_memory_max: size.backlog,
+            largest_queue_bytes: self.largest_queue_bytes().min(size.blobs),
+            largest_backlog_bytes: self.shortages.relief.largest_bytes.unwrap_or(size.blobs),
             kept_items: self.shortages.relief.kept_items,
         }
     }
 
     /// Gives a subgroup its share of the node's capacity. `all` is the load of all subgroups, to which the limits for queued
-    /// messages apply. Only the largest subgroups have to shrink. The others stop growing when the memory is used up.
+    /// messages apply. For the disk the largest backlogs have to shrink, in whichever subgroup they are. For the memory the
+    /// largest subgroups have to, and the others stop growing when it is used up.
     pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: ParticipantLoad) {
         let size = self.sessions().size();
-        let others = all.memory.sum.saturating_sub(size.backlog);
+        let others = all.size.backlog.saturating_sub(size.backlog);
         capacity.is_crowded_out =
-            capacity.memory_free == 0 && capacity.backlog_max.is_some_and(|max| all.memory.sum > max);
+            capacity.memory_free == 0 && capacity.backlog_max.is_some_and(|max| all.size.backlog > max);
         // A guest needs the limit to decide whether a replica fits.
-        let is_limited = all.memory.is_large(size.backlog) || self.group.is_guest();
+        let is_limited = 2 * size.backlog >= all.group_memory_max.max(1) || self.group.is_guest();
         capacity.backlog_max = capacity.backlog_max.filter(|_| is_limited).map(|max| max.saturating_sub(others));
-        if all.disk.is_large(size.blobs) {
-            let share =
-                u128::from(capacity.disk_size) * u128::from(size.blobs) / u128::from(all.disk.sum.max(size.blobs));
-            capacity.disk_size = share as u64;
-        }
+        capacity.other_groups = all.disk.combine(self.group.disk_use(), u64::saturating_sub);
+        capacity.has_grown_on_disk &= self.shortages.relief.largest_bytes >= Some(after_cut(all.largest_backlog_bytes));
         self.shortages.node_load = all;
         self.set_capacity(capacity);
     }
@@ -142,8 +128,9 @@ impl Replica {
             is_shortening: excess.is_some(),
             may_cut,
             largest_bytes: node.largest_queue_bytes,
-            node_items: node.memory.sum / ITEM_BYTES,
-            node_delayed_items: node.delayed_memory / ITEM_BYTES,
+            room: self.room_for_backlogs(shortage, now),
+            node_usage: resource_usage(node.size, shortage),
+            node_delayed_usage: resource_usage(node.delayed, shortage),
             node_kept_items: node.kept_items,
         };
         if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, now, &mut requests) {
@@ -152,6 +139,20 @@ impl Replica {
         if !requests.is_empty() {
             self.shortages.cut_index = self.group.applied_index() + 1;
             self.group.propose(ProposalOrigin::Shorten, requests);
+        }
+    }
+
+    /// See [`ReliefConditions::room`].
+    fn room_for_backlogs(&mut self, shortage: Shortage, now: Now) -> Option<u64> {
+        match shortage {
+            Shortage::Disk(_) if matches!(self.group.shortage(now), Some(Shortage::Memory(_))) => None,
+            // The shards refuse only at the reserve, and cuts begin two reserves earlier.
+            Shortage::Disk(_) => Some(self.group.disk_room().unwrap_or(0)),
+            Shortage::Memory(_) => {
+                let overflows = self.group.overflow(0, now).is_some();
+                let is_regrown = self.shortages.relief.overflows_again(overflows, now);
+                (is_regrown && self.group.memory_free(now) == 0).then_some(u64::MAX)
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::base::session_group::SessionGroup;
+use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
 pub(crate) use crate::collections::stable_hash::stable_hash;
@@ -147,7 +147,9 @@ impl PassStep {
     /// The token of the first step, and the number of steps.
     const FIRST_TOKEN: u32 = 0xFFFF_E000;
     const COUNT: u32 = 4096;
-    /// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
+    /// From this step on, the absent members in memory are tried, which the first choice may have left out.
+    pub(crate) const FIRST_OF_ABSENT: u32 = Self::COUNT / 2;
+    /// Maximum number of new members that each session group tries. Each attempt writes the message again.
     pub(crate) const TRIES_MAX: u32 = 32;
     /// From this step on, each session group has [`PassStep::TRIES_MAX`] steps in which it chooses the members itself.
     pub(crate) const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::SUBGROUPS as u32 + 1) * Self::TRIES_MAX;
@@ -337,6 +339,7 @@ pub(crate) struct GroupTargets {
 pub(crate) struct CandidateDestination {
     pub(crate) node_key: u64,
     pub(crate) destination: Destination,
+    /// Zero if the members are passed over, as their session group has no quorum.
     pub(crate) count: GroupCount,
     /// The id of the group on this shard; `None` for other destinations.
     pub(crate) own: Option<u32>,
@@ -351,6 +354,17 @@ impl GroupTargets {
         let someone_online = self.candidates.iter().any(|c| c.count.online > 0);
         let count = move |c: &CandidateDestination| if someone_online { c.count.online } else { c.count.members };
         self.candidates.iter().map(move |c| (c, u64::from(count(c)))).filter(|(_, count)| *count > 0)
+    }
+
+    /// The shards and nodes with members that do not count as connected, each with their number.
+    pub(crate) fn destinations_of_absent(&self) -> impl Iterator<Item = (&CandidateDestination, u64)> + Clone {
+        let in_memory = self.candidates.iter().filter(|c| !c.destination.is_log() && c.count.members > c.count.online);
+        in_memory.map(|c| (c, u64::from(c.count.members - c.count.online)))
+    }
+
+    /// The session groups that may get a message for this shared group.
+    pub(crate) fn session_groups(&self) -> SessionGroups {
+        self.candidates.iter().filter(|c| c.count.members > 0).filter_map(|c| c.destination.session_group()).collect()
     }
 
     /// Returns the candidate for `destination`, if that destination has an eligible member.

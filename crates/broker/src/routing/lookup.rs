@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use crate::replica::SessionGroups;
 use crate::routing::groups::{CandidateDestination, GroupTargets, group_key};
-use crate::routing::routes::{Destination, DestinationInterest, Interest, split_shared_filter};
+use crate::routing::routes::{Destination, DestinationInterest, GroupCount, Interest, split_shared_filter};
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
 
@@ -21,17 +21,14 @@ pub(crate) fn routing_versions(subscriptions: &Subscriptions, interest: &Interes
     (subscriptions.version() + 1, interest.version() + 1)
 }
 
-/// The session groups whose catch-all route stands in for a topic that begins with `$`, which the filter `#` does not match.
+/// Makes the members in these session groups ineligible, if the shared group has others. Their destinations remain candidates,
+/// because queued messages must not be abandoned while such members exist.
 #[cold]
-fn groups_with_catch_all_for(topic: &str, interest: &Interest) -> SessionGroups {
-    let mut groups = SessionGroups::NONE;
-    if !topic.starts_with("$SYS/") {
-        interest.matches("any", |_, share| match share.destination.session_group() {
-            Some(group) if share.destination == Destination::log_unknown(group) => groups.insert(group),
-            _ => {}
-        });
+fn pass_over_session_groups(shared: &mut GroupTargets, groups: SessionGroups) {
+    let is_in = |it: &CandidateDestination| it.destination.session_group().is_some_and(|own| groups.contains(own));
+    if !shared.candidates.iter().all(is_in) {
+        shared.candidates.iter_mut().filter(|it| is_in(it)).for_each(|it| it.count = GroupCount::default());
     }
-    groups
 }
 
 /// Look-up results that a shard caches for all its publishers together.
@@ -74,6 +71,10 @@ impl Subscriptions {
         // During the division a member may have a route in the undivided group and in its subgroup.
         if found.candidates.iter().any(|c| c.destination.session_group().is_some_and(|group| group.is_subgroup())) {
             found.candidates.retain(|c| c.destination != Destination::LOG);
+        }
+        let without_quorum = interest.knowledge().without_quorum;
+        if !without_quorum.is_empty() {
+            pass_over_session_groups(&mut found, without_quorum);
         }
         found.candidates.sort_by_key(|c| (c.node_key, c.destination));
         found
@@ -128,8 +129,6 @@ impl Subscriptions {
                     logs.plain.insert(group);
                     if share.destination == Destination::log(group) {
                         logs.with_qos0.insert(group);
-                    } else if share.destination == Destination::log_unknown(group) {
-                        logs.unknown.insert(group);
                     }
                 }
             }
@@ -141,7 +140,6 @@ impl Subscriptions {
                 }
             }
             Some(number) => {
-                share.destination.session_group().into_iter().for_each(|group| logs.any.insert(group));
                 let name = interest.group_name(number);
                 // `Interest` reports a group once for each destination with members, consecutively. A group with members on
                 // this shard was already added above.
@@ -151,10 +149,9 @@ impl Subscriptions {
                 }
             }
         });
-        if topic.starts_with('$') {
-            logs.unknown = groups_with_catch_all_for(topic, interest);
-            logs.plain = logs.plain.union(logs.unknown);
-        }
+        logs.any = groups.iter().fold(SessionGroups::NONE, |all, group| all.union(group.session_groups()));
+        logs.unknown = interest.knowledge().incomplete_for(topic);
+        logs.plain = logs.plain.union(logs.unknown);
         if !logs.plain.is_empty() {
             logs.any = logs.any.union(logs.plain);
             if logs.with_qos0.is_empty() { absent } else { &mut *destinations }.push(Destination::LOG);

@@ -292,6 +292,18 @@ impl Subscriptions {
     }
 
     #[inline]
+    /// Copies a plain subscription of a replicated session to its stand-in, so that the routes stay when the client leaves.
+    pub(crate) fn add_stand_in(&mut self, slot: u32, own: Subscription, fx: &mut impl Effects) {
+        let Some(filter) = self.index.filter_arc(own.filter).cloned() else { return };
+        self.index.insert(filter, Target::new(slot, own.options().pack()));
+        self.announce_plain(own.filter, true, i32::from(own.options().qos > 0), fx);
+    }
+
+    pub(crate) fn remove_stand_in(&mut self, slot: u32, own: Subscription, fx: &mut impl Effects) {
+        let Some(filter) = self.index.filter_arc(own.filter).cloned() else { return };
+        self.remove_plain(slot, own.filter, &filter, -i32::from(own.options().qos > 0), fx);
+    }
+
     fn remove_plain(&mut self, slot: u32, id: FilterId, filter: &Arc<str>, served: i32, fx: &mut impl Effects) {
         self.index.remove(id, Target::key_of_session(slot));
         if self.index.members(id).iter().any(|t| t.group().is_none()) {

@@ -42,7 +42,7 @@ pub(crate) struct LogTargets {
     pub(crate) with_qos0: SessionGroups,
     /// The groups with plain subscribers or with members of shared groups.
     pub(crate) any: SessionGroups,
-    /// The groups in `plain` that have a catch-all route. They may have shared groups that this node does not know.
+    /// The groups in `plain` whose routes are not current. They may have shared groups that this node does not know.
     pub(crate) unknown: SessionGroups,
 }
 

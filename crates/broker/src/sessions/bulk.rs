@@ -68,6 +68,13 @@ impl Shard {
             }
         }
         self.settle_due_wills(now, fx);
+        // The Raft log for which these claims wait ends too, and may never answer.
+        for (id, release) in std::mem::take(&mut self.sessions.outbox.releasing) {
+            release.requests.into_iter().for_each(|request| request.refuse(&id, fx));
+            if self.clients.find(&id).is_none() {
+                self.claim(&id, None, fx);
+            }
+        }
     }
 
     /// Reports the messages that are lost with a session as dropped. Messages of shared groups go to other members instead.

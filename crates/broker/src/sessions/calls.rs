@@ -8,6 +8,7 @@ mod delayed;
 pub(super) mod delivery;
 mod packets;
 pub(super) mod publish;
+mod routes;
 mod steps;
 mod timers;
 mod wills;

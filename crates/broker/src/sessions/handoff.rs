@@ -39,6 +39,7 @@ mod snapshot;
 use std::sync::Arc;
 
 use cluster::Stamp;
+use config::SessionDurability;
 use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
@@ -47,7 +48,9 @@ use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::routes::Destination;
+use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
+use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::shard::Shard;
@@ -97,7 +100,7 @@ impl Shard {
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
-            old_stamp,
+            asked: vec![(from, old_stamp)],
             offered: None,
         };
         let mut client = Client::new(id, &pending, stamp, Transit::Fetching(fetching).into_state(), fx.epoch());
@@ -150,6 +153,24 @@ impl Shard {
     }
 }
 
+impl FetchingSession {
+    /// The claim of the node to ask after the last one has given no session. `stamp` is the client's present claim.
+    fn next_source(&self, id: &str, stamp: Stamp, registry: &ClaimRegistry) -> Option<(Destination, Stamp)> {
+        if self.stamp < stamp {
+            // The refusal was for an older connection, and the client has reconnected here since.
+            return registry.owner(id);
+        }
+        let (peer, claimed) = registry.newest_claim_except(id, &self.asked)?;
+        let has_moved = peer != self.from && self.asked.iter().any(|(_, old)| old.time == claimed.time);
+        // The asked node may itself have waited in vain for the session. If it is lost, an older node would pass the request on to it.
+        let may_be_left_behind = !self.discard
+            && claimed < stamp
+            && registry.is_reachable(self.from)
+            && self.waiting.as_ref()?.pending.info.zone.session_durability != SessionDurability::Quorum;
+        (has_moved || may_be_left_behind).then_some((peer, claimed))
+    }
+}
+
 /// Step 4: the new node restores the session and announces its routes. Step 5 waits for the driver, see `calls/steps.rs`.
 impl Shard {
     /// Handles the answer of the old node to a session request. `session` is `None` if that node has no session.
@@ -174,13 +195,11 @@ impl Shard {
         if fetching.request != request {
             return;
         }
-        // Request the session again in two cases. The refusal was for an older connection, and the client has reconnected
-        // here since. Or the asked node had just moved the offline session to a third node, which now has it.
         if session.is_none()
             && let Some(waiting) = &fetching.waiting
-            && let Some((owner, claimed)) = self.sessions.registry.owner(&client.id)
-            && (fetching.stamp < client.stamp || (owner != fetching.from && claimed.time == fetching.old_stamp.time))
+            && let Some((owner, claimed)) = fetching.next_source(&client.id, client.stamp, &self.sessions.registry)
         {
+            fetching.asked.push((owner, claimed));
             (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
             (fetching.from, fetching.request) = (owner, self.rng.next());
             return fetching.send_request(&client.id, fx);
@@ -311,6 +330,7 @@ impl Shard {
 
     /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
     fn restore_unsent_qos2(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
+        self.session_changed(slot, Changed::State);
         let client = &mut self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         client.mailbox.take_qos2();
@@ -334,6 +354,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(arriving) = self.clients[slot].arriving.take() else { return };
+        self.session_changed(slot, Changed::State);
         let is_merge = arriving.is_merge;
         let late = match (is_merge, arriving.resubscribed) {
             (true, _) => self.select_undelivered(slot, late, fx),

@@ -55,13 +55,12 @@ impl Shard {
             self.stamp_will_end(slot, fx);
         }
         let client = &mut self.clients[slot];
-        let ended = if header.disconnected_at == 0 { fx.epoch().0 } else { header.disconnected_at };
-        let gone = fx.epoch().0.saturating_sub(ended);
-        let after = |secs: u32| now.plus((u64::from(secs) * 1_000).saturating_sub(gone).max(RESTORE_SETTLE_MS));
         if let State::Disconnected(kept) = &mut client.state {
-            kept.inflight = inflight;
-            kept.ends_at = (client.expiry != NEVER).then(|| after(client.expiry));
-            kept.will_at = client.will.as_ref().map(|will| after(will.delay.min(client.expiry)));
+            let steady = fx.steady_epoch();
+            (kept.inflight, kept.absent_since) = (inflight, header.disconnected_at.min(steady.0));
+            let after = |secs: u32| now.plus(kept.left_of(secs, steady).max(RESTORE_SETTLE_MS));
+            let will_at = client.will.as_ref().map(|will| after(will.delay.min(client.expiry)));
+            (kept.ends_at, kept.will_at) = ((client.expiry != NEVER).then(|| after(client.expiry)), will_at);
         }
         self.apply_zone_expiry(slot, now, fx);
         self.expire_soon_if_superseded(slot, now);

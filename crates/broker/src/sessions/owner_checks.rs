@@ -6,7 +6,7 @@ use cluster::Stamp;
 use mqtt::Now;
 
 use crate::base::info::ConnId;
-use crate::base::ownership::TakeoverDecision;
+use crate::base::ownership::{OwnedSubscriptions, TakeoverDecision};
 use crate::clients::pending_conn::WaitingConn;
 use crate::routing::routes::Destination;
 
@@ -26,9 +26,11 @@ pub(crate) struct OwnerCheck {
     pub(crate) give_up_at: Now,
     /// Whether the client may take over the session, according to the answers received so far.
     pub(crate) admission: TakeoverDecision,
-    /// The peer that was asked last, with the timestamp of its ownership claim.
-    pub(crate) asked_claim: Option<(Destination, Stamp)>,
+    /// The claims of the peers that were asked.
+    pub(crate) asked_claims: Vec<(Destination, Stamp)>,
     pub(crate) has_asked_replica: bool,
+    /// The subscriptions that peers and the replica have reported.
+    pub(crate) subscriptions: Vec<OwnedSubscriptions>,
     /// The peer or replica whose answer is awaited; `None` until the first query is sent.
     pub(crate) awaited: Option<OwnerQueryTarget>,
 }
@@ -37,6 +39,8 @@ pub(crate) struct OwnerCheck {
 pub(crate) enum OwnerQueryTarget {
     Peer(Destination),
     Replica,
+    /// The ACL back ends, which are asked last: see `resumed_rights.rs`.
+    BackEnds,
 }
 
 impl OwnerChecks {
@@ -47,6 +51,12 @@ impl OwnerChecks {
 
     pub(crate) fn contains(&self, serial: u64) -> bool {
         self.waiting.contains_key(&serial)
+    }
+
+    pub(crate) fn add_subscriptions(&mut self, serial: u64, mut encoded: &[u8]) {
+        if let Some(check) = self.waiting.get_mut(&serial) {
+            check.subscriptions.extend(consensus::codec::take::<OwnedSubscriptions>(&mut encoded));
+        }
     }
 
     pub(crate) fn insert(&mut self, serial: u64, check: OwnerCheck) {

@@ -10,6 +10,7 @@ use config::SessionOwner;
 use consensus::codec;
 use mqtt::{Now, Reason};
 
+use crate::access::{AclAnswer, Verdict, WillQuery};
 use crate::base::ending::NEVER;
 use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use crate::clients::client::{Client, LoginAttributes, State};
@@ -39,7 +40,7 @@ impl Shard {
             || info.zone.mountpoint.is_some() || info.grant.as_ref().is_some_and(|it| it.mountpoint.is_some());
         info.listener.gateway.is_some()
             || self.settings.session_owner == SessionOwner::Username
-            || (!is_clean_start && has_mount())
+            || (!is_clean_start && (has_mount() || self.permissions.asks_about_subscriptions(&info.zone)))
     }
 
     /// The value of `mqtt.session_owner` for new connections.
@@ -59,8 +60,9 @@ impl Shard {
             waiting: WaitingConn { pending, since: fx.next_stamp().advanced_past(claimed.unwrap_or_default()) },
             give_up_at: now.plus(FETCH_LIMIT_MS),
             admission: TakeoverDecision::Admit,
-            asked_claim: None,
+            asked_claims: Vec::new(),
             has_asked_replica: false,
+            subscriptions: Vec::new(),
             awaited: None,
         };
         let serial = self.clients.next_serial();
@@ -77,11 +79,12 @@ impl Shard {
         let here = local
             .map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from_client(client)));
         let admission = check.admission.max(here);
-        let claim = self.sessions.registry.owner(id).filter(|claim| Some(*claim) != check.asked_claim);
+        let claim = self.sessions.registry.newest_claim_except(id, &check.asked_claims);
         if admission == TakeoverDecision::Refuse {
             return self.refuse_waiting(check.waiting, REFUSAL, fx);
         }
-        if claimant.is_unrestricted() {
+        let checks_rights = !pending.clean_start && self.permissions.asks_about_subscriptions(&pending.info.zone);
+        if claimant.is_unrestricted() && !checks_rights {
             return self.admit_after_owner_check(check, admission, now, fx);
         }
         let source = if let Some((peer, claimed)) = claim {
@@ -89,7 +92,7 @@ impl Shard {
                 return self.refuse_replaced(Some(check.waiting), fx);
             }
             send_owner_query(peer, (id, serial), &claimant, fx);
-            check.asked_claim = claim;
+            check.asked_claims.push((peer, claimed));
             OwnerQueryTarget::Peer(peer)
         } else if !check.has_asked_replica
             && self.has_raft_log()
@@ -100,6 +103,8 @@ impl Shard {
             self.sessions.outbox.push_probe(address, id.into(), SessionProbe::Owner);
             check.has_asked_replica = true;
             OwnerQueryTarget::Replica
+        } else if checks_rights && admission == TakeoverDecision::Admit && self.ask_about_resume(serial, &check, fx) {
+            OwnerQueryTarget::BackEnds
         } else {
             return self.admit_after_owner_check(check, admission, now, fx);
         };
@@ -182,7 +187,29 @@ impl Shard {
         let claimant = self.claimant_of_login(pending, names.as_ref());
         let admission =
             owner.map_or(TakeoverDecision::Admit, |facts| claimant.decide_takeover(OwnerIdentity::from_facts(&facts)));
+        self.sessions.owner_checks.add_subscriptions(serial, facts);
         self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
+    }
+
+    /// Handles the answers of the back ends to [`Shard::ask_about_resume`].
+    pub(super) fn resume_answered(
+        &mut self,
+        query: &WillQuery,
+        answers: &[AclAnswer],
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(mut check) = self.sessions.owner_checks.take(query.number) else { return };
+        let denied = || answers.iter().filter(|answer| answer.verdict == Verdict::Deny);
+        if answers.is_empty() || denied().any(|answer| answer.failure.is_some()) {
+            return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+        }
+        // A CONNECT that ends early already makes its user the owner, whose next login is not checked. So the whole session ends.
+        if denied().next().is_some() && self.is_of_other_user(&check) {
+            check.admission = TakeoverDecision::BeginAnew;
+        }
+        check.waiting.pending.denied_filters = denied().map(|answer| answer.topic.clone()).collect();
+        self.advance_owner_check(query.number, check, now, fx);
     }
 
     /// Continues the owner checks that were waiting for a lost peer, without that peer.
@@ -191,7 +218,7 @@ impl Shard {
             self.sessions.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer)))
         {
             if let Some(check) = self.sessions.owner_checks.take(serial) {
-                self.advance_owner_check(serial, OwnerCheck { asked_claim: None, ..check }, now, fx);
+                self.advance_owner_check(serial, OwnerCheck { asked_claims: Vec::new(), ..check }, now, fx);
             }
         }
     }
@@ -269,7 +296,9 @@ impl Shard {
             claimant.decide_takeover(OwnerIdentity::from_client(&self.clients[slot]))
         });
         if request.stamp == NO_CLAIM {
-            return request.answer(id, &HandoffMessage::Admission(admission), fx);
+            let mut subscriptions = Vec::new();
+            self.owned_subscriptions(id).iter().for_each(|owned| codec::put(&mut subscriptions, owned));
+            return request.answer(id, &HandoffMessage::Admission(admission, &subscriptions), fx);
         }
         let has_earlier_right = |slot: &u32| {
             let client = &self.clients[*slot];
@@ -289,9 +318,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
             // Restore the expiry time, which the claim of the peer has shortened.
-            let since = client.info.disconnected_at;
-            let absent_ms = if since == 0 { 0 } else { fx.epoch().0.saturating_sub(since) };
-            let left_ms = (u64::from(client.expiry) * 1_000).saturating_sub(absent_ms);
+            let left_ms = kept.left_of(client.expiry, fx.steady_epoch());
             kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left_ms));
         }
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);

@@ -9,6 +9,7 @@
 //! | `attach`, `open`, `attachment` | a connection gets its session, and hands it back |
 //! | `publish`, `order`, `records`, `admission`, `will_copies` | messages, records and wills on their way into the Raft log |
 //! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |
+//! | `qos0` | QoS 0 messages change between the direct path and the Raft log |
 //! | `relay_state`, `relay_pump`, `relay_order` | messages on their way from one session group to another |
 //! | `fetch`, `feed`, `errands`, `work_queues`, `acks`, `pings` | messages on their way out, and the answers of their clients |
 //! | `adopt`, `switch_back`, `switch_back_state` | sessions move from memory into the Raft log, and back |
@@ -32,6 +33,7 @@ mod order;
 pub(super) mod outbox;
 mod pings;
 mod publish;
+mod qos0;
 mod records;
 mod relay_order;
 mod relay_pump;

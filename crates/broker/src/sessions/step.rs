@@ -20,6 +20,10 @@ pub(super) enum SessionStep {
     Adopt { slot: u32, serial: u64 },
     /// Continue to move sessions from the Raft log back into memory.
     LiveCopies,
+    /// Continue to move the QoS 0 messages of a resumed connection to the direct path.
+    Overlap { slot: u32, serial: u64 },
+    /// End the subscriptions of the stand-in with this slot.
+    StandIn(u32),
     /// Let the Raft log release sessions that are back in memory.
     Release(Vec<SwitchedSession>),
 }

@@ -81,6 +81,10 @@ pub(super) struct AttachingSession {
     /// Maximum number of inflight messages of the connection.
     pub(super) window: u16,
     pub(super) probe: SessionProbe,
+    /// True while the last request is a [`SessionProbe::Rival`].
+    pub(super) awaits_rival: bool,
+    /// True while the request waits for the stand-in of the previous connection.
+    pub(super) is_deferred: bool,
     pub(super) restriction: TakeoverRestriction,
 }
 
@@ -109,8 +113,8 @@ pub(super) struct FetchingSession {
     pub(super) give_up_at: Now,
     /// The request of another node for the session. It is served as soon as the session has arrived.
     pub(super) next: Option<SessionRequest>,
-    /// Timestamp of the ownership claim of the node that was asked first.
-    pub(super) old_stamp: Stamp,
+    /// The claims of the nodes that were asked, in this order.
+    pub(super) asked: Vec<(Destination, Stamp)>,
     /// The expiry and will timers of an offline session that another node has offered to this node. They keep running here.
     pub(super) offered: Option<DisconnectedSession>,
 }
@@ -147,6 +151,8 @@ pub(super) struct LeavingSession {
     /// Messages that have arrived since the session was sent to the peer.
     pub(super) late: VecDeque<QueuedMessage>,
     pub(super) step: LeavingStep,
+    /// The last request of a third node that was passed on to the peer.
+    pub(super) forwarded: Option<SessionRequest>,
     /// A new connection of the client to this node, which waits until the session has left.
     pub(super) next: Option<WaitingConn>,
 }
@@ -167,6 +173,8 @@ pub(super) enum ArrivingStep {
     Asked,
     /// The session is here; some nodes do not know its routes yet.
     TakenIn,
+    /// All nodes know the routes, but the session is not on the disk of this node yet.
+    Storing,
     /// The old node was told that all nodes know the new routes of the session.
     Settled,
 }

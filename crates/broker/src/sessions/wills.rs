@@ -43,16 +43,13 @@ impl Shard {
     /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        let Some(returned) = self.sessions.registry.return_after(peer, claim) else {
+        if !self.sessions.registry.precedes_return(peer, client) {
             if let Some(reunited) = self.sessions.registry.reunited_at() {
                 self.sessions.published_wills.forget_before(client, claim, reunited);
             }
             return;
-        };
-        // A claim also seems old if the peer's clock is behind. For a Raft log that runs alone, the split ends only with the merge.
-        let is_false = |will: &PublishedWill| will.may_precede(returned) || self.sessions.outbox.is_alone;
-        let will = self.sessions.published_wills.take(client).filter(is_false);
-        if let Some(PublishedWill { is_presumed, .. }) = will {
+        }
+        if let Some(PublishedWill { is_presumed, .. }) = self.sessions.published_wills.take(client) {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.
@@ -236,6 +233,8 @@ impl Shard {
             }
             return;
         }
+        // The will of a connection of this node is presumed only after a split, in which its client may have moved.
+        let is_from_split = is_presumed && will.node == writer_node(self.sessions.outbox.wills.started);
         // A peer that this process has never reached does not count as unreachable, so check `is_presumed` too.
         if self.sessions.registry.has_unreachable_peer() || is_presumed {
             // The Raft log closes only the connection that it considers lost. A newer retained message may come from another
@@ -247,11 +246,12 @@ impl Shard {
                 ConnectionEnd::Seen(_) => false,
             };
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
-            let will = PublishedWill { at: fx.epoch(), is_presumed: is_presumed && !has_later_value };
+            let will = PublishedWill { at: fx.epoch(), is_presumed: is_presumed && !is_from_split && !has_later_value };
             self.sessions.published_wills.record(message.publisher, will);
         }
         if let Ok(client) = str::from_utf8(message.publisher)
-            && let Some((peer, claim)) = self.sessions.registry.owner(client).filter(|_| self.sessions.outbox.is_alone)
+            && let Some((peer, claim)) = self.sessions.registry.owner(client)
+            && (is_from_split || self.sessions.outbox.is_alone)
         {
             self.reconcile_wills(peer, client, claim, fx);
         }

@@ -67,10 +67,10 @@ impl Shard {
         }
         self.set_expiry(slot, pending.expiry_secs(), fx);
         let subscriptions = self.clients[slot].subscriptions().len();
-        if (is_present && last_serial == 0) || has_other_login {
+        if (is_present && last_serial == 0) || has_other_login || !pending.denied_filters.is_empty() {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
             // with other permissions.
-            self.recheck_client(slot, now, fx);
+            self.recheck_client(slot, &pending.denied_filters, now, fx);
         }
         let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
         let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };

@@ -141,6 +141,9 @@ impl Shard {
     ) {
         let DeliveryPath { publication, group, is_observed, is_ordered } = via;
         let Some(client) = self.clients.get(target.session()) else {
+            if self.sessions.deliver_to_stand_in(target, (publication, is_ordered), message, cache) {
+                return;
+            }
             let publication = if group == 0 { publication } else { PublicationId::default() };
             return self.deliver_to_feature(target.session(), publication, message, fx);
         };

@@ -138,9 +138,14 @@ impl Shard {
             if client.zone.checks_deliveries() {
                 self.session_changed(slot, Changed::Subject);
             }
-            self.recheck_client(slot, now, fx);
+            self.recheck_client(slot, &[], now, fx);
         }
         self.session_changed(slot, Changed::Header);
+    }
+
+    /// Counts messages that still waited in a gateway when their sessions ended.
+    pub fn count_gateway_drops(&mut self, count: usize, fx: &mut impl Effects) {
+        self.record_drops(None, count, DropReason::Expired, fx);
     }
 
     /// Counts a message that a gateway has dropped. The gateway knows only its topic and its QoS.

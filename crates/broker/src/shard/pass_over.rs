@@ -34,7 +34,9 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> Option<Target> {
-        let connected_first = self.subscriptions.rules().connected_first && message.qos > QoS::AtMostOnce;
+        let connected_first = self.subscriptions.rules().connected_first
+            && message.qos > QoS::AtMostOnce
+            && step.0 <= PassStep::FIRST_OF_ABSENT;
         let others = self.subscriptions.groups.group(number)?.members_after(denied.session(), connected_first);
         let others: SmallVec<[Target; 16]> = others.collect();
         // A random start spreads the messages evenly over the members that may receive them.
@@ -77,25 +79,29 @@ impl Shard {
     }
 
     /// Returns the destination that has the member `first`, the step of this attempt, and the index of that member on a peer.
-    /// All nodes count alike: the members in memory by node and shard, and then the replicated ones. In the last steps
-    /// each session group tries the members that these counts lack.
+    /// All nodes count alike: the members in memory by node and shard, the replicated ones, and the absent ones in memory.
+    /// In the last steps each session group tries the members that these counts lack.
     fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
         let can_try = |it: &CandidateDestination| {
             !it.is_absent && (!it.destination.is_log() || self.sessions.returns_selectors())
         };
         let mut all: SmallVec<[_; 8]> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
         all.sort_by_key(|(it, _)| it.destination.is_log());
-        let mut start = 0u32;
-        for (candidate, count) in all {
-            let count = if candidate.destination.is_log() { count.min(PassStep::TRIES_MAX.into()) } else { count };
-            let end = start.saturating_add(count as u32).min(PassStep::FIRST_BY_LOG);
-            if first.0 < end {
-                // A shard tries all its members in one step.
-                let step = if candidate.own.is_some() { PassStep(end - 1) } else { first };
-                let is_node = candidate.destination.is_peer() && !candidate.destination.is_log();
-                return Some((*candidate, step, if is_node { first.0 - start } else { 0 }));
+        let absent = group.destinations_of_absent().filter(|(it, _)| can_try(it)).collect();
+        for (all, mut start, last) in
+            [(all, 0, PassStep::FIRST_OF_ABSENT), (absent, PassStep::FIRST_OF_ABSENT, PassStep::FIRST_BY_LOG)]
+        {
+            let first = first.0.max(start);
+            for (candidate, count) in all {
+                let end = u32::saturating_add(start, count as u32).min(last);
+                if first < end {
+                    // A shard tries all its members in one step.
+                    let step = PassStep(if candidate.own.is_some() { end - 1 } else { first });
+                    let is_node = candidate.destination.is_peer() && !candidate.destination.is_log();
+                    return Some((*candidate, step, if is_node { first - start } else { 0 }));
+                }
+                start = end;
             }
-            start = end;
         }
         let step_of =
             |log: &CandidateDestination| Some((*log, first.next_by_log(log.destination.session_group()?)?, 0));

@@ -83,7 +83,9 @@ impl Shard {
             }
             if self.settings.is_delayed(message.topic) {
                 self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
-            } else {
+            } else if published.ticket.qos() != QoS::ExactlyOnce
+                || !self.postpone_until_routed(slot, published.ticket, message, now, fx)
+            {
                 used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
             }
         }

@@ -19,7 +19,7 @@ impl Shard {
     /// the message is redispatched if that member has gone too.
     pub(crate) fn redispatch_to_group(&mut self, key: &str, message: &Message, hops_left: u8, fx: &mut impl Effects) {
         let Some(mut group) = self.subscriptions.group_targets_by_key(key, fx.interest()) else { return };
-        if self.is_stopping && group.candidates.iter().any(|c| c.destination.is_peer()) {
+        if self.is_stopping && group.candidates.iter().any(|c| c.destination.is_peer() && c.count.members > 0) {
             group.candidates.retain(|c| c.destination.is_peer());
         }
         let view = message.view();
@@ -82,7 +82,8 @@ impl Shard {
     /// Gives the shared group messages of a session to members on other nodes. Used when the node stops with the session on
     /// disk.
     pub(crate) fn redispatch_to_peer_members(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.redispatch_group_messages(slot, |_| true, |member| member.destination.is_peer() && !member.is_absent, fx);
+        let is_heir = |it: &CandidateDestination| it.destination.is_peer() && !it.is_absent && it.count.members > 0;
+        self.redispatch_group_messages(slot, |_| true, is_heir, fx);
     }
 
     /// Moves a session's messages to other group members, if `is_given` accepts the group's tag and `is_heir` accepts a

@@ -1,8 +1,8 @@
 //! Messages that wait for a review by an external process, see [`crate::ObserverEffects::review`]. A delayed message is reviewed when it is
 //! due.
 
-use mqtt::MessageRef;
 use mqtt::session::AckTicket;
+use mqtt::{MessageRef, Now};
 
 use super::Shard;
 use crate::base::info::ConnId;
@@ -11,7 +11,7 @@ use crate::clients::client::State;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::profile::OwnedProfile;
-use crate::observers::review::{PostponedMessage, PostponedPacket};
+use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
 
 impl Shard {
     /// False if no observer can want an external process to check this message before it is published.
@@ -38,6 +38,25 @@ impl Shard {
             session.forget_publish(ack);
         }
         is_postponed
+    }
+
+    /// Returns true if a QoS 2 message now waits for routes. It then continues like a reviewed message.
+    #[inline(never)]
+    pub(super) fn postpone_until_routed(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let Some(awaited) = self.routes_awaited_by(slot, now, fx) else { return false };
+        let client = &mut self.clients[slot];
+        let State::Connected { conn, session } = &mut client.state else { return false };
+        session.forget_publish(ack);
+        let packet = PostponedPacket { conn: *conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
+        let publish = UnroutedPublish { packet, message: message.to_message(), revision: ReviewResult::Keep, awaited };
+        self.await_routes(Box::new(publish), now, fx).is_none()
     }
 
     pub(super) fn submit_for_review(

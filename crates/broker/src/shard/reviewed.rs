@@ -1,4 +1,4 @@
-//! Continues with a message after its review by an external process (`review.rs`).
+//! Continues with a message after its review by an external process (`review.rs`), or after its wait for routes.
 
 use mqtt::topic::valid_name;
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
@@ -9,7 +9,7 @@ use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::drops::DropReason;
 use crate::effects::{AllowedPackets, Effects};
-use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult};
+use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
 use crate::routing::targets::RouteCache;
 use crate::sessions::{Changed, PublishAnswer};
 
@@ -32,7 +32,15 @@ impl Shard {
     ) {
         match postponed.packet {
             Some(packet) if self.connection_awaiting_review(&postponed).is_some() => {
-                self.resume_publish(packet, postponed.message, revision, now, fx)
+                let message = postponed.message;
+                match packet.ack.qos2_packet_id().and_then(|_| self.routes_awaited_by(packet.slot, now, fx)) {
+                    Some(awaited) => self.publish_when_routed(
+                        Box::new(UnroutedPublish { packet, message, revision, awaited }),
+                        now,
+                        fx,
+                    ),
+                    None => self.resume_publish(packet, message, revision, now, fx),
+                }
             }
             // The client will send this QoS 2 message again, and it must not be published twice. [MQTT-4.4.0-1]
             Some(packet) if packet.ack.qos2_packet_id().is_some() => {}
@@ -70,6 +78,13 @@ impl Shard {
         };
         self.record_drop(client, &message.view(), reason, fx);
         Err(reason)
+    }
+
+    /// Continues with a PUBLISH, unless it still has to wait for routes.
+    pub(crate) fn publish_when_routed(&mut self, publish: Box<UnroutedPublish>, now: Now, fx: &mut impl Effects) {
+        if let Some(publish) = self.await_routes(publish, now, fx) {
+            self.resume_publish(publish.packet, publish.message, publish.revision, now, fx);
+        }
     }
 
     fn resume_publish(

@@ -118,27 +118,34 @@ impl Shard {
     /// part of the clients. Returns true if another call has to follow.
     pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
         let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
-        let is_complete = fx.has_complete_acl();
+        let (is_complete, secs) = (fx.has_complete_acl(), fx.epoch().0 as f64 / 1_000.0);
+        let has_expired =
+            |client: &Client| client.grant().and_then(|it| it.acl.as_ref()?.expires_at).is_some_and(|at| at <= secs);
         for slot in slots {
-            // A restored or moved session whose login is unknown is checked when its client connects.
-            let is_due =
-                |client: &Client| client.serial > 0 || (client.has_known_login() && client.is_here() && is_complete);
+            if self.clients.get(slot).and_then(Client::grant).is_some_and(|it| it.is_superuser) {
+                continue;
+            }
+            // A restored or moved session whose login is unknown or expired is checked when its client connects.
+            let is_due = |client: &Client| {
+                client.serial > 0
+                    || (client.has_known_login() && !has_expired(client) && client.is_here() && is_complete)
+            };
             if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && is_due(client)) {
                 self.will_rules_changed(slot, now);
-                self.recheck_client(slot, now, fx);
+                self.recheck_client(slot, &[], now, fx);
             }
         }
         true
     }
 
-    /// Ends the subscriptions of one client that the rules do not allow.
-    pub(super) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Ends the subscriptions of one client that the rules do not allow, and those with the `denied` filters.
+    pub(super) fn recheck_client(&mut self, slot: u32, denied: &[String], now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().acl_operation(), filter(s.filter));
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
-            if !self.still_may_subscribe(slot, operation, &filter, now, fx) {
+            if denied.contains(&filter) || !self.still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);
                 self.session_changed(slot, Changed::Permission);
             }

@@ -120,9 +120,6 @@ const _: () = {
 /// Time that the leader waits for a running node to send `Closed` and to get all entries. Otherwise the clients of that node
 /// have to reconnect.
 pub(crate) const CLOSE_MS: u64 = LAG_MS;
-/// Time after `Begin` for which an only voter waits for a second one, while clients wait too. A node that misses `End` drops
-/// its copy of the messages, which may be the only intact one.
-pub(crate) const SECOND_VOTER_MS: u64 = LONG_WAIT_MS;
 /// Time after which the routes of the undivided group are removed although a subgroup has none yet. That subgroup then gets all
 /// QoS 1 and 2 messages.
 pub(crate) const OLD_ROUTES_MS: u64 = 10_000;

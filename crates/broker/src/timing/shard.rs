@@ -11,6 +11,8 @@ pub(crate) const SHARD_HOP_MS: u64 = 100;
 pub(crate) const PAST_MS: u64 = 10_000;
 /// Time without a publication from a shard after which none of its messages can still be in flight.
 pub(crate) const SILENT_SECS: u64 = 60;
+/// Time for which the input of a connection has stood still before a PINGREQ overtakes it. It is half of the shortest keep-alive.
+pub const PING_WAIT_MS: u64 = 500;
 /// Interval between two searches for members of a shared group whose messages wait.
 pub(crate) const MEMBER_SEARCH_MS: u64 = 50;
 /// The longest delay of a message, whose milliseconds fit into 32 bits. A greater number is a time since 1970, at most that far
@@ -29,6 +31,10 @@ pub(crate) const FETCH_LIMIT_MS: u64 = 15_000;
 pub(crate) const LEAVING_LIMIT_MS: u64 = 2 * FETCH_LIMIT_MS;
 /// Maximum time that the new node waits for the messages that reached the old node late.
 pub(crate) const ARRIVING_LIMIT_MS: u64 = LEAVING_LIMIT_MS;
+/// Time that a moving session waits until a running peer has delivered the messages that took its old routes.
+pub const DELIVERY_LIMIT_MS: u64 = 25_000;
+/// Interval at which the new node tells the old one that it still waits for its disk.
+pub(crate) const STORING_NOTICE_MS: u64 = 2_000;
 /// Time that a session waits for a handoff request after another node has claimed its client id.
 pub(crate) const SUPERSEDED_MS: u64 = 60_000;
 /// Time after a network split within which two sessions of one client are merged. The older one ends otherwise.
@@ -42,6 +48,7 @@ pub(crate) const PUSH_LIMIT_MS: u64 = 10_000;
 pub(crate) const RESTORE_SETTLE_MS: u64 = 2_000;
 
 const _: () = {
+    assert!(DELIVERY_LIMIT_MS + STORING_NOTICE_MS < LEAVING_LIMIT_MS, "the old node outlasts the wait for other peers");
     assert!(FETCH_LIMIT_MS < SUPERSEDED_MS, "a session stays while a connection may wait for it");
     assert!(FETCH_LIMIT_MS < replica::OWNER_MS, "a guest keeps a look-up while its connection waits");
 };

@@ -49,7 +49,7 @@ impl Node {
             }
             self.greet_peers(fx);
             if inbox.fresh {
-                self.repeat_requests_to(id);
+                self.repeat_or_fail_requests_to(id, fx);
             }
         }
         for (kind, start, end) in inbox.frames {

@@ -122,7 +122,11 @@ impl Node {
     }
 
     /// A peer that has counted this node as down has reset its lane, which may have dropped requests and responses.
-    pub(super) fn repeat_requests_to(&mut self, id: NodeId) {
+    /// Idempotent requests are repeated, and the others fail.
+    pub(super) fn repeat_or_fail_requests_to(&mut self, id: NodeId, fx: &mut dyn Effects) {
+        for (number, _) in self.requests.extract_if(.., |_, pending| pending.to == id && pending.retry.is_none()) {
+            fx.receive_response(RequestId(number), Err(Cause::Closed));
+        }
         let pending = self.requests.values().filter(|pending| pending.to == id);
         for message in Vec::from_iter(pending.filter_map(|pending| pending.retry.clone())) {
             // If the lane is full, the time limit ends the request.

@@ -676,7 +676,7 @@ fn a_node_that_was_suspended_repeats_only_its_idempotent_requests() {
         harness.reconnect();
         harness.run(3_000);
         let responses = &harness.hosts[own].driver.responses;
-        assert_eq!([&responses[&ids[0]], &responses[&ids[1]]], [&Ok(b"twice".to_vec()), &Err(Cause::TimedOut)]);
+        assert_eq!([&responses[&ids[0]], &responses[&ids[1]]], [&Ok(b"twice".to_vec()), &Err(Cause::Closed)]);
     }
 }
 

@@ -23,11 +23,11 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn alone_timeout_ms(&self, other: NodeKey, setting: u64) -> u64 {
-        match (self.peers.member_state(other), self.peers.last_status(other)) {
+        match self.peers.member_state(other) {
             _ if setting > ADAPTED_MS_MAX => setting,
-            (MemberState::Ended, _) => setting.min(ENDED_MS),
+            MemberState::Ended => setting.min(ENDED_MS),
             // Wait twice as long if the peer has a stalled disk or a lossy link, or is starting: it is likely to recover.
-            (MemberState::Running, _) | (_, None) => (2 * setting).min(ADAPTED_MS_MAX),
+            MemberState::Running => (2 * setting).min(ADAPTED_MS_MAX),
             _ => setting,
         }
     }
@@ -52,8 +52,10 @@ impl<M: Machine, T> Group<M, T> {
     /// Returns `None` if the peer runs a release with storage format 1, which cannot merge Raft histories afterwards.
     fn unresponsive_peer(&self, engine: &RaftEngine, now: Now) -> Option<NodeKey> {
         let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
-        let may_go_on =
-            !self.is_stopping && !self.is_bootstrap_blocked(now) && self.machine.applied_version() >= MACHINE_VERSION_2;
+        let may_go_on = !self.is_stopping
+            && !self.machine.is_ending()
+            && !self.is_bootstrap_blocked(now)
+            && self.machine.applied_version() >= MACHINE_VERSION_2;
         // Do not rely on the known leader alone: a leader takes up to two seconds to notice that it has lost its quorum.
         let is_leaderless = engine.leader().is_none() || self.peers.running().next().is_none();
         // A single voter needs no peer: it elects itself when its checkpoint is written, however long that takes.
@@ -61,8 +63,10 @@ impl<M: Machine, T> Group<M, T> {
         let is_due = may_go_on && needs_other && self.peers.recent_statuses(now.at).all(is_stuck);
         (is_due && self.is_current_voter(engine)).then_some(())?;
         let others =
-            self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.silent_nodes(now));
-        <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok().map(|[other]| other)
+            self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.awaited_nodes(now));
+        let [other] = <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok()?;
+        // The peer may have continued alone while this node was down. Only its status tells that it has not (ADR 0112).
+        self.peers.last_status(other).filter(|status| status.group <= Some(engine.group)).map(|_| other)
     }
 
     /// False if the other node may have committed entries without this node. A node that has handed over its vote may have

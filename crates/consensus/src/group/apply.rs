@@ -26,7 +26,7 @@ impl<M: Machine, T> Group<M, T> {
             return false;
         };
         let has_worked = engine.process_ready(&mut self.journal, now.at, &mut self.out);
-        if self.placed.is_abandoned() {
+        if self.is_paused() {
             return has_worked;
         }
         if self.progress.is_some() && self.machine.has_budget() {

@@ -2,6 +2,7 @@
 
 use super::Group;
 use crate::archive::EntrySpan;
+use crate::placed::CopyPace;
 use crate::{JournalRead, Machine, Now};
 
 /// For a running replica that lags, the Raft log on disk may grow to [`crate::Setup::log_bytes`] times this factor. The log
@@ -11,7 +12,8 @@ const RUNNING_FACTOR: u64 = 8;
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn send_archived_entries(&mut self, now: Now) {
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
-        leadership.budget.refill(self.setup.move_rate, now.at, self.journal.end);
+        let is_limited = leadership.stops_since.is_none() && self.placed.copy_pace == CopyPace::Limited;
+        leadership.budget.refill(self.setup.move_rate.filter(|_| is_limited), now.at, self.journal.end);
         leadership.spans.retain(|(ticket, span)| {
             self.reads.done.remove(ticket).map(|records| engine.restore_span(span, &records)).is_none()
         });

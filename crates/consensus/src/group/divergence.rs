@@ -2,6 +2,7 @@
 //! replica gives up its vote. If none does, it may help to elect a leader that lacks committed entries, and the log forks.
 
 use super::Group;
+use crate::capacity::Fit;
 use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
@@ -69,6 +70,7 @@ impl<M: Machine, T> Group<M, T> {
             let returns = !matches!(why, Event::Removed | Event::Outgrown);
             self.placed.former_memory = returns.then(|| self.machine.size().memory);
         }
+        (self.fit, self.was_outgrown, self.placed.catch_up) = (Fit::Fits, why == Event::Outgrown, None);
         self.setup.is_wanted |= !self.setup.is_placed;
         self.machine.install(self.machine.loader());
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);

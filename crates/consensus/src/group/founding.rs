@@ -174,7 +174,7 @@ impl<M: Machine, T> Group<M, T> {
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
     fn gone_voters_if_successor(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
         let must_wait =
-            || self.is_superseded(now) || self.is_bootstrap_blocked(now) || !self.silent_nodes(now).is_empty();
+            || self.is_superseded(now) || self.is_bootstrap_blocked(now) || !self.awaited_nodes(now).is_empty();
         if engine.leader().is_some() || must_wait() {
             return None;
         }
@@ -216,7 +216,17 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// Nodes that may have a log and do not answer. A group without a quorum waits for exactly these.
+    /// The silent nodes for which a group without a quorum waits. A retired member counts like one that autoclean has removed.
+    pub(super) fn awaited_nodes(&self, now: Now) -> Vec<NodeKey> {
+        let mut nodes = self.silent_nodes(now);
+        if self.has_replica() && !self.may_have_moved(now) && !self.may_all_lack_entries(now) {
+            let votes = |node| self.voter_nodes().any(|voter| voter == node);
+            nodes.retain(|node| !self.heard.is_retired(*node) || self.is_up(*node) || votes(*node));
+        }
+        nodes
+    }
+
+    /// Nodes that may have a log and do not answer.
     pub fn silent_nodes(&self, now: Now) -> Vec<NodeKey> {
         let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
         let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();

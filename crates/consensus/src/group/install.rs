@@ -8,13 +8,14 @@ use super::Group;
 use crate::capacity::{EARLY_RESERVES, SMALL_REPLICA_SHARE};
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
-use crate::frame::{Frame, SnapshotPart};
+use crate::frame::{Frame, SentParts, SnapshotPart};
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
-use crate::timing::{DECLINE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
-use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
+use crate::placed::CatchUp;
+use crate::timing::{DECLINE_MS, REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_TIMEOUT_MS};
+use crate::{AddressMap, Effect, Event, Fork, Machine, MemberState, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
 
@@ -35,6 +36,15 @@ pub(super) struct IncomingSnapshot<L> {
     progress_at: u64,
 }
 
+impl<L> IncomingSnapshot<L> {
+    /// Tells the sender how many parts are on disk.
+    fn confirm(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let frame = Frame::Received { index: self.head.index, parts: self.parts - self.unconfirmed.len() as u64 };
+        out.push(Effect::Send(self.from, codec::encode(&frame)));
+        self.progress_at = now.at;
+    }
+}
+
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn receive_snapshot_part(
         &mut self,
@@ -47,9 +57,7 @@ impl<M: Machine, T> Group<M, T> {
         if !matches!(part, SnapshotPart::Piece(_) | SnapshotPart::Extents(_)) {
             self.finish_entry(now);
         }
-        let is_next =
-            |it: &mut IncomingSnapshot<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
-        let incoming = match (part, self.incoming.take_if(is_next)) {
+        let incoming = match (part, self.take_incoming_without_gap(from, index, number)) {
             (SnapshotPart::Begin { head, ancestors, bytes }, _) if number == 0 => {
                 self.begin_snapshot_receipt(from, head, ancestors, bytes, now)
             }
@@ -79,6 +87,43 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
+    /// Takes the snapshot of a sender that has sent so many parts. A snapshot that lacks one of them is dropped.
+    fn take_incoming_without_gap(
+        &mut self,
+        from: NodeKey,
+        index: u64,
+        parts: u64,
+    ) -> Option<IncomingSnapshot<M::Loader>> {
+        self.incoming.take_if(|it| it.from == from).filter(|it| (it.head.index, it.parts) == (index, parts))
+    }
+
+    /// Decides whether a frame of a snapshot got lost, wherever that has happened (ADR 0111).
+    pub(super) fn check_sent_parts(&mut self, from: NodeKey, sent: SentParts, now: Now) {
+        let Some(mut incoming) = self.take_incoming_without_gap(from, sent.index, sent.parts) else {
+            return self.lost_snapshot = Some((from, sent.attempt));
+        };
+        if self.capacity.is_writable {
+            incoming.confirm(now, &mut self.out);
+        }
+        self.incoming = Some(incoming);
+    }
+
+    /// Reports a loss once this node would take another snapshot. Raft has confirmed an installed one by then.
+    pub(super) fn report_lost_snapshot(&mut self, now: Now) {
+        if let Some((sender, attempt)) = self.lost_snapshot
+            && !self.is_too_busy_for_snapshot()
+            && now.at >= self.placed.declines_until
+            && self.engine.as_ref().is_none_or(RaftEngine::is_idle)
+        {
+            self.lost_snapshot = None;
+            self.out.push(Effect::Send(sender, codec::encode(&Frame::Lost { attempt })));
+        }
+    }
+
+    fn is_too_busy_for_snapshot(&self) -> bool {
+        self.checkpoints.is_required() || self.capacity.holds_old_state || self.placed.others.is_receiving
+    }
+
     /// The disk space that a snapshot of `bytes` has to leave free. A node takes no further replica that causes a shortage,
     /// because the leaders would then drop acknowledged messages. A quarter of the size is for its checkpoints.
     fn room_beside_snapshot(&self, bytes: u64) -> u64 {
@@ -88,7 +133,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn gets_further_replica(&self) -> bool {
-        self.is_guest() && self.placed.former_memory.is_none()
+        (self.setup.is_placed || self.was_outgrown) && self.engine.is_none() && self.placed.former_memory.is_none()
     }
 
     /// True if a further replica with the state of `leader` would bring this node close to a shortage of memory. The backlog
@@ -99,7 +144,7 @@ impl<M: Machine, T> Group<M, T> {
             return !self.capacity.allows_growth(former, memory);
         }
         let reserve = self.capacity.memory_reserve;
-        let fits = memory <= self.capacity.memory_for_copies()
+        let fits = memory <= self.capacity.memory_for_copies().saturating_sub(self.capacity.memory_promised)
             && self.capacity.backlog_max.is_none_or(|max| backlog <= max / 2);
         self.gets_further_replica() && memory > reserve / SMALL_REPLICA_SHARE && !fits
     }
@@ -112,8 +157,11 @@ impl<M: Machine, T> Group<M, T> {
         total: u64,
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
-        let stays = Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
-        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state || self.placed.others.is_receiving {
+        // Only the status of the sender tells whether clients have used its history.
+        let is_unknown = self.id().is_some_and(|own| own != head.group) && !self.is_superseded(now);
+        let stays =
+            is_unknown || Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
+        if stays || self.is_too_busy_for_snapshot() {
             return None;
         }
         if self.engine.is_none() && self.journal.is_used {
@@ -127,6 +175,18 @@ impl<M: Machine, T> Group<M, T> {
             false => fork.is_none(),
         });
         let needed = total.saturating_add(self.room_beside_snapshot(total));
+        // Only the leader of a placed group tells its size.
+        let memory = self.peers.last_status(from).map_or(0, |status| status.placed.size.0);
+        let exceeds_memory = is_obsolete && !self.capacity.allows_growth(self.machine.size().memory, memory);
+        if is_obsolete && !is_other && self.setup.is_placed {
+            let is_unfit = exceeds_memory || !self.snapshot_fits(total, self.capacity.journal_bytes);
+            let index = self.placed.catch_up.map_or(0, |it| it.index).max(head.index);
+            self.placed.catch_up = Some(CatchUp { index, needs_unfit_snapshot: is_unfit });
+            // The budget of the node gives this replica up.
+            if self.is_paused() || (is_unfit && self.is_left_behind(now)) {
+                return None;
+            }
+        }
         if !self.snapshot_fits(needed, 0) || self.lacks_memory_for_state_of(from) {
             let unused = fork.filter(|fork| self.is_unused_since(*fork));
             if (is_obsolete || unused.is_some()) && self.snapshot_fits(total, self.capacity.journal_bytes) {
@@ -139,18 +199,11 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         (self.unfit_snapshot, self.placed.declines_until) = (None, 0);
-        // Only the leader of a placed group tells its size.
-        let memory = self.peers.last_status(from).map_or(0, |status| status.placed.size.0);
-        let is_outgrown = is_obsolete && !self.capacity.allows_growth(self.machine.size().memory, memory);
-        if is_outgrown && self.may_give_up_vote(&head, now) {
-            self.loads.abandon();
-            self.discard_state(Event::Outgrown);
-            return None;
-        }
         // The new state is probably as large as the old state, so drop the old state if both do not fit. A small state is
         // kept, because dropping it costs this replica its vote.
         if (is_obsolete || fork.is_some())
-            && self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
+            && (self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
+                || (exceeds_memory && is_other))
             && self.may_give_up_vote(&head, now)
         {
             if let Some(fork) = fork {
@@ -218,15 +271,17 @@ impl<M: Machine, T> Group<M, T> {
         let before = incoming.unconfirmed.len();
         incoming.unconfirmed.retain(|end| !self.journal.is_synced(*end));
         let left = incoming.unconfirmed.len();
-        // Also confirm without progress, so that a slow disk does not make the sender restart the snapshot.
+        // Also confirm without progress, so that a slow disk does not make a sender of release 0.4 restart the snapshot.
         if left < before
             || (left > 0 && now.at >= incoming.progress_at + SNAPSHOT_KEEPALIVE_MS && self.capacity.is_writable)
         {
-            let frame = Frame::Received { index: incoming.head.index, parts: incoming.parts - left as u64 };
-            self.out.push(Effect::Send(incoming.from, codec::encode(&frame)));
-            incoming.progress_at = now.at;
+            incoming.confirm(now, &mut self.out);
         }
-        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + SNAPSHOT_TIMEOUT_MS);
+        // A sender has given up if its statuses come without its progress. The silence of a running one is only a delay.
+        let silence = self.peers.silence_ms(incoming.from, now.at);
+        let is_slow = self.peers.member_state(incoming.from) == MemberState::Running && silence < REPLACE_MS;
+        let delay = if is_slow { silence } else { 0 };
+        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + delay + SNAPSHOT_TIMEOUT_MS);
     }
 
     /// True if a later generation has all entries that this replica has applied, so that the node has seen nothing else.

@@ -8,6 +8,7 @@ use super::Group;
 use super::snapshots::OutgoingSnapshot;
 use crate::archive::EntrySpan;
 use crate::budget::SendBudget;
+use crate::capacity::Fit;
 use crate::codec::Raw;
 use crate::engine::RaftEngine;
 use crate::id::ReplicaId;
@@ -205,7 +206,7 @@ impl<M: Machine, T> Group<M, T> {
                 .map(|id| (self.replica_health(engine, *id, now), *id))
                 .collect()
         });
-        let leader = match (self.journal.is_stuck(now.at), self.announces_stop()) {
+        let leader = match (self.journal.is_stuck(now.at) || self.fit == Fit::Outgrown, self.announces_stop()) {
             (true, _) => Health::Failing,
             (_, true) => Health::Stopping,
             _ => Health::Fit,
@@ -225,13 +226,28 @@ impl<M: Machine, T> Group<M, T> {
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
         let faster = self.detect_slow_disk(now).map(|slow| slow.fastest);
         let racks = replicas.all().filter_map(|id| Some((id, self.rack_of(id.node())?))).collect();
-        ReplicaSurvey { leader, voters, learners, joiner, are_stops_known, faster, leader_rack: self.setup.rack, racks }
+        let surplus = self.surplus_replicants(now);
+        let (is_leader_surplus, faster) =
+            (surplus.contains(&self.setup.node), faster.filter(|id| !surplus.contains(&id.node())));
+        ReplicaSurvey {
+            leader,
+            voters,
+            learners,
+            joiner,
+            are_stops_known,
+            faster,
+            surplus,
+            is_leader_surplus,
+            leader_rack: self.setup.rack,
+            racks,
+        }
     }
 
     fn replica_health(&self, engine: &RaftEngine, replica: ReplicaId, now: Now) -> Health {
         let (node, matched) = (replica.node(), engine.match_index(replica));
         match self.peers.status(node, now.at) {
             _ if self.peers.is_gone(replica, now.at) || !self.peers.is_member(node) => Health::Gone,
+            None if self.is_retiring(node, now) => Health::Retiring,
             None if self.peers.silence_ms(node, now.at) >= REPLACE_MS => Health::Failing,
             None if self.peers.last_status(node).is_some_and(|last| last.is_stopping) => Health::Failing,
             None => Health::Silent,

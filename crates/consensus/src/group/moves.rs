@@ -68,7 +68,10 @@ impl<M: Machine, T> Group<M, T> {
             leader: leader.map(|status| status.replica),
             joiner: statuses().filter(is_free).map(|it| it.replica).find(|id| target.nodes.contains(&id.node())),
             spare: spare.map(|status| status.replica),
-            leaving: statuses().filter(|status| status.placed.is_leaving).map(|status| status.replica).collect(),
+            unfit: statuses()
+                .filter(|status| status.placed.is_leaving || status.placed.lacks_room)
+                .map(|status| status.replica)
+                .collect(),
             is_calm: now.at >= self.placed.calm_at,
             is_provisional: target.is_provisional,
             is_stop_overdue: stops_since.is_some_and(|since| now.at >= since + STOP_COPY_MS),

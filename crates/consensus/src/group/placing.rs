@@ -1,6 +1,7 @@
 //! Connects the groups of a node with the function of `placement.rs`.
 
 use super::Group;
+use crate::placed::{CopyPace, StopRisk};
 use crate::placement::{Candidate, GroupView, Layout, NodeState, Target};
 use crate::timing::STATUS_MS;
 use crate::{Machine, NodeKey, Now};
@@ -21,13 +22,19 @@ impl Placement {
         if self.interval.replace(now.at / STATUS_MS) == self.interval {
             return;
         }
-        let groups: Vec<&mut Group<M, T>> = groups.collect();
+        let mut groups: Vec<&mut Group<M, T>> = groups.collect();
+        let began_empty = groups.iter().all(|group| group.began_empty);
+        groups.iter_mut().for_each(|group| group.began_empty = began_empty);
+        set_copy_paces(&mut groups, now);
         let Some(first) = groups.first() else { return };
         debug_assert!(first.setup.is_placed, "every node keeps its replica of a group that is not placed");
         let heard = first.peers.members().filter_map(|node| first.peers.last_status(node));
+        let (mut nodes, surplus) = (first.candidates(now), first.surplus_replicants(now));
+        nodes.retain(|candidate| !surplus.contains(&candidate.node));
+        let copies = heard.map(|status| status.placed.copies.into()).fold(first.setup.voters, usize::max);
         let layout = Layout {
-            copies: heard.map(|status| status.placed.copies.into()).fold(first.setup.voters, usize::max),
-            nodes: first.candidates(now),
+            copies: if surplus.is_empty() { copies } else { copies.min(nodes.len()) },
+            nodes,
             groups: groups.iter().map(|group| group.view(now)).collect(),
         };
         if layout != self.layout {
@@ -42,10 +49,26 @@ impl Placement {
     }
 }
 
+/// Gives the disks and the network to the groups that stops endanger most. A copy that does not fit holds up no other one.
+fn set_copy_paces<M: Machine, T>(groups: &mut [&mut Group<M, T>], now: Now) {
+    let fitting = groups.iter().filter(|group| {
+        !group.lacks_room_for_snapshot() && group.peers.recent_statuses(now.at).all(|it| !it.placed.lacks_room)
+    });
+    let worst = fitting.map(|group| group.copy_urgency(now)).max().unwrap_or_default();
+    for group in groups {
+        group.placed.copy_pace = match group.copy_urgency(now) {
+            own if own < worst => CopyPace::Yielding,
+            StopRisk::None => CopyPace::Limited,
+            _ => CopyPace::Full,
+        };
+    }
+}
+
 impl<M: Machine, T> Group<M, T> {
     /// The members that may have replicas, sorted by key.
     fn candidates(&self, now: Now) -> Vec<Candidate> {
         let other = |node| match self.peers.last_status(node) {
+            _ if self.is_retiring(node, now) => None,
             None => Some(Candidate { node, rack: None, state: NodeState::Unheard }),
             Some(status) if status.placed.is_leaving => None,
             Some(status) => {

@@ -1,10 +1,11 @@
 //! The state of the group as this node sees it, for its user and for operators.
 
 use super::Group;
+use crate::capacity::Fit;
 use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::log::Replicas;
-use crate::{Machine, MarkedEntryProgress, NodeKey, Now, Shortage, SlowDiskSyncTimes};
+use crate::{Machine, MarkedEntryProgress, MemberState, NodeKey, Now, Shortage, SlowDiskSyncTimes};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -49,11 +50,15 @@ pub struct GroupReport {
     pub learners: Vec<NodeKey>,
     /// The nodes that should be the voters of a placed group, in the order of `voters`.
     pub wanted: Vec<NodeKey>,
+    /// The number of members that are not meant to vote: surplus replicants.
+    pub non_voters: usize,
     pub moves: Vec<MoveReport>,
-    /// The voters that answer and whose disks work, with the index of the last entry of each.
+    /// The voters that answer, whose disks work and whose replicas fit, with the index of the last entry of each.
     pub copies: Vec<(NodeKey, u64)>,
     /// Nodes that may have a log and do not answer, see [`Group::silent_nodes`].
     pub unheard: Vec<NodeKey>,
+    /// The voters that have stopped without a complete hand-over, so that the group has no quorum.
+    pub needed: Vec<NodeKey>,
     /// The generation of the Raft log, or 0 if the node has no state.
     pub generation: u32,
     pub term: u64,
@@ -68,6 +73,8 @@ pub struct GroupReport {
     pub unfit_snapshot: Option<u64>,
     /// True while this node continues without its peer, see [`Group::is_alone`].
     pub is_alone: bool,
+    /// That peer.
+    pub missed_peer: Option<NodeKey>,
     /// True if the disk does not complete journal writes.
     pub is_stuck: bool,
     /// True while this node may not create a Raft log, because its cluster may only be unreachable.
@@ -120,7 +127,8 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the group has too few voters, and this node is not a voter yet.
     pub fn awaits_promotion(&self) -> bool {
         let voters = self.engine.as_ref().map(|engine| &engine.log().replicas.voters);
-        voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
+        !self.setup.is_replicant
+            && voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
     }
 
     /// True if the group has a leader, and fewer voters that answer than it should have.
@@ -185,17 +193,21 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub fn report(&self, now: Now) -> GroupReport {
-        let (leader, mut unheard) = (self.leader_in_term(now), self.silent_nodes(now));
+        let leader = self.leader_in_term(now);
+        let mut unheard = if leader.is_some() { self.silent_nodes(now) } else { self.awaited_nodes(now) };
         if let Some(replicas) = self.known_replicas().filter(|_| self.setup.is_placed && leader.is_some()) {
             unheard.retain(|node| replicas.has_node(*node));
         }
         let bare = GroupReport {
             role: if self.is_guest() { Role::Guest } else { Role::Waiting },
             unheard,
+            non_voters: self.surplus_replicants(now).len(),
+            needed: self.needed_nodes(now),
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot.filter(|_| !self.is_guest() || self.is_listed()),
             is_alone: self.is_alone(),
+            missed_peer: self.lineage.founding.and_then(|founding| founding.without),
             is_stuck: self.is_disk_stuck(now),
             journal_bytes: self.capacity.journal_bytes,
             is_held_back: self.is_bootstrap_blocked(now),
@@ -216,11 +228,13 @@ impl<M: Machine, T> Group<M, T> {
         let applied = engine.map_or(self.seen_index(), |engine| engine.applied);
         let copy = |id: &ReplicaId| {
             if *id == self.replica {
-                return engine.filter(|_| !bare.is_stuck).map(|engine| (id.node(), engine.last_entry_id().1));
+                return engine
+                    .filter(|_| !bare.is_stuck && self.fit == Fit::Fits)
+                    .map(|engine| (id.node(), engine.last_entry_id().1));
             }
             let status = self.peers.status(id.node(), now.at)?;
             let works = status.replica == *id && status.group == Some(group) && !status.is_stuck;
-            works.then(|| (id.node(), status.last.1))
+            (works && !status.tail.room.is_unfit).then(|| (id.node(), status.last.1))
         };
         let rack = |id: &ReplicaId| -> Vec<NodeKey> {
             let (own, all) = (self.rack_of(id.node()), replicas.voters.iter().map(|id| id.node()));
@@ -248,6 +262,15 @@ impl<M: Machine, T> Group<M, T> {
             lag: led.map(|status| status.last.1).max().unwrap_or(0).saturating_sub(applied),
             ..bare
         }
+    }
+
+    /// The voters that have exited before their hand-over was complete. The group has no quorum without their data.
+    fn needed_nodes(&self, now: Now) -> Vec<NodeKey> {
+        let has_exited = |node: &NodeKey| {
+            self.has_announced_stop(*node) && !self.is_up(*node) && self.peers.member_state(*node) != MemberState::Gone
+        };
+        let exited: Vec<NodeKey> = self.voter_nodes().filter(has_exited).collect();
+        if 2 * exited.len() >= self.voter_nodes().count() && self.leader(now).is_none() { exited } else { Vec::new() }
     }
 
     fn report_moves(&self, replicas: &Replicas, now: Now) -> Vec<MoveReport> {

@@ -4,10 +4,10 @@
 use super::Group;
 use crate::capacity::EARLY_RESERVES;
 use crate::frame::Status;
-use crate::{Capacity, Machine, NodeKey, Now, Shortage};
+use crate::{Capacity, DiskUse, Machine, NodeKey, Now, Shortage};
 
 /// Disk space in bytes that stays free while a checkpoint is written.
-const SLACK_BYTES: u64 = 2 << 20;
+pub(super) const SLACK_BYTES: u64 = 2 << 20;
 /// Blobs take too much space if they fill more than 1/`BLOBS_SHARE` of the disk while less than `EARLY_RESERVES` times the
 /// disk reserve is free. Only a checkpoint can free them.
 const BLOBS_SHARE: u64 = 10;
@@ -90,7 +90,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub fn is_disk_nearly_full(&self) -> bool {
-        self.capacity.disk_free < EARLY_RESERVES * self.capacity.disk_reserve + self.checkpoint_bytes()
+        self.capacity.disk_free < EARLY_RESERVES * self.capacity.disk_reserve + self.checkpoints_bytes()
     }
 
     /// The least [`Capacity::memory_free`] of all running replicas, without their reserves.
@@ -107,19 +107,32 @@ impl<M: Machine, T> Group<M, T> {
         if self.is_guest() {
             return true;
         }
-        let Capacity { disk_free, disk_reserve, memory_free, is_crowded_out, .. } = self.capacity;
-        disk_free >= disk_reserve - disk_reserve / 4 + self.checkpoint_bytes()
-            && (memory_free > 0 || !self.lacks_memory())
-            && !is_crowded_out
+        let Capacity { memory_free, is_crowded_out, .. } = self.capacity;
+        self.disk_room().is_some() && (memory_free > 0 || !self.lacks_memory()) && !is_crowded_out
     }
 
-    /// True if blobs take too much of the disk. Only a checkpoint can measure that, as many queues may share a blob.
+    /// The bytes that this node can store before it has to refuse all messages; `None` if it is beyond that point.
+    pub fn disk_room(&self) -> Option<u64> {
+        let Capacity { disk_free, disk_reserve, .. } = self.capacity;
+        disk_free.checked_sub(disk_reserve - disk_reserve / 4 + self.checkpoints_bytes())
+    }
+
+    pub fn disk_use(&self) -> DiskUse {
+        let measured_blobs = self.checkpoints.measured_bytes.unwrap_or(0);
+        DiskUse { checkpoint: self.checkpoint_bytes(), measured_blobs, blobs_max: self.live_bytes_max() }
+    }
+
+    /// True if the blobs of all groups take too much of the disk. Only checkpoints can measure that, as many queues may share a
+    /// blob.
     pub(super) fn has_too_many_blobs(&self) -> bool {
-        self.checkpoints.measured_bytes > Some(self.capacity.disk_size / BLOBS_SHARE) && self.may_have_too_many_blobs()
+        let measured = self.checkpoints.measured_bytes.unwrap_or(0) + self.capacity.other_groups.measured_blobs;
+        measured > self.capacity.disk_size / BLOBS_SHARE && self.may_have_too_many_blobs()
     }
 
     pub(super) fn may_have_too_many_blobs(&self) -> bool {
-        self.is_disk_nearly_full() && self.live_bytes_max() > self.capacity.disk_size / BLOBS_SHARE
+        self.is_disk_nearly_full()
+            && self.has_replica()
+            && self.live_bytes_max() + self.capacity.other_groups.blobs_max > self.capacity.disk_size / BLOBS_SHARE
     }
 
     /// An upper bound for the size of the blobs in the journal that are still needed.
@@ -129,19 +142,19 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if so many further bytes of blobs would cause no shortage of this node's disk.
     pub fn fits_more_blobs(&self, bytes: u64) -> bool {
-        self.capacity.disk_free.saturating_sub(bytes) >= self.capacity.disk_reserve + self.checkpoint_bytes()
+        self.capacity.disk_free.saturating_sub(bytes) >= self.capacity.disk_reserve + self.checkpoints_bytes()
     }
 
     pub(super) fn lacks_disk(&self) -> bool {
         // Require a margin to end a disk shortage. Otherwise small changes of the estimate would make the alarm flap.
         let margin = if self.lacked_disk { self.capacity.disk_reserve / 4 } else { 0 };
-        self.capacity.disk_free < self.capacity.disk_reserve + margin + self.checkpoint_bytes() && !self.is_guest()
+        self.capacity.disk_free < self.capacity.disk_reserve + margin + self.checkpoints_bytes() && !self.is_guest()
     }
 
     pub(super) fn lacks_memory(&self) -> bool {
         self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max)
             && !self.is_guest()
-            && !self.placed.is_abandoned()
+            && !self.is_paused()
     }
 
     pub(super) fn checkpoint_fits(&self) -> bool {
@@ -151,6 +164,11 @@ impl<M: Machine, T> Group<M, T> {
     /// True if a snapshot of `bytes` fits on the disk after `freed` bytes have been freed.
     pub(super) fn snapshot_fits(&self, bytes: u64, freed: u64) -> bool {
         self.capacity.disk_free.saturating_add(freed) >= bytes.saturating_add(SLACK_BYTES)
+    }
+
+    /// The disk space for a checkpoint of each group of this node. They may all be written at once.
+    fn checkpoints_bytes(&self) -> u64 {
+        self.checkpoint_bytes() + self.capacity.other_groups.checkpoint
     }
 
     /// The disk space for a checkpoint. The driver writes two copies of the image.

@@ -9,20 +9,24 @@ use super::verify::BlobVerification;
 use crate::blob::total_bytes;
 use crate::budget::SendBudget;
 use crate::codec::{self, Raw};
-use crate::frame::{Frame, SnapshotPart};
+use crate::frame::{Frame, SentParts, SnapshotPart, Status};
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
-use crate::timing::{SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_PAUSE_MS, SNAPSHOT_TIMEOUT_MS};
-use crate::{Effect, Image, JournalRead, LiveBlobSet, Machine, NodeKey, Now};
+use crate::placed::CopyPace;
+use crate::timing::{REPLACE_MS, SNAPSHOT_KEEPALIVE_MS, SNAPSHOT_PAUSE_MS, SNAPSHOT_TIMEOUT_MS};
+use crate::{Effect, Image, JournalRead, LiveBlobSet, Machine, MemberState, NodeKey, Now};
 
 /// Maximum number of snapshot parts in flight. The next constant is the size in bytes at which a part is full.
 const WINDOW: u64 = 8;
 const PART_BYTES: u64 = 512 << 10;
 /// Maximum number of times that [`SNAPSHOT_PAUSE_MS`] doubles.
 const DOUBLINGS_MAX: u32 = 7;
+/// The state machine version of the first release that answers [`Frame::Sent`].
+const ANSWERING_VERSION: u8 = 4;
 
 pub(super) struct OutgoingSnapshot<I> {
     replica: ReplicaId,
+    attempt: u64,
     index: u64,
     stage: SendStage<I>,
     sent: u64,
@@ -105,8 +109,11 @@ impl<M: Machine, T> Group<M, T> {
             if matched > outgoing.index || is_writing || outgoing.sent == 0 {
                 (outgoing.index, outgoing.progress_at) = (matched.max(outgoing.index), now.at);
             }
-            let (is_done, has_failed) =
-                (matched >= engine.applied, now.at >= outgoing.progress_at + SNAPSHOT_TIMEOUT_MS);
+            let reports_loss = |status: &Status| status.machine_version >= ANSWERING_VERSION && !status.is_failing;
+            let will_answer = self.peers.member_state(*node) == MemberState::Running
+                && self.peers.last_status(*node).is_some_and(reports_loss);
+            let limit = if will_answer { REPLACE_MS } else { SNAPSHOT_TIMEOUT_MS };
+            let (is_done, has_failed) = (matched >= engine.applied, now.at >= outgoing.progress_at + limit);
             if is_done {
                 leadership.snapshot_failures = 0;
             } else if has_failed && self.setup.is_placed {
@@ -128,9 +135,13 @@ impl<M: Machine, T> Group<M, T> {
             if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
                 continue;
             }
+            if self.placed.copy_pace == CopyPace::Yielding && engine.log().replicas.learners.contains(&replica) {
+                continue;
+            }
             // A node sends one snapshot at a time, and receives one.
             let is_sending = self.placed.others.is_sending || !leadership.snapshots.values().all(|one| one.is_sent());
-            if self.setup.is_placed && (is_sending || status.placed.is_occupied || now.at < leadership.snapshots_from) {
+            if (self.setup.is_placed && (is_sending || status.placed.is_occupied)) || now.at < leadership.snapshots_from
+            {
                 continue;
             }
             leadership.snapshots.entry(node).or_insert_with(|| {
@@ -138,8 +149,8 @@ impl<M: Machine, T> Group<M, T> {
                 let [walk, second_walk, image] = [(); 3].map(|()| self.machine.image());
                 let stage =
                     SendStage::Walking { head, walk, second_walk, live: LiveBlobSet::default(), bytes: 0, image };
-                let index = engine.applied;
-                OutgoingSnapshot { replica, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at }
+                let (attempt, index) = (self.journal.next_ticket(), engine.applied);
+                OutgoingSnapshot { replica, attempt, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at }
             });
         }
     }
@@ -211,6 +222,25 @@ impl<M: Machine, T> Group<M, T> {
         let outgoing = self.leadership.as_mut().and_then(|leadership| leadership.snapshots.get_mut(&from));
         if let Some(outgoing) = outgoing.filter(|outgoing| outgoing.index == index) {
             (outgoing.received, outgoing.progress_at) = (parts.min(outgoing.sent), now.at);
+        }
+    }
+
+    /// The progress of the snapshot for a node, from its first part until Raft has its confirmation.
+    pub(super) fn sent_parts(&self, node: NodeKey) -> Option<SentParts> {
+        let &OutgoingSnapshot { replica, attempt, index, sent, .. } = self.leadership.as_ref()?.snapshots.get(&node)?;
+        (sent > 0 && self.engine.as_ref()?.match_index(replica) < index).then_some(SentParts {
+            attempt,
+            index,
+            parts: sent,
+        })
+    }
+
+    pub(super) fn end_lost_snapshot(&mut self, from: NodeKey, attempt: u64, now: Now) {
+        if self.sent_parts(from).is_some_and(|sent| sent.attempt == attempt)
+            && let Some(leadership) = &mut self.leadership
+        {
+            leadership.snapshots.remove(&from);
+            leadership.snapshots_from = now.at + SNAPSHOT_PAUSE_MS;
         }
     }
 

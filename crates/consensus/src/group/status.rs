@@ -1,8 +1,9 @@
 //! The statuses that the nodes of a group send each other regularly and after each change.
 
 use super::Group;
+use crate::capacity::Fit;
 use crate::engine::RaftEngine;
-use crate::frame::{Frame, PlacedStatus, ReceiverInfo, Status, StatusTail};
+use crate::frame::{Frame, PlacedStatus, ReceiverInfo, RoomStatus, Status, StatusTail};
 use crate::id::ReplicaId;
 use crate::log::Replicas;
 use crate::placed::Roster;
@@ -125,13 +126,17 @@ impl<M: Machine, T> Group<M, T> {
             if is_sparse && skips_guests {
                 continue;
             }
-            let status = Status { regard: (!self.is_guest()).then(|| self.receiver_info(node, now)), ..status };
+            let mut status = Status { regard: (!self.is_guest()).then(|| self.receiver_info(node, now)), ..status };
+            if status.placed.leads > 0 && replicas.is_some_and(|replicas| replicas.has_node(node)) {
+                status.tail.room.applied_by_others = self.applied_by_quorum(Some(&status), node, now);
+            }
             let frame = if self.setup.is_placed {
                 let placed = PlacedStatus { is_sparse, ..status.placed };
                 Frame::PlacedStatus(status, placed, replicas.cloned().unwrap_or_default(), status.tail)
             } else {
                 Frame::Status(status, status.tail)
             };
+            self.out.extend(self.sent_parts(node).map(|sent| Effect::Send(node, codec::encode(&Frame::Sent(sent)))));
             self.out.push(Effect::Send(node, codec::encode(&frame)));
             self.out.extend(end.clone().map(|frame| Effect::Send(node, frame)));
         }
@@ -162,7 +167,19 @@ impl<M: Machine, T> Group<M, T> {
             is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
             settled: Some(self.proposals.settled_time(now.unix)),
             placed: if self.setup.is_placed { self.placed_status(now) } else { PlacedStatus::default() },
-            tail: StatusTail { lacks_memory: self.lacks_memory() },
+            tail: StatusTail {
+                lacks_memory: self.lacks_memory(),
+                room: self.room_status(),
+                is_replicant: self.setup.is_replicant,
+            },
+        }
+    }
+
+    fn room_status(&self) -> RoomStatus {
+        RoomStatus {
+            is_disk_nearly_full: self.is_disk_nearly_full(),
+            is_unfit: self.fit != Fit::Fits,
+            applied_by_others: None,
         }
     }
 

@@ -5,6 +5,8 @@
 use super::Group;
 use crate::engine::RaftEngine;
 use crate::frame::StopConsent;
+use crate::id::ReplicaId;
+use crate::placed::StopRisk;
 use crate::timing::STOPPED_MS;
 use crate::{Machine, MemberState, NodeKey, Now};
 
@@ -52,20 +54,56 @@ impl<M: Machine, T> Group<M, T> {
         if !follows && 2 * (running.clone().count() + usize::from(voters.contains(&self.replica))) <= voters.len() {
             return true;
         }
-        let stays =
-            |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.placed.is_leaving);
-        let has_successor = self.peers.running().any(stays);
-        let gives = |node, needed| {
-            let status = self.peers.status(node, now.at);
-            status.is_some_and(|status| status.regard.is_some_and(|regard| regard.consent >= needed))
-        };
         // The leader may rely on a voter whose failure only this node has noticed.
         let is_leader_mistaken = 2 * running.clone().count() <= voters.len();
         let is_released = || {
-            self.leader(now).is_some_and(|leader| gives(leader, StopConsent::Granted) && !is_leader_mistaken)
-                && running.clone().all(|node| gives(node, StopConsent::Heard))
+            self.leader(now)
+                .is_some_and(|leader| self.consent_of(leader, now) == StopConsent::Granted && !is_leader_mistaken)
+                && running.clone().all(|node| self.consent_of(node, now) >= StopConsent::Heard)
         };
-        self.proposals.waiting.is_empty() && (!has_successor || (!self.placed.is_leaving && is_released()))
+        self.proposals.waiting.is_empty() && (!self.has_successor() || (!self.placed.is_leaving && is_released()))
+    }
+
+    /// The harm to the other nodes if this stopping node exits now.
+    pub fn risk_of_exit(&self, now: Now) -> StopRisk {
+        // The leader knows of a membership change before this replica has applied it.
+        let is_released = self.leader(now).is_some_and(|leader| self.consent_of(leader, now) == StopConsent::Granted);
+        let is_needed = self.has_replica() && self.has_successor() && !self.has_ended() && !self.is_superseded(now);
+        if is_needed && !is_released { self.stop_risk() } else { StopRisk::None }
+    }
+
+    /// The harm of all announced stops, also of those that are over.
+    pub(super) fn stop_risk(&self) -> StopRisk {
+        let Some(replicas) = self.known_replicas() else { return StopRisk::None };
+        let stops = |id: &ReplicaId| self.has_announced_stop(id.node());
+        let stopping = replicas.voters.iter().copied().filter(stops).count();
+        let staying = replicas.voters.iter().filter(|id| !stops(id) && self.is_up(id.node())).count();
+        let is_quorum = |count: usize| 2 * count > replicas.voters.len();
+        match staying {
+            // Failures have cost the quorum, and no hand-over can restore it.
+            _ if !is_quorum(staying + stopping) => StopRisk::None,
+            0 => StopRisk::NoCopy,
+            _ if !is_quorum(staying) => StopRisk::NoQuorum,
+            1 if self.placed.target.copies > 1 && replicas.learners.iter().any(stops) => StopRisk::OneCopy,
+            _ => StopRisk::None,
+        }
+    }
+
+    /// The harm that a copy of this group can still avert, as one of its replicas waits to exit.
+    pub(super) fn copy_urgency(&self, now: Now) -> StopRisk {
+        let nodes = || self.known_replicas().into_iter().flat_map(|replicas| replicas.all()).map(ReplicaId::node);
+        let is_awaited = nodes().any(|node| self.has_announced_stop(node) && self.is_up(node));
+        if is_awaited && self.leader(now).is_some() { self.stop_risk() } else { StopRisk::None }
+    }
+
+    fn has_successor(&self) -> bool {
+        let stays =
+            |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.placed.is_leaving);
+        self.peers.running().any(stays)
+    }
+
+    fn consent_of(&self, node: NodeKey, now: Now) -> StopConsent {
+        self.peers.status(node, now.at).and_then(|status| status.regard).map_or(StopConsent::None, |it| it.consent)
     }
 
     /// The answer of this node to the announced stop of another node.

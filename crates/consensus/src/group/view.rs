@@ -2,11 +2,12 @@
 
 use super::Group;
 use super::checkpoints::Checkpoints;
+use crate::capacity::Fit;
 use crate::id::{GroupId, Rack};
 use crate::log::Replicas;
 use crate::notes::{ClockReadings, JournalNotes};
 use crate::timing::{HEARTBEAT_TICKS, PLACED_HEARTBEAT_TICKS};
-use crate::{Effect, Machine, NodeKey, Now, Position, Uptime};
+use crate::{Effect, Machine, MemberState, NodeKey, Now, Position, Uptime};
 
 impl<M: Machine, T> Group<M, T> {
     /// See [`crate::Setup::is_placed`].
@@ -97,6 +98,11 @@ impl<M: Machine, T> Group<M, T> {
         self.unfit_snapshot.is_some() && self.is_listed() && !self.placed.others.is_receiving
     }
 
+    /// True while the replica takes and applies no further entries, as it is about to be dropped.
+    pub(super) fn is_paused(&self) -> bool {
+        self.fit == Fit::Outgrown && self.engine.as_ref().is_some_and(|engine| !engine.is_leader())
+    }
+
     /// True if the replica has applied the last entry of its log, see [`Machine::has_ended`].
     pub(super) fn has_ended(&self) -> bool {
         self.machine.has_ended() && self.progress.is_none() && self.engine.is_some()
@@ -110,6 +116,16 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the other nodes have to do without this one soon. A node that leaves stays until its replica has moved.
     pub(super) fn announces_stop(&self) -> bool {
         self.is_stopping && !self.placed.is_leaving
+    }
+
+    pub(super) fn has_announced_stop(&self, node: NodeKey) -> bool {
+        (node == self.setup.node && self.announces_stop())
+            || self.peers.last_status(node).is_some_and(|it| it.is_stopping)
+    }
+
+    /// True for this node, and for a member that the cluster counts as running.
+    pub(super) fn is_up(&self, node: NodeKey) -> bool {
+        node == self.setup.node || self.peers.member_state(node) == MemberState::Running
     }
 
     /// The position of the own replica, with the proposals of `node`. The replica must be between two entries.

@@ -17,7 +17,8 @@ pub(crate) struct Goal {
     pub joiner: Option<ReplicaId>,
     /// The node without a replica that can best stand in for a voter that stops.
     pub spare: Option<ReplicaId>,
-    pub leaving: Vec<ReplicaId>,
+    /// The replicas that cannot stand in: their nodes leave, or have no room for a copy.
+    pub unfit: Vec<ReplicaId>,
     /// True if the goal has not changed lately.
     pub is_calm: bool,
     /// See [`crate::placement::Target::is_provisional`].
@@ -47,7 +48,7 @@ impl ReplicaSurvey {
         let is_short = self.voters.len() + 1 < goal.wanted.len();
         let needs_stand_in = self.are_stops_known && self.would_stop_break_quorum();
         let gone = with_health(&self.voters, Health::Gone).chain(with_health(&self.learners, Health::Gone)).next();
-        let fit = with_health(&self.learners, Health::Fit).filter(|id| !goal.leaving.contains(id));
+        let fit = with_health(&self.learners, Health::Fit).filter(|id| !goal.unfit.contains(id));
         let promoted = fit.min_by_key(|id| (!goal.wants(*id), self.voters_in_same_rack(*id)));
         let change = (gone.map(Change::Remove))
             .or(promoted.filter(|id| goal.wants(*id) || is_short || needs_stand_in).map(Change::Voter))
@@ -63,7 +64,7 @@ impl ReplicaSurvey {
     /// True if the nodes that have announced their stop may exit.
     pub fn allows_stops(&self, goal: &Goal) -> bool {
         let is_thin = self.count_voters(&[Health::Fit, Health::Behind]) < goal.copies.min(2);
-        let is_coming = |(health, id): &(Health, ReplicaId)| *health <= Health::Behind && !goal.leaving.contains(id);
+        let is_coming = |(health, id): &(Health, ReplicaId)| *health <= Health::Behind && !goal.unfit.contains(id);
         let awaits_copy = is_thin && (goal.spare.is_some() || self.learners.iter().any(is_coming));
         self.leader == Health::Fit && self.keeps_quorum() && !awaits_copy
     }
@@ -82,7 +83,7 @@ impl ReplicaSurvey {
         let demoted = self.worst_voter(goal).filter(|_| self.leader == Health::Fit).map(Change::Learner);
         if self.voters.len() >= goal.copies && demoted.is_some() {
             demoted
-        } else if with_health(&self.learners, Health::Behind).any(|id| !goal.leaving.contains(&id)) {
+        } else if with_health(&self.learners, Health::Behind).any(|id| !goal.unfit.contains(&id)) {
             demoted.filter(|_| goal.is_stop_overdue)
         } else {
             goal.spare.map(Change::Learner).or(demoted)
@@ -118,7 +119,7 @@ impl ReplicaSurvey {
         let is_at_rest = goal.is_calm && !goal.is_provisional && self.voters.len() + 1 >= goal.wanted.len();
         let mut running = self.learners.iter().filter(|(health, _)| *health <= Health::Behind).map(|(_, id)| *id);
         let has_learners = running.clone().next().is_some();
-        if let Some(id) = running.find(|id| !goal.wants(*id) && (is_at_rest || goal.leaving.contains(id))) {
+        if let Some(id) = running.find(|id| !goal.wants(*id) && (is_at_rest || goal.unfit.contains(id))) {
             return Some(PlanStep::Change(Change::Remove(id)));
         }
         let leader = goal.leader.filter(|id| self.voters.contains(&(Health::Fit, *id)));
@@ -136,7 +137,7 @@ mod tests {
     }
 
     fn goal(wanted: &[u64]) -> Goal {
-        let (leader, joiner, spare, leaving, is_provisional, is_stop_overdue) = Default::default();
+        let (leader, joiner, spare, unfit, is_provisional, is_stop_overdue) = Default::default();
         let wanted = wanted.iter().map(|node| id(*node).node()).collect();
         Goal {
             own: id(1),
@@ -145,7 +146,7 @@ mod tests {
             leader,
             joiner,
             spare,
-            leaving,
+            unfit,
             is_calm: true,
             is_provisional,
             is_stop_overdue,
@@ -155,8 +156,19 @@ mod tests {
     /// Node 1 leads.
     fn survey(voters: &[(Health, u64)], learners: &[(Health, u64)]) -> ReplicaSurvey {
         let [voters, learners] = [voters, learners].map(|all| all.iter().map(|(it, node)| (*it, id(*node))).collect());
-        let (joiner, faster, leader_rack, racks) = Default::default();
-        ReplicaSurvey { leader: Fit, voters, learners, joiner, are_stops_known: true, faster, leader_rack, racks }
+        let (joiner, faster, surplus, is_leader_surplus, leader_rack, racks) = Default::default();
+        ReplicaSurvey {
+            leader: Fit,
+            voters,
+            learners,
+            joiner,
+            are_stops_known: true,
+            faster,
+            surplus,
+            is_leader_surplus,
+            leader_rack,
+            racks,
+        }
     }
 
     fn step(goal: &Goal, voters: &[(Health, u64)], learners: &[(Health, u64)]) -> String {

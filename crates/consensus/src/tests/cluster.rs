@@ -127,6 +127,7 @@ impl Cluster {
                 slice: u64::MAX,
                 move_rate: None,
                 alone_after: None,
+                is_replicant: false,
                 machine_version: 0,
                 uptime: Uptime::default(),
                 is_placed: own.disks.len() > 1,

@@ -14,7 +14,7 @@ pub const END: u64 = u64::MAX;
 pub struct Numbers(pub Vec<u64>);
 
 impl ProposalTag for u64 {
-    fn is_for_client(&self) -> bool {
+    fn is_for_client(&self, _: &[u8]) -> bool {
         true
     }
 }

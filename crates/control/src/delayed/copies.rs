@@ -55,7 +55,7 @@ fn query_groups(
     by_group.into_iter().map(|(group, keys)| query_replica(node, group, query(keys))).collect()
 }
 
-async fn is_divided(node: &impl DelayedDriver) -> bool {
+pub(super) async fn is_divided(node: &impl DelayedDriver) -> bool {
     let answer = query_replica(node, SessionGroup::UNDIVIDED, DelayedCopyQuery::Inherited(Vec::new())).await;
     matches!(answer, Ok(DelayedCopyAnswer::NoSuchGroup))
 }

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::ops::Deref;
 use std::time::Duration;
 
-use broker::delayed::{Key, due_time};
+use broker::delayed::due_time;
 use futures_channel::oneshot;
 
 use super::copies::{self, LOG_LIMIT};
 use super::driver::{DelayedDriver, DueBatch};
+use super::jumps::ClockJumps;
 use crate::shard_task::ShardTask;
 
 /// Maximum sleep time while a delayed message is waiting, because the system clock may be adjusted.
@@ -24,28 +25,29 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Publishes due messages until the future is dropped. A record is removed after its message was published: if the node ends
 /// in between, the message is published twice, but no message is lost.
 pub async fn publish_when_due<D: DelayedDriver>(node: impl Deref<Target = D> + Clone + 'static, shard: usize) {
+    let mut jumps = ClockJumps::new(node.now(), node.epoch());
     node.sleep(SETTLE).await;
     // Batches that wait for capacity in the replicated sessions. Messages for other subscribers overtake them.
     let mut held: VecDeque<DueBatch> = VecDeque::new();
     let mut fence = copies::DelayedTakeoverGuard::default();
     loop {
-        while let Some(DueBatch { keys, messages }) = held.front_mut()
-            && let Some(receipt) = node.publish(shard, messages.clone()).await
+        while let Some(batch) = held.front_mut()
+            && let Some(receipt) = node.publish(shard, batch.messages.clone()).await
         {
-            remove_when_confirmed(receipt, &node, std::mem::take(keys), fence.is_divided).await;
+            remove_when_confirmed(receipt, &node, shard, std::mem::take(batch), fence.is_divided).await;
             held.pop_front();
         }
         if held.is_empty() {
-            wait_until_due(&*node).await;
+            wait_until_due(&*node, &mut jumps).await;
         } else if held.iter().map(DueBatch::size_in_bytes).sum::<usize>() >= HELD_BYTES_MAX {
             node.sleep(RETRY_AFTER).await;
             continue;
-        } else if node.timeout(RETRY_AFTER, wait_until_due(&*node)).await.is_none() {
+        } else if node.timeout(RETRY_AFTER, wait_until_due(&*node, &mut jumps)).await.is_none() {
             continue;
         }
         // While the module is off, the messages stay on disk.
         node.until_enabled().await;
-        let Some(mut batch) = node.take_due().await else {
+        let Some(mut batch) = jumps.take_due(&*node).await else {
             node.sleep(RETRY_AFTER).await;
             continue;
         };
@@ -69,7 +71,7 @@ pub async fn publish_when_due<D: DelayedDriver>(node: impl Deref<Target = D> + C
             }
         };
         if refused.is_empty() {
-            remove_when_confirmed(receipt, &node, keys, fence.is_divided).await;
+            remove_when_confirmed(receipt, &node, shard, DueBatch { keys, messages }, fence.is_divided).await;
         } else {
             held.push_back(DueBatch { keys, messages: refused });
         }
@@ -81,12 +83,25 @@ pub async fn publish_when_due<D: DelayedDriver>(node: impl Deref<Target = D> + C
 async fn remove_when_confirmed<D: DelayedDriver>(
     receipt: D::Receipt,
     node: &(impl Deref<Target = D> + Clone + 'static),
-    keys: Vec<Key>,
-    is_divided: bool,
+    shard: usize,
+    DueBatch { keys, messages }: DueBatch,
+    mut is_divided: bool,
 ) {
     let (owned, (done, ended)) = (node.clone(), oneshot::channel());
     node.spawn(async move {
-        if owned.is_confirmed(receipt).await {
+        let mut is_confirmed = owned.is_confirmed(receipt).await;
+        if !is_confirmed && !is_divided {
+            // A division voids the requests that the undivided group has not committed.
+            let receipt = loop {
+                owned.sleep(RETRY_AFTER).await;
+                if let Some(receipt) = owned.publish(shard, messages.clone()).await {
+                    break receipt;
+                }
+            };
+            is_confirmed = owned.is_confirmed(receipt).await;
+            is_divided = copies::is_divided(&*owned).await;
+        }
+        if is_confirmed {
             copies::start_removal(&*owned, &keys, is_divided);
             owned.remove(keys).await;
         }
@@ -96,13 +111,15 @@ async fn remove_when_confirmed<D: DelayedDriver>(
 }
 
 /// Waits until the first message may be due.
-async fn wait_until_due(node: &impl DelayedDriver) {
+async fn wait_until_due(node: &impl DelayedDriver, jumps: &mut ClockJumps) {
     loop {
+        jumps.observe(node.now(), node.epoch());
+        let postponed = jumps.wake_at().map(|at| at.since(node.now()));
         match due_time(node.first_key()).0 {
             // Clock changes do not matter while no message is stored.
-            u64::MAX => node.until_earlier_key().await,
+            u64::MAX if postponed.is_none() => node.until_earlier_key().await,
             due => {
-                let left @ 1.. = due.saturating_sub(node.epoch().0) else { return };
+                let left @ 1.. = due.saturating_sub(node.epoch().0).min(postponed.unwrap_or(u64::MAX)) else { return };
                 node.timeout(Duration::from_millis(left).min(SLEEP_MAX), node.until_earlier_key()).await;
             }
         }

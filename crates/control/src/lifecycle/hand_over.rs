@@ -1,4 +1,4 @@
-//! A stopping node hands off its clients, its sessions and the pending wills of evicted clients to the remaining nodes (ADR
+//! A stopping or leaving node hands off its clients, its sessions and the pending wills of evicted clients to the remaining nodes (ADR
 //! 0045). Replicated sessions need no handoff.
 
 use std::time::Duration;
@@ -20,20 +20,19 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ROUNDS_MIN: u32 = 3;
 /// Time allowed at the end for the handoffs that are still in progress.
 const FINISH_LIMIT: Duration = Duration::from_secs(2);
+/// Time limit for the last reads of clients.
+pub(super) const FLUSH_LIMIT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(10);
 const STATUS_POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// Closes the listeners and hands off clients and sessions, as far as possible within `limit`. `show` receives the progress.
-/// Returns a message for the operator if sessions are lost although other nodes keep running.
+/// Hands off clients and sessions, as far as possible within `limit`. `show` receives the progress.
+/// Returns the reason why sessions may remain although other nodes keep running.
 pub(super) async fn hand_over_clients(
     node: &impl LifecycleDriver,
     limit: Duration,
-    show: &dyn Fn(RemainingClientCounts),
-) -> Option<String> {
+    show: &impl Fn(RemainingClientCounts),
+) -> Option<&'static str> {
     let began = node.now();
-    node.service().refuse_clients();
-    // A closed listener makes a load balancer try another node. A CONNACK with an error would instead reach the client.
-    node.close_listeners().await;
     if occupancy(node).await == RemainingClientCounts::default() {
         return None;
     }
@@ -47,20 +46,19 @@ pub(super) async fn hand_over_clients(
     if clients > 0 || sessions > 0 {
         tracing::warn!(target: NOTICE, clients, sessions, time = ?node.since(began), "the node has handed over");
     }
-    let cause = if is_late { Some("node.stop_timeout is too short") } else { handoff_failure_reason(&hand_over.peers) };
-    report_remaining_sessions(node, cause).await
+    if is_late { Some("node.stop_timeout is too short") } else { handoff_failure_reason(&hand_over.peers) }
 }
 
-struct ShutdownHandoff<'a, D> {
+struct ShutdownHandoff<'a, D, S> {
     node: &'a D,
-    show: &'a dyn Fn(RemainingClientCounts),
+    show: &'a S,
     /// The latest handoff status of each peer that is not stopping.
     peers: Vec<PeerHandoffStatus>,
     clients: usize,
     moves: SessionMoveCounts,
 }
 
-impl<D: LifecycleDriver> ShutdownHandoff<'_, D> {
+impl<D: LifecycleDriver, S: Fn(RemainingClientCounts)> ShutdownHandoff<'_, D, S> {
     async fn evacuate(&mut self, time_for_clients: Duration) {
         let node = self.node;
         self.peers = staying_peers(node).await;
@@ -156,7 +154,7 @@ fn handoff_failure_reason(peers: &[PeerHandoffStatus]) -> Option<&'static str> {
 }
 
 /// Logs the sessions that remain on this node. Returns a message for the operator if the handoff has lost sessions.
-async fn report_remaining_sessions(node: &impl LifecycleDriver, cause: Option<&str>) -> Option<String> {
+pub(super) async fn report_remaining_sessions(node: &impl LifecycleDriver, cause: Option<&str>) -> Option<String> {
     let stored: u64 = node.query_shards(|shard| shard.gauges().sessions_stored).await.iter().sum();
     if stored > 0 && cause.is_some() {
         tracing::warn!(
@@ -177,4 +175,16 @@ async fn report_remaining_sessions(node: &impl LifecycleDriver, cause: Option<&s
         }
     }
     None
+}
+
+/// Waits up to `limit` until closing connections and peers have taken their last messages.
+pub(super) async fn flush(node: &impl LifecycleDriver, limit: Duration) {
+    let all_are_flushed = async {
+        while node.has_unflushed_output().await {
+            node.sleep(Duration::from_millis(20)).await;
+        }
+    };
+    if node.timeout(limit, all_are_flushed).await.is_none() {
+        tracing::warn!("some clients did not take their last bytes and are cut off");
+    }
 }

@@ -32,6 +32,8 @@ pub enum Availability {
 pub struct ServiceState {
     phase: LifecyclePhase,
     availability: Availability,
+    /// True while a leave hands off the sessions. It overrides `availability`, which applies again afterwards.
+    pub(super) is_leaving: bool,
     /// Round-robin counter for distributing evictions over the shards.
     turns: usize,
 }
@@ -43,7 +45,11 @@ impl ServiceState {
     }
 
     pub fn availability(&self) -> Availability {
-        self.availability.clone()
+        if self.is_leaving {
+            Availability::Refusing { server_reference: self.server_reference() }
+        } else {
+            self.availability.clone()
+        }
     }
 
     /// Sets whether the node accepts clients and sessions. Has no effect once the node is stopping.
@@ -81,20 +87,21 @@ impl ServiceState {
     pub fn handoff_status(&self, has_capacity: bool) -> HandoffStatus {
         match self.phase {
             LifecyclePhase::Stopping => HandoffStatus::Stopping,
+            _ if self.is_leaving => HandoffStatus::Stopping,
             _ if has_capacity && self.is_serving() => HandoffStatus::Recipient,
             _ => HandoffStatus::NotNow,
         }
     }
 
     pub fn is_serving(&self) -> bool {
-        self.phase == LifecyclePhase::Running && self.availability == Availability::Serving
+        self.phase == LifecyclePhase::Running && !self.is_leaving && self.availability == Availability::Serving
     }
 
     /// The reason code for new clients, if they are refused.
     pub fn refusal_reason(&self) -> Option<Reason> {
         let reason =
             if self.phase == LifecyclePhase::Stopping { Reason::ServerUnavailable } else { Reason::UseAnotherServer };
-        matches!(self.availability, Availability::Refusing { .. }).then_some(reason)
+        (self.is_leaving || matches!(self.availability, Availability::Refusing { .. })).then_some(reason)
     }
 
     pub fn server_reference(&self) -> Option<Arc<str>> {

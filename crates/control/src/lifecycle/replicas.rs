@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use consensus::StopRisk;
 use futures_channel::oneshot;
 
 use super::driver::LifecycleDriver;
+use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients};
+use super::phase::LifecyclePhase;
 use crate::replica::{LeaveProgress, ReplicaMessage};
 use crate::shard_task::ShardTask;
 
@@ -12,54 +15,82 @@ use crate::shard_task::ShardTask;
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
 const MOVE_PATIENCE: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Departure {
-    /// The remaining voters must form a quorum. The stop sets the time limit.
-    Stop,
-    /// No journal may be left to import, and the replicas must have moved.
-    Leave,
+/// Tells the other replicas that this node stops. Returns whether the hand-over has ended, and what an exit would cost now.
+pub(super) async fn announce_stop(node: &impl LifecycleDriver) -> (bool, StopRisk) {
+    node.ask_replica(ReplicaMessage::Stop).await.unwrap_or((true, StopRisk::None))
 }
 
-impl Departure {
-    /// Tells the other replicas that this node is about to go. Returns `None` if its own replica has ended.
-    pub async fn announce(self, node: &impl LifecycleDriver) -> Option<LeaveProgress> {
-        if self == Departure::Leave {
-            return node.ask_replica(|reply| ReplicaMessage::SetLeaving(true, reply)).await;
-        }
-        let is_done = node.ask_replica(|reply| ReplicaMessage::SetStopping(true, reply)).await?;
-        Some(LeaveProgress { is_done, ..LeaveProgress::default() })
-    }
-
-    /// Waits until the other nodes can continue without this one. Returns `None` if that takes too long.
-    pub async fn hand_over(self, node: &impl LifecycleDriver) -> Option<()> {
-        let (mut last, mut since) = (LeaveProgress::default(), node.now());
-        while let progress = self.announce(node).await?
-            && !progress.is_done
-        {
-            let (limit, pause_ms) = match self {
-                Departure::Stop => (Duration::MAX, 5),
-                Departure::Leave if node.facts().await.is_divided => {
-                    if progress != last {
-                        (last, since) = (progress, node.now());
-                    }
-                    (MOVE_PATIENCE, 50)
-                }
-                Departure::Leave => (HAND_OVER_LIMIT, 5),
-            };
-            if node.since(since) >= limit {
-                return None;
-            }
-            node.sleep(Duration::from_millis(pause_ms)).await;
-        }
-        Some(())
+/// Waits while a group needs this stopping node for its quorum or for a copy.
+pub(super) async fn wait_for_copies(node: &impl LifecycleDriver) {
+    while matches!(announce_stop(node).await, (false, risk) if risk != StopRisk::None) {
+        node.sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Hands over the replicas, and then runs `command`, which leaves the cluster. Returns `None` if the hand-over takes too long.
+/// Waits up to `limit` until the other nodes let this one stop. Returns what its exit costs them.
+pub(super) async fn wait_for_consent(node: &impl LifecycleDriver, limit: Duration) -> StopRisk {
+    // Without an answer, only an undivided node knows that each other one has a copy.
+    let mut last = (false, if node.facts().await.is_divided { StopRisk::NoCopy } else { StopRisk::None });
+    let poll = async {
+        last = announce_stop(node).await;
+        while !last.0 {
+            node.sleep(Duration::from_millis(5)).await;
+            last = announce_stop(node).await;
+        }
+    };
+    if node.timeout(limit, poll).await.is_none() {
+        tracing::error!(
+            "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
+             start this node again and wait until they have caught up"
+        );
+    }
+    last.1
+}
+
+/// Waits until no journal is left to import, and the replicas have moved. Returns `None` if that takes too long, or if the node stops.
+async fn move_replicas(node: &impl LifecycleDriver) -> Option<()> {
+    let (mut last, mut since) = (LeaveProgress::default(), node.now());
+    while node.service().phase() != LifecyclePhase::Stopping {
+        let progress = node.ask_replica(|reply| ReplicaMessage::SetLeaving(true, reply)).await?;
+        if progress.is_done {
+            return Some(());
+        }
+        let is_divided = node.facts().await.is_divided;
+        if is_divided && progress != last {
+            (last, since) = (progress, node.now());
+        }
+        let (limit, pause_ms) = if is_divided { (MOVE_PATIENCE, 50) } else { (HAND_OVER_LIMIT, 5) };
+        if node.since(since) >= limit {
+            break;
+        }
+        node.sleep(Duration::from_millis(pause_ms)).await;
+    }
+    None
+}
+
+/// Hands over replicas and sessions, and then runs `command`, which leaves the cluster. Returns `None` if the hand-over takes too long.
 pub async fn leave<T>(node: &impl LifecycleDriver, command: impl Future<Output = T>) -> Option<T> {
     let _leaving = Leaving(node);
-    Departure::Leave.hand_over(node).await?;
+    move_replicas(node).await?;
+    if has_own_sessions(node).await {
+        node.service().is_leaving = true;
+        let cause = hand_over_clients(node, node.facts().await.stop.timeout, &|_| {}).await;
+        if cause.is_some() && has_own_sessions(node).await {
+            tracing::warn!(cause, "the node stays in its cluster, because sessions could not move to another node");
+            return None;
+        }
+        flush(node, FLUSH_LIMIT).await;
+        // The ends of the connections are further requests for the Raft log.
+        move_replicas(node).await?;
+    }
     Some(command.await)
+}
+
+/// True if the node has persistent sessions with `memory` or `local`.
+async fn has_own_sessions(node: &impl LifecycleDriver) -> bool {
+    node.query_shards(|shard| shard.sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0)
+        .await
+        .contains(&true)
 }
 
 /// Keeps the replicas of a node away until it is dropped. A node that is still a member then takes its share again.
@@ -67,7 +98,12 @@ struct Leaving<'a, D: LifecycleDriver>(&'a D);
 
 impl<D: LifecycleDriver> Drop for Leaving<'_, D> {
     fn drop(&mut self) {
+        self.0.service().is_leaving = false;
         self.0.tell_replica(ReplicaMessage::SetLeaving(false, oneshot::channel().0));
+        // That message also withdraws a stop.
+        if self.0.service().phase() == LifecyclePhase::Stopping {
+            self.0.tell_replica(ReplicaMessage::Stop(oneshot::channel().0));
+        }
     }
 }
 

@@ -3,23 +3,24 @@
 use std::time::Duration;
 
 use broker::RemainingClientCounts;
+use consensus::StopRisk;
 use mqtt::Now;
 
 use self::StopProgress::{Text, TimeLimit, WaitsFor};
 use super::driver::{LifecycleDriver, NodeFacts};
-use super::hand_over::hand_over_clients;
-use super::replicas::{Departure, replicate_before_mode_switch};
+use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients, report_remaining_sessions};
+use super::replicas::{announce_stop, replicate_before_mode_switch, wait_for_consent, wait_for_copies};
 use crate::NOTICE;
 
-/// Time limit for the last steps of a stop, after the handover of clients. It also applies if the stop never begins.
+/// Time limit for the last steps of a stop, after the handover of clients and replicas. It also applies if the stop never begins.
 pub const LAST_STEPS: Duration = Duration::from_secs(9);
 /// Time for the links to send the last messages before control ends.
 pub const FAREWELL: Duration = Duration::from_millis(100);
-/// Time limit for moving sessions into the Raft log at a switch to `quorum`. `FLUSH_LIMIT` is for clients' last reads.
+/// Time limit for moving sessions into the Raft log at a switch to `quorum`.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
-const FLUSH_LIMIT: Duration = Duration::from_secs(4);
 const STILL_NEEDED: &str = "The node has stopped before other nodes had taken over its session groups, and may have the only copy \
                             of some. Keep its data and start it again. `emqx_ctl cluster leave` waits until its replicas have moved";
+const ONE_COPY: &str = "some session groups go on with one copy, until the other nodes have made more";
 
 /// The steps of a stop that the driver runs, in their order.
 #[derive(Clone, Copy, Debug)]
@@ -65,11 +66,15 @@ pub async fn stop(
     mut run: impl AsyncFnMut(StopStep),
 ) -> StopOutcome {
     let was_serving = node.service().begin_stop();
-    let NodeFacts { stop: settings, replicates, .. } = node.facts().await;
+    let NodeFacts { stop: settings, replicates, is_divided, .. } = node.facts().await;
     let deadline = node.after(settings.timeout);
     show(TimeLimit(settings.timeout));
     tracing::warn!(target: NOTICE, "the node stops");
     run(StopStep::Announce).await;
+    if is_divided {
+        // Copies take longest, and need not wait for the load balancer.
+        announce_stop(node).await;
+    }
     let wait = settings.health_check_wait;
     if was_serving && !wait.is_zero() {
         show(WaitsFor("the load balancer to take this node out"));
@@ -86,14 +91,21 @@ pub async fn stop(
         replicate_before_mode_switch(node, ADOPT_LIMIT.min(node.until(deadline) / 2)).await;
     }
     // The other Raft replicas prepare while the clients leave.
-    Departure::Stop.announce(node).await;
+    announce_stop(node).await;
 
     show(WaitsFor("other nodes to take over clients and sessions"));
     let show_counts = |RemainingClientCounts { connections, sessions, wills }| {
         show(Text(format!("Handing over: {connections} clients, {sessions} sessions and {wills} wills are left")));
     };
     let left = node.until(deadline);
-    let warning = hand_over_clients(node, left - LAST_STEPS.min(left / 3), &show_counts).await;
+    let last_steps_at = node.after(left - LAST_STEPS.min(left / 3));
+    node.service().refuse_clients();
+    // A closed listener makes a load balancer try another node. A CONNACK with an error would instead reach the client.
+    node.close_listeners().await;
+    let cause = hand_over_clients(node, node.until(last_steps_at), &show_counts).await;
+    let warning = report_remaining_sessions(node, cause).await;
+    show(WaitsFor("other nodes to copy the replicated sessions"));
+    node.timeout(node.until(last_steps_at), wait_for_copies(node)).await;
     run(StopStep::EndBackgroundTasks).await;
 
     let left = LAST_STEPS.min(node.until(deadline));
@@ -101,7 +113,10 @@ pub async fn stop(
     // The last sixth of the time is reserved for telling the other members and for the disk.
     let send_until = node.after(left * 5 / 6);
     show(WaitsFor("clients to take their last messages"));
-    drain(node, FLUSH_LIMIT.min(left / 2)).await;
+    for shard in 0..node.shard_count() {
+        node.drain_shard(shard).await;
+    }
+    flush(node, FLUSH_LIMIT.min(left / 2)).await;
     run(StopStep::AbandonOutput).await;
     node.timeout(node.until(send_until), run(StopStep::StopGateways)).await;
     run(StopStep::CloseSinks).await;
@@ -111,15 +126,9 @@ pub async fn stop(
     }
 
     show(WaitsFor("other nodes to take over the replicated sessions"));
-    let mut failure = None;
-    if node.timeout(node.until(send_until), Departure::Stop.hand_over(node)).await.is_none() {
-        tracing::error!(
-            "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
-             start this node again and wait until they have caught up"
-        );
-        // Without a division, each other node has a copy even if the votes have not moved.
-        failure = node.facts().await.is_divided.then_some(STILL_NEEDED);
-    }
+    let risk = wait_for_consent(node, node.until(send_until)).await;
+    let failure = (risk >= StopRisk::NoQuorum).then_some(STILL_NEEDED);
+    let warning = warning.or_else(|| (risk == StopRisk::OneCopy).then(|| ONE_COPY.to_owned()));
 
     show(WaitsFor("rules, web hooks and bridges to send their last records"));
     if node.timeout(node.until(send_until), run(StopStep::AwaitSinks)).await.is_none() {
@@ -131,19 +140,4 @@ pub async fn stop(
     show(WaitsFor("the disk"));
     run(StopStep::CloseDisk(send_until)).await;
     StopOutcome { warning, failure }
-}
-
-/// Tells all clients that the node stops, and waits up to `limit` for their output to be flushed.
-async fn drain(node: &impl LifecycleDriver, limit: Duration) {
-    for shard in 0..node.shard_count() {
-        node.drain_shard(shard).await;
-    }
-    let all_are_flushed = async {
-        while node.has_unflushed_output().await {
-            node.sleep(Duration::from_millis(20)).await;
-        }
-    };
-    if node.timeout(limit, all_are_flushed).await.is_none() {
-        tracing::warn!("some clients did not take their last bytes and are cut off");
-    }
 }

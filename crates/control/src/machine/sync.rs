@@ -13,8 +13,8 @@ use super::{Control, Driver};
 use crate::messages::ShardInput;
 use crate::wire_ids::REQUEST_SYNC;
 
-/// Timeout of a sync with the peers. A SUBSCRIBE, a CONNECT or a moved session waits at most this long for other nodes.
-const LIMIT: Duration = Duration::from_secs(3);
+/// Timeout of a sync with the peers. A SUBSCRIBE or a CONNECT waits at most this long for other nodes.
+pub(super) const LIMIT: Duration = Duration::from_secs(3);
 /// Maximum number of pending sync requests from peers.
 const REQUESTS_MAX: usize = 10_000;
 
@@ -145,10 +145,12 @@ impl<D: Driver> Control<D> {
         let peers: Vec<NodeId> =
             self.node.members().filter(|(m, running)| *running && m.id != own).map(|(m, _)| m.id).collect();
         let mut query = self.node.own_table_sequence().to_be_bytes().to_vec();
+        let mut limit = LIMIT;
         if let SyncWaiter::ShardsAfterDelivery(_) = waiter {
             query.push(1);
+            limit = Duration::from_millis(broker::DELIVERY_LIMIT_MS);
         }
-        let deadline = now.at + LIMIT.as_millis() as u64;
+        let deadline = now.at + limit.as_millis() as u64;
         let sync =
             OutgoingSync { waiter, deadline, unanswered: peers.len(), sequences: Vec::new(), silent: Vec::new() };
         if peers.is_empty() {
@@ -158,7 +160,7 @@ impl<D: Driver> Control<D> {
         let number = self.fx.syncs.serial;
         self.fx.syncs.syncs.insert(number, sync);
         for peer in peers {
-            match self.node.request_idempotent(peer, REQUEST_SYNC, &query, LIMIT, now) {
+            match self.node.request_idempotent(peer, REQUEST_SYNC, &query, limit, now) {
                 Ok(request) => drop(self.fx.syncs.requests.insert(request, (number, peer))),
                 Err(cause) => self.fx.syncs.record_answer(number, peer, Err(cause)),
             }

@@ -17,6 +17,7 @@ use super::exclusive::ExclusiveFilters;
 use super::handoff_queue::HandoffQueue;
 use super::own_entries::OwnEntries;
 use super::peers::{PeerState, Peers};
+use super::returns::PeerReturns;
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use crate::messages::{ShardInput, home_shard_index};
@@ -39,6 +40,7 @@ pub(super) struct Tables<D> {
     pub sys_filters: SysFilters,
     pub handoffs: HandoffQueue,
     pub syncs: PendingSyncs,
+    pub returns: PeerReturns,
     /// Pending answers as (routing table version, shard, ticket). Each is sent once all shards see that version.
     pub route_waits: Vec<(u64, usize, Ticket)>,
     /// Callers on this node that wait for the answer of another node.
@@ -71,6 +73,7 @@ impl<D: Driver> Tables<D> {
             sys_filters,
             handoffs,
             syncs,
+            returns: PeerReturns::default(),
             route_waits,
             requests,
             deferred,
@@ -239,10 +242,12 @@ impl<D: Driver> Effects for Tables<D> {
     fn one_way_messages_lost(&mut self, node: NodeId) {
         self.handoffs.restart_transfers(node);
         let destination = self.peer(node).destination;
+        self.returns.begin(node);
         self.tell_shards(&ShardInput::Interrupted(destination));
     }
 
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation) {
+        self.returns.begin(node);
         let destination = self.peer(node).destination;
         self.queue_route(Change::Unmask { destination });
         self.holders.end_absence(destination);
@@ -285,6 +290,7 @@ impl<D: Driver> Effects for Tables<D> {
     }
 
     fn receive_response(&mut self, request: RequestId, answer: Result<&[u8], Cause>) {
+        self.returns.receive_answer(request, answer.as_deref().ok());
         if !self.syncs.receive_answer(request, answer)
             && let Some(reply) = self.requests.remove(&request)
         {

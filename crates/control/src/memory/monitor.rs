@@ -70,14 +70,14 @@ pub async fn monitor_memory(driver: &impl MemoryDriver) {
             is_eviction_useless &= now == Pressure::Evict;
             report_pressure_change(used, limit, before, now, driver);
         }
-        let is_arriving = || driver.since_session_arrival().is_some_and(|time| time < ARRIVAL_PAUSE);
+        let is_arriving = driver.since_session_arrival().is_some_and(|time| time < ARRIVAL_PAUSE);
         held_least = match held_least {
-            // The sessions that a start restores are no growth.
-            _ if now < Pressure::Refuse || driver.is_starting() => None,
+            // The sessions that a start restores or a peer brings are no growth.
+            _ if now < Pressure::Refuse || driver.is_starting() || is_arriving => None,
             None => Some(largest_clients(driver).await.1),
             known => known,
         };
-        if now == Pressure::Evict && !is_arriving() && driver.since(evicted_at) >= EVICT_PAUSE {
+        if now == Pressure::Evict && !is_arriving && driver.since(evicted_at) >= EVICT_PAUSE {
             let bytes = budget.excess();
             let (largest, held) = largest_clients(driver).await;
             held_least = held_least.min(Some(held));

@@ -16,7 +16,7 @@ use broker::replica::{
 use broker::routing::routes::{Change, Destination};
 use cluster::NodeId;
 use config::Zones;
-use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Setup, Uptime};
+use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Setup, StopRisk, Uptime};
 
 use super::load::LoadMeter;
 use super::{ClusterView, ImportCounts, LeaveProgress, ReplicaMessage, ReplicaSettings, Resources};
@@ -166,8 +166,9 @@ impl ReplicaDriver {
             ImportRead => self.holds_old_state = false,
             ImportProgress(progress) => self.import = progress,
             IsReady(reply) => _ = reply.send(self.replicas().is_none_or(|it| it.is_ready(now))),
-            SetStopping(is_stopping, reply) => {
-                _ = reply.send(self.replicas_mut().is_none_or(|it| it.set_stopping(is_stopping, now)))
+            Stop(reply) => {
+                let answer = self.replicas_mut().map(|it| (it.set_stopping(true, now), it.risk_of_exit(now)));
+                _ = reply.send(answer.unwrap_or((true, StopRisk::None)));
             }
             SetLeaving(is_leaving, reply) => _ = reply.send(self.set_leaving(is_leaving, now)),
             Copies(..) | Buffer(..) if self.running.is_none() => {}
@@ -363,6 +364,7 @@ impl ReplicaDriver {
                 move_rate,
                 alone_after,
                 machine_version,
+                is_replicant: self.settings.is_replicant,
                 is_placed: false,
                 pace_ms: consensus::PACE_MS,
             };

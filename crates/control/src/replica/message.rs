@@ -7,7 +7,7 @@ use broker::replica::{
     BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, DivisionRefusal, ImportScope, RequestBatch,
     SessionGroup, Sessions, SurvivingQueues,
 };
-use consensus::{Bytes, Fork, Recovery};
+use consensus::{Bytes, Fork, Recovery, StopRisk};
 use futures_channel::oneshot;
 
 use super::ClusterView;
@@ -45,8 +45,8 @@ pub enum ReplicaMessage {
     Wipe(Option<Fork>, Reply<()>),
     /// Replies true once clients may connect.
     IsReady(Reply<bool>),
-    /// Sets whether the node is about to stop. Replies true if the other nodes can continue without this node.
-    SetStopping(bool, Reply<bool>),
+    /// Announces the stop of the node. Replies whether the hand-over has ended, and what an exit would cost now.
+    Stop(Reply<(bool, StopRisk)>),
     /// Sets whether the node is about to leave its cluster, so that its replicas move to other nodes.
     SetLeaving(bool, Reply<LeaveProgress>),
     /// Enables replicated sessions although the settings do not.

@@ -232,6 +232,8 @@ export const cluster = {
   "Another program has its port, or it has no valid certificate.": "端口被其他程序占用，或没有有效的证书。",
   "End the other program, or correct the certificate: the listener opens by itself.":
     "结束另一个程序或更正证书：监听器会自动打开。",
+  "A changed TLS file is invalid": "更改后的 TLS 文件无效",
+  "The listener uses the old file, and stays closed after a restart.": "监听器仍使用旧文件，重启后将保持关闭。",
   "A certificate expires": "证书即将过期",
   "Devices refuse the connection when it has expired.": "证书过期后，设备会拒绝连接。",
   "Replace its files. The node reads them by itself.": "替换证书文件，节点会自动读取。",
@@ -457,6 +459,9 @@ export const cluster = {
   "The disk of a node is slow": "某节点的磁盘很慢",
   "Only the persistent clients of this node wait for it.": "只有本节点的持久客户端需要等待它。",
   "Check the disk.": "请检查磁盘。",
+  "The data of stopped nodes is needed": "需要已停止节点的数据",
+  "They may have the only copy of persistent sessions.": "它们可能持有持久会话的唯一副本。",
+  "Keep their data, and start them again.": "请保留其数据，并重新启动它们。",
   "A copy of the sessions is missing": "缺少一个会话副本",
   "A further failure may stop persistent sessions or lose messages.": "再有故障可能会使持久会话停止或丢失消息。",
   "Sessions are not replicated": "会话未被复制",

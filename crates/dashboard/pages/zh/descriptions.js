@@ -57,6 +57,8 @@ export const descriptions = {
     "客户端很多的线程在两轮处理之间最多暂停 0.4 ms，并让复制会话的请求最多等待 3 ms 以合并提交（十二个会话组时为 8 ms）。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
   "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
     "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
+  "Choose `replicant` for a node without a lasting disk. The cores alone are then a quorum of the replicated sessions.":
+    "没有持久磁盘的节点请选择 `replicant`。此时仅核心节点即可构成复制会话的多数派。",
   "Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.":
     "本节点所在可用区或机架的名称。复制会话的投票节点会从不同的可用区中选出。",
   "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a warning for each kind once a day and names a client.":
@@ -825,8 +827,8 @@ export const descriptions = {
   "Address of the dashboard over TLS.": "Dashboard 的 TLS 地址。",
   "Lists all paths.": "列出所有路径。",
   "Returns the OpenAPI document of these paths.": "返回这些路径的 OpenAPI 文档。",
-  "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503.":
-    "以文本返回节点是否运行：监听器开启后为 200，否则为 503。",
+  "Returns whether the node runs, as text: 200 once its listeners are open and it can acknowledge messages, otherwise 503.":
+    "以文本返回节点是否运行：监听器开启且能确认消息时为 200，否则为 503。",
   "Lists version and uptime of all running nodes.": "列出所有运行中节点的版本和运行时长。",
   "Returns version and uptime of one node.": "返回指定节点的版本和运行时长。",
   "Lists load, memory and connections of all members. Stopped members have only a name.":
@@ -1110,8 +1112,8 @@ export const descriptions = {
   "Has all running nodes read their configuration files again. Fields: dry_run.":
     "让所有运行中的节点重新读取配置文件。字段：dry_run。",
   "Has one node read its configuration files again. Fields: dry_run.": "让一个节点重新读取配置文件。字段：dry_run。",
-  "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts or stops.":
-    "告知负载均衡器节点是否接受客户端，无需登录：200；疏散、迁出客户端、启动或停止期间为 503。",
+  "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts, stops or has no quorum.":
+    "告知负载均衡器节点是否接受客户端，无需登录：200；疏散、迁出客户端、启动、停止期间或没有多数派时为 503。",
   "Returns the progress of this node if it is evacuated or is a donor.": "返回本节点疏散或迁出客户端的进度。",
   "Returns the progress of a node if it is evacuated or is a donor.": "返回一个节点疏散或迁出客户端的进度。",
   "Lists the evacuations and rebalances of the cluster.": "列出集群中的疏散和重平衡。",

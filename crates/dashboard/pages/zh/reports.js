@@ -193,6 +193,8 @@ export const reports = {
   "of a publisher not retained, as a limit of the retainer is reached": "未被保留：已达保留消息的限制",
 
   // Alarms of a node.
+  "{id} still uses an old TLS file: {+why}": "{id} 仍在使用旧的 TLS 文件：{+why}",
+  "The client may read no topic of this shared filter.": "客户端无权读取此共享过滤器的任何主题。",
   "{id} is closed: {+why}": "{id} 已关闭：{+why}",
   "{id} on {address} is closed: {+why}. It opens when that is mended": "{address} 上的 {id} 已关闭：{+why}。问题解决后自动开启",
   "{+why}. It opens when the port is free": "{+why}。端口空闲后自动开启",
@@ -333,8 +335,8 @@ export const reports = {
     "磁盘无法写入（{+error}）。请释放空间或检查磁盘错误（dmesg）",
   "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck":
     "无法选出领导者。`emqx_ctl durable status` 显示哪个节点的磁盘卡住",
-  "it has no quorum without {nodes}. Start these nodes or mend the network. If they are lost for good, `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had":
-    "缺少 {nodes}，无法形成多数派。请启动这些节点或修复网络。若已永久丢失，`emqx_ctl cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
+  "it has no quorum without {nodes}. Keep their data. Start these nodes or mend the network. If they are lost for good, `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had":
+    "缺少 {nodes}，无法形成多数派。请保留其数据。请启动这些节点或修复网络。若已永久丢失，`emqx_ctl cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
   "This node has no replica of the sessions yet. It waits for {nodes}: start or upgrade these nodes, or remove them":
     "本节点还没有会话副本，正在等待 {nodes}：请启动、升级或移除这些节点",
   "{node} runs a release before 0.4, which cannot be in a cluster with this version. {+advice}":
@@ -356,6 +358,12 @@ export const reports = {
   "drops its oldest messages": "丢弃最旧的消息",
   "refuses its publishers": "拒绝发布者",
   "drops its oldest messages or refuses its publishers (mqueue_overflow)": "丢弃最旧的消息或拒绝发布者（mqueue_overflow）",
+  "Keep the data of {nodes}, and start these nodes again. They have stopped before their hand-over was complete, and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`":
+    "请保留 {nodes} 的数据，并重新启动这些节点。它们在移交完成前已停止，可能持有持久会话的唯一副本。之后请调大 node.stop_timeout，或用 `emqx_ctl cluster leave` 移除它们",
+  "a scale-down may have to copy {size} to one node, which takes about {needed} s, but node.stop_timeout is {limit} s":
+    "缩容可能需要向一个节点复制 {size}，约需 {needed} 秒，而 node.stop_timeout 为 {limit} 秒",
+  "raise node.stop_timeout (in the Helm chart: terminationGracePeriodSeconds), or remove nodes with `emqx_ctl cluster leave`":
+    "请调大 node.stop_timeout（Helm chart 中为 terminationGracePeriodSeconds），或用 `emqx_ctl cluster leave` 移除节点",
   "This node goes on with the replicated sessions without {node} (mqtt.session_alone_after). New messages are on one disk only, and messages may come twice when the nodes meet again. Start that node or mend the network":
     "本节点在缺少 {node} 的情况下继续提供复制会话（mqtt.session_alone_after）。新消息只存于一块磁盘，节点重新连通后消息可能重复。请启动该节点或修复网络",
   "Queued messages are damaged on the disk of this node. {+fate}. Check the disk. This alarm stays until it is cleared: {command}":
@@ -365,6 +373,8 @@ export const reports = {
   "it is getting a copy of them from the leader": "正在从领导者获取副本",
   "it has no copy of them yet": "还没有副本",
   "its copy is catching up": "副本正在追赶",
+  "their division waits for a second copy. Start another member, or remove those that are down":
+    "会话分组正在等待第二个副本。请启动另一个成员，或移除已停止的成员",
   "The replicated sessions have {n} of {all} copies: {+why}. A further failure may stop them or lose messages":
     "复制会话应有 {all} 个副本，现有 {n} 个：{+why}。再有故障可能导致不可用或丢失消息",
   "{+node} does not answer": "{+node} 无响应",

@@ -10,8 +10,11 @@ use crate::translation::Translation;
 pub(crate) const DATA_DIR: &str = "data";
 const NO_ERLANG: &str = "there is no Erlang virtual machine here";
 
-const NODE: &[Key] =
-    &[key("cookie", "cookie", Form::Secret), key("data_dir", "data_dir", Form::Path).default(DATA_DIR)];
+const NODE: &[Key] = &[
+    key("cookie", "cookie", Form::Secret),
+    key("data_dir", "data_dir", Form::Path).default(DATA_DIR),
+    key("role|db_role", "role", Form::Text),
+];
 const CLUSTER: &[Key] = &[
     key("name", "name", Form::Text),
     key("discovery_strategy", "discovery", Form::Text),
@@ -74,10 +77,9 @@ pub(super) fn translate(root: &Entry, environment: &Environment, out: &mut Trans
          generic_pool_size channel_cleanup_batch_size",
         NO_ERLANG,
     );
-    node.get("role|db_role").ignore("all nodes have the same role");
     cluster.ignore_keys(
         "core_nodes quic_lb_mode prevent_overlapping_partitions description",
-        "all nodes have the same role",
+        "all nodes connect to each other",
     );
     cluster.get("links").ignore("cluster links are resources here");
 

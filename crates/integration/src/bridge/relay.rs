@@ -51,7 +51,9 @@ impl From<Outcome> for RelayedOutcome {
             Outcome::Delivered => RelayedOutcome::Delivered,
             Outcome::Blocked(why) => RelayedOutcome::Blocked(why),
             Outcome::Rejected(why) => RelayedOutcome::Rejected(why),
-            Outcome::Retry(why) | Outcome::Failed(why) | Outcome::BatchRejected(why) => RelayedOutcome::Retry(why),
+            Outcome::Retry(why) | Outcome::Failed(why) | Outcome::ServerError(why) | Outcome::BatchRejected(why) => {
+                RelayedOutcome::Retry(why)
+            }
             Outcome::Skipped => RelayedOutcome::Retry("the attempt has ended".into()),
         }
     }

@@ -169,7 +169,7 @@ impl Driver {
             return NextAction::End;
         }
         self.fetch_from_inbox(state, time);
-        let may_send = !is_moving && (is_closing || !self.shared.is_paused());
+        let may_send = !is_moving && !self.shared.is_paused();
         if (self.disk.is_none() || state.is_doomed) && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
         {
             // Stops waiting for earlier events in other buffers, because held records would be lost when the queue closes.
@@ -218,13 +218,13 @@ impl Driver {
     fn is_ready_to_end(&self, state: &QueueState, now: Now) -> bool {
         let Some(close_at) = self.close_at else { return false };
         let is_empty = state.machine.queued_count() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
-        // If the records are safe on disk, closing does not wait for a failing receiver.
+        // If the records are safe on disk, closing does not wait for a failing receiver, or for the end of a pause.
         let is_stored =
             self.disk.is_some() && !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
         state.phase == Phase::Deleted
             || now >= close_at
             || is_empty
-            || (is_stored && state.machine.failing_since().is_some())
+            || (is_stored && (state.machine.failing_since().is_some() || self.shared.is_paused()))
     }
 
     /// Takes the records from the inbox. While a disk job runs, they stay in the inbox, up to its size limit.

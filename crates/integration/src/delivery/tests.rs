@@ -107,6 +107,19 @@ fn stored(storage: Storage) -> QueueOptions {
 }
 
 #[test]
+fn a_stop_during_the_start_sends_nothing_and_keeps_the_records_on_disk() {
+    let (rig, options, outdated) = (Rig::new(), stored(Storage::Disk), sink(Some(Outcome::Delivered)));
+    rig.delivery.pause();
+    let (queue, delivery) = (rig.open(&options, outdated.clone()), rig.delivery.clone());
+    push(&queue, 0..10);
+    rig.delivery.spawn(async move { delivery.stop().await });
+    rig.until_ended();
+    assert!(outdated.received.lock().is_empty());
+    rig.delivery.resume();
+    assert_eq!(rig.drain(&options), Vec::from_iter(0..10));
+}
+
+#[test]
 fn a_full_buffer_gives_its_oldest_records_to_the_fallback_and_raises_alarms() {
     for storage in [Storage::Memory, Storage::Disk] {
         let (rig, failed) = (Rig::new(), Arc::new(Mutex::new(Vec::new())));

@@ -283,6 +283,6 @@ fn classify_status(status: u16) -> Outcome {
         300..=399 | 401..=405 | 407 | 507 | 509 | 511 | 520..=530 => Outcome::Blocked(cause()),
         408 => Outcome::Failed(cause()),
         _ if status / 100 == 4 => Outcome::Rejected(cause()),
-        _ => Outcome::Failed(cause()),
+        _ => Outcome::ServerError(cause()),
     }
 }

@@ -23,6 +23,16 @@ const QUIC_ALPN: &str = "mqtt";
 /// Maximum cached sessions in each library, for clients without session tickets.
 pub(super) const SESSIONS_MAX: u16 = 1024;
 
+/// The contents of files that stay in use while their new versions are invalid.
+#[derive(Clone, Default)]
+pub struct LastValidFiles(Option<(Vec<ServerCertificate>, Option<Arc<Verifier>>)>);
+
+impl std::fmt::Debug for LastValidFiles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LastValidFiles").finish_non_exhaustive()
+    }
+}
+
 /// TLS settings of a listener. The files are read each time a configuration is made.
 #[derive(Clone, Debug, Default)]
 pub struct ListenerTls {
@@ -51,8 +61,8 @@ pub struct ListenerTls {
     pub stapled: Option<OcspStapling>,
     /// Rules for client certificates; `None`: clients need none.
     pub client_auth: Option<ClientAuth>,
-    /// The certificates of the last configuration that was built successfully.
-    pub last_valid: Arc<Mutex<Option<Vec<ServerCertificate>>>>,
+    /// The certificates and the verifier of the last configuration that was built successfully.
+    pub last_valid: Arc<Mutex<LastValidFiles>>,
 }
 
 /// Settings of OCSP stapling, and the last response.
@@ -131,25 +141,32 @@ impl ListenerTls {
     pub fn build_config(&self, is_quic: bool) -> Result<ServerTls, TlsError> {
         // Check the settings first: an operator cannot repair them by replacing files.
         let suites = VersionsAndCiphers::new(self)?;
-        self.build_config_with(self.read_server_certificates()?, &suites, is_quic)
+        self.build_config_with(self.read_server_certificates()?, self.read_verifier()?, &suites, is_quic)
     }
 
-    /// Builds a configuration with the last valid certificates and the current contents of the other files. A failed
-    /// certificate renewal must not delay new revocation lists.
-    pub fn config_with_last_certificates(&self, is_quic: bool) -> Option<ServerTls> {
-        let own = self.last_valid.lock().clone()?;
-        self.build_config_with(own, &VersionsAndCiphers::new(self).ok()?, is_quic).ok()
+    /// Builds a configuration in which the last valid contents replace invalid files. A failed certificate renewal must not
+    /// delay new revocation lists, nor the other way round.
+    pub fn config_with_last_valid_files(&self, is_quic: bool) -> Option<ServerTls> {
+        let (own, verifier) = self.last_valid.lock().0.clone()?;
+        let (verifier, suites) = (self.read_verifier().unwrap_or(verifier), VersionsAndCiphers::new(self).ok()?);
+        let mut candidates = self.read_server_certificates().into_iter().chain([own]);
+        candidates.find_map(|own| self.build_config_with(own, verifier.clone(), &suites, is_quic).ok())
+    }
+
+    fn read_verifier(&self) -> Result<Option<Arc<Verifier>>, TlsError> {
+        Ok(self.client_auth.as_ref().map(ClientAuth::build_verifier).transpose()?.map(Arc::new))
     }
 
     fn build_config_with(
         &self,
         own: Vec<ServerCertificate>,
+        verifier: Option<Arc<Verifier>>,
         suites: &VersionsAndCiphers,
         is_quic: bool,
     ) -> Result<ServerTls, TlsError> {
         let files = LoadedTlsFiles {
             own: own.clone(),
-            verifier: self.client_auth.as_ref().map(ClientAuth::build_verifier).transpose()?.map(Arc::new),
+            verifier: verifier.clone(),
             keys: self.psk.as_ref().map(PreSharedKeys::read).transpose()?,
         };
         if let Some((psk, keys)) = self.psk.as_ref().zip(files.keys.as_ref()) {
@@ -173,8 +190,16 @@ impl ListenerTls {
         if let Some(stapled) = &self.stapled {
             stapled.staple.certificate.send_replace(own.first().map(|first| first.chain[0].clone()));
         }
-        *self.last_valid.lock() = Some(own);
+        self.last_valid.lock().0 = Some((own, verifier));
         Ok(config)
+    }
+
+    /// True if the last configuration has the certificates that are in the files now.
+    pub fn has_current_certificates(&self) -> bool {
+        let (last, Ok(current)) = (self.last_valid.lock().0.clone(), self.read_server_certificates()) else {
+            return false;
+        };
+        last.is_some_and(|(own, _)| own.iter().map(|it| &it.chain).eq(current.iter().map(|it| &it.chain)))
     }
 
     /// Returns all files that the settings name.

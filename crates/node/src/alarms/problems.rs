@@ -38,6 +38,7 @@ pub static ROWS: &[ProblemKind] = &[
     problem_kind("disk_stuck", RefusesMessages, "the disk does not answer"),
     // The node must stay ready for the sessions of the other groups.
     problem_kind("sessions_group_no_quorum", Loss, "some session groups have no quorum"),
+    problem_kind("sessions_data_needed", Loss, "stopped nodes have sessions that the others need"),
     problem_kind("messages_refused", Loss, "messages are refused"),
     problem_kind("messages_dropped", Loss, "messages are dropped"),
     problem_kind("sessions_diverged", Loss, "acknowledged messages may be lost"),

@@ -16,6 +16,7 @@ use super::Node;
 use crate::control::message::RecordCommand;
 use crate::listener::Listener;
 use crate::registrations::{NEW_INSTALLATION, Registrations};
+use crate::shard::message::ShardCommand;
 use crate::shard::pending::GatewayLogin;
 
 /// Information about a gateway's client that does not fit into an MQTT CONNECT packet.
@@ -35,6 +36,11 @@ pub struct GatewayClient<'a> {
 }
 
 impl Node {
+    /// Counts messages that still waited in a gateway when their sessions ended.
+    pub fn count_gateway_drops(&self, count: usize) {
+        self.shards[0].tell(ShardCommand::CountGatewayDrops(count));
+    }
+
     /// Opens a connection without a socket. The caller speaks MQTT on it, beginning with CONNECT, and on the listener of a gateway
     /// also [`mqtt::gateway::Control`]. Authentication, the ACL and the limits of the listener and its zone apply as for any client.
     ///

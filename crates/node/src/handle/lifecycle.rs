@@ -43,7 +43,7 @@ impl Node {
         let settings = self.settings();
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
-        let unconfirmed = downtime::unconfirmed_downtime_ms(&settings.node.data_dir);
+        let unconfirmed = downtime::unconfirmed_downtime_ms(&settings.node.data_dir, &self.shared.clock);
         let of_broker = broker_settings(&settings);
         for mut session in sessions {
             session.discount_offline_time(unconfirmed);
@@ -78,7 +78,8 @@ impl Node {
         let refresh = move |pace| crl::refresh_crls_periodically(all.clone(), pace, has_all_crls);
         let mut tasks = vec![spawn_local(self.clone().run_with_settings(|settings| settings.revocation, refresh))];
         if shared.stores_sessions {
-            tasks.push(spawn_local(downtime::record_last_run(self.settings().node.data_dir.clone())));
+            let (node, data_dir) = (self.clone(), self.settings().node.data_dir.clone());
+            tasks.push(spawn_local(async move { downtime::record_last_run(data_dir, &node.shared.clock).await }));
         }
         listeners.open(shards, ready).await;
         let node = self.clone();

@@ -25,6 +25,8 @@ pub(super) struct ListenerTlsState {
     /// The configuration for new clients. Empty while the files are unusable.
     pub current: Arc<ArcSwapOption<ServerTls>>,
     pub certificates: Mutex<Vec<Certificate>>,
+    /// The reason why old contents of a file are still in use.
+    pub reload_fault: Mutex<Option<String>>,
 }
 
 impl ListenerTlsState {
@@ -44,6 +46,7 @@ impl ListenerTlsState {
             first_files: FileVersions::from_paths(&settings.files()),
             current: Arc::default(),
             certificates: Mutex::new(certificates(&id, &settings)),
+            reload_fault: Mutex::default(),
             settings,
             id,
         })))
@@ -60,13 +63,18 @@ impl ListenerTlsState {
     /// Reads the TLS files, for use by new clients. If a file is unusable, its old contents stay in use.
     pub fn load_files(&self) -> Result<(), TlsError> {
         let settings = self.settings();
-        let store = |config| self.current.store(Some(Arc::new(config)));
-        let config = settings.build_config(self.is_quic).inspect_err(|_| {
-            settings.config_with_last_certificates(self.is_quic).into_iter().for_each(store);
-        })?;
-        store(config);
-        *self.certificates.lock() = certificates(&self.id, &settings);
-        Ok(())
+        let (config, fault) = match settings.build_config(self.is_quic) {
+            Ok(config) => (Some(config), None),
+            Err(fault) => (settings.config_with_last_valid_files(self.is_quic), Some(fault)),
+        };
+        if let Some(config) = config {
+            self.current.store(Some(Arc::new(config)));
+        }
+        if fault.is_none() || settings.has_current_certificates() {
+            *self.certificates.lock() = certificates(&self.id, &settings);
+        }
+        *self.reload_fault.lock() = fault.as_ref().filter(|_| self.current.load().is_some()).map(TlsError::to_string);
+        fault.map_or(Ok(()), Err)
     }
 
     /// Runs [`Self::load_files`] on another thread: revocation lists can be large, and must not block the control thread.

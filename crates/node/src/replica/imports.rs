@@ -83,8 +83,9 @@ impl ImportDriver for Importer<'_> {
         !pending_journals(self.data_dir).is_empty()
     }
 
-    async fn open_oldest(&self) -> io::Result<(Self::Journal, DivergedState, bool)> {
-        let (dir, fork) = pending_journals(self.data_dir).pop_first().ok_or(io::ErrorKind::NotFound)?;
+    async fn open_next(&self, open: &[Self::Journal]) -> io::Result<(Self::Journal, DivergedState, bool)> {
+        let is_new = |(dir, _): &(PathBuf, Fork)| open.iter().all(|(other, _)| other != dir);
+        let (dir, fork) = pending_journals(self.data_dir).into_iter().find(is_new).ok_or(io::ErrorKind::NotFound)?;
         let read = read_set_aside_journal(&dir, fork);
         platform::allocator::release_free_memory();
         read.map(|(segments, state, has_gaps)| ((dir, segments), state, has_gaps))

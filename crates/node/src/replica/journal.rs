@@ -15,6 +15,7 @@ mod writer;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::{io, thread};
 
@@ -136,6 +137,8 @@ impl Journal {
             let _ = threads.reader.send((group, journal.catalog.clone(), effect));
         }
         if !effects.is_empty() && (group.is_subgroup() || !self.has_undivided_ended) {
+            let clears = effects.iter().filter(|effect| matches!(effect, Effect::Clear));
+            clears.for_each(|_| _ = self.disk.queued_clears[group.index()].fetch_add(1, Ordering::Relaxed));
             self.send(group, effects.into_iter().map(JournalJob::Effect).collect());
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use broker::routing::routes::{Destination, Interest};
+use broker::routing::routes::Interest;
 
 /// The pause between two counts is at least this many times as long as the last count took.
 const PAUSE_FACTOR: u32 = 100;
@@ -28,8 +28,7 @@ impl RouteCount {
 
 /// Counts the plain filters that only session groups want, and the shared groups with replicated members.
 fn count_routes(interest: &Interest) -> u64 {
-    let is_stand_in = |to: Destination| to.session_group().is_some_and(|group| to == Destination::log_unknown(group));
-    let mut entries = interest.iter().filter(|(_, entry)| !is_stand_in(entry.destination)).peekable();
+    let mut entries = interest.iter().peekable();
     let mut count = 0;
     while let Some(&(filter, _)) = entries.peek() {
         let (mut is_replicated, mut is_routed, mut last_group) = (false, false, None);

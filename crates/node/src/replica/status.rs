@@ -15,6 +15,7 @@ use crate::status::{GroupStatus, ImportProgress, MoveStage, MoveStatus, QueueSta
 
 const NO_QUORUM: &str = "sessions_no_quorum";
 const GROUP_NO_QUORUM: &str = "sessions_group_no_quorum";
+const DATA_NEEDED: &str = "sessions_data_needed";
 const NO_COPY: &str = "sessions_no_copy";
 const COPY_MISSING: &str = "sessions_copy_missing";
 const NOT_REPLICATED: &str = "sessions_not_replicated";
@@ -120,7 +121,7 @@ impl ReplicaHost {
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
         let others = view.others.iter().filter(|o| o.standing.is_member());
         // A Raft voter that `cluster.autoclean` has removed from the cluster counts as a member while it is still a voter.
-        let members = group.voters.len().max(1 + others.count());
+        let members = group.voters.len().max((1 + others.count()).saturating_sub(group.non_voters));
         ReplicaStatus {
             role: match group.role {
                 consensus::Role::Leader => Role::Leader,
@@ -157,7 +158,8 @@ impl ReplicaHost {
                 *is_waiting || group.role == consensus::Role::Guest || (group.lag > 0 && !number.is_subgroup())
             }),
             import: self.driver.import().map(|import| ImportProgress { done: import.done, total: import.total }),
-            is_alone: group.is_alone && members > 1,
+            // A peer that `cluster.autoclean` has removed may still go on alone too.
+            is_alone: view.others.iter().any(|other| Some(other.key) == group.missed_peer),
             // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
             // while waiting.
             has_old_rules: *has_old_version && !is_waiting && members > 1,
@@ -231,9 +233,11 @@ impl ReplicaHost {
             );
             (name, Some(message))
         });
+        let missed_peer = reports().find_map(|report| report.missed_peer).filter(|_| status.is_alone);
         let faults = [
             (NO_QUORUM, self.no_quorum_message(status)),
             (GROUP_NO_QUORUM, groups::no_quorum_message(status)),
+            (DATA_NEEDED, data_needed_message(view, all)),
             (
                 NO_COPY,
                 if status.groups.is_empty() {
@@ -250,7 +254,7 @@ impl ReplicaHost {
             shortage,
             (DISK_SLOW, reports().find_map(|report| report.slow_disk).map(disk_slow_message)),
             (QUEUE_HIGH, queue_high_message((status.queues_high as usize, crowded))),
-            (ALONE, status.is_alone.then(|| running_alone_message(view))),
+            (ALONE, missed_peer.map(|peer| running_alone_message(&view.node_name(peer)))),
             (NOT_REPLICATED, self.not_replicated_message(status)),
         ];
         faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
@@ -275,7 +279,7 @@ impl ReplicaHost {
         Some(match &*status.unheard {
             [] => format!("{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"),
             unheard => format!(
-                "{REFUSED}: it has no quorum without {}. Start these nodes or mend the network. If they are lost for good, \
+                "{REFUSED}: it has no quorum without {}. Keep their data. Start these nodes or mend the network. If they are lost for good, \
                  `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had{hint}",
                 unheard.join(", ")
             ),
@@ -329,7 +333,7 @@ impl ReplicaHost {
             ),
             Event::Outgrown => tracing::warn!(
                 group,
-                "this node drops its replica of a session group, which has outgrown its memory: it gets a new one when that fits"
+                "this node drops its replica of a session group, which has outgrown its memory or disk: it gets a new one when that fits"
             ),
             Event::Discarded => tracing::warn!(
                 group,
@@ -397,12 +401,22 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
     ))
 }
 
-fn running_alone_message(view: &ClusterView) -> String {
-    let members = view.others.iter().filter(|o| o.standing.is_member());
+fn data_needed_message(view: &ClusterView, all: &[(SessionGroup, ReplicaMetrics)]) -> Option<String> {
+    let mut names = view.sorted_node_names(&Vec::from_iter(all.iter().flat_map(|(_, it)| &it.group.needed).copied()));
+    names.dedup();
+    (!names.is_empty()).then(|| {
+        format!(
+            "Keep the data of {}, and start these nodes again. They have stopped before their hand-over was complete, \
+             and may have the only copy of persistent sessions. Then raise node.stop_timeout, or remove them with `emqx_ctl cluster leave`",
+            names.join(", ")
+        )
+    })
+}
+
+fn running_alone_message(peer: &str) -> String {
     format!(
-        "This node goes on with the replicated sessions without {} (mqtt.session_alone_after). New messages are on one disk only, and \
-         messages may come twice when the nodes meet again. Start that node or mend the network",
-        members.map(|other| &*other.name).collect::<Vec<_>>().join(", ")
+        "This node goes on with the replicated sessions without {peer} (mqtt.session_alone_after). New messages are on one disk only, and \
+         messages may come twice when the nodes meet again. Start that node or mend the network"
     )
 }
 
@@ -417,6 +431,11 @@ fn no_local_replica_message(status: &ReplicaStatus) -> Option<String> {
     let why = match status {
         ReplicaStatus { snapshot_bytes: Some(_), .. } => "it is getting a copy of them from the leader",
         ReplicaStatus { is_waiting: true, generation: 0, .. } => "it has no copy of them yet",
+        ReplicaStatus { is_waiting: true, division: Some(_), voters, groups, .. }
+            if voters.len() == 1 && groups.is_empty() =>
+        {
+            "their division waits for a second copy. Start another member, or remove those that are down"
+        }
         ReplicaStatus { is_waiting: true, has_quorum: true, .. } => "its copy is catching up",
         _ => return None,
     };

@@ -213,6 +213,10 @@ impl NodeEffects for ShardEffects {
         self.epoch
     }
 
+    fn steady_epoch(&self) -> Epoch {
+        self.shared.clock.steady_epoch()
+    }
+
     fn next_stamp(&mut self) -> Stamp {
         self.shared.clock.stamp()
     }
@@ -279,12 +283,6 @@ impl ConnectionEffects for ShardEffects {
         let output = self.output(conn);
         if !matches!(output.pause, InputPause::All | InputPause::Review) {
             output.pause = InputPause::Except(but);
-        }
-    }
-
-    fn let_pings_pass(&mut self, conn: ConnId) {
-        if self.output(conn).pause == InputPause::Except(AllowedPackets::Messages) {
-            self.mark_dirty(conn).pause = InputPause::Eased;
         }
     }
 

@@ -197,11 +197,11 @@ impl Lanes {
         self.flush_queries.push((query, marks.collect()));
     }
 
-    /// Returns the flush requests whose frames have all arrived. Lanes without a connection are ignored.
+    /// Returns the flush requests whose frames have all arrived. Peers that are down are ignored.
     pub fn take_completed_flushes(&mut self) -> Vec<u64> {
         let lanes = &self.lanes;
         let is_flushed = |(at, pushed): &(usize, u64)| {
-            lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.acked_or_dropped_frames() >= *pushed)
+            lanes.get(*at).is_none_or(|l| l.absence.is_some() || l.lane.acked_or_dropped_frames() >= *pushed)
         };
         let over = self.flush_queries.extract_if(.., |(_, marks)| marks.iter().all(is_flushed));
         over.map(|(query, _)| query).collect()

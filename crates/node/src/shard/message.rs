@@ -254,6 +254,8 @@ pub enum ShardCommand {
     Wipe(Reply<()>),
     /// Replies once the shard has handled all earlier messages and has sent their effects to the other threads.
     Barrier(Reply<()>),
+    /// See [`broker::Shard::count_gateway_drops`].
+    CountGatewayDrops(usize),
     /// Returns freed memory to the operating system.
     ReleaseMemory,
     /// Frees the shard's spare capacity after a load peak, and returns the freed memory to the operating system.

@@ -21,23 +21,18 @@ pub enum InputPause {
     /// All packets except PINGREQ wait until an external hook has checked a message. The state machine cannot end this
     /// pause.
     Review,
-    /// The pause is relaxed for one more pass over the deferred input, which lets [`AllowedPackets::MessagesAndPings`]
-    /// through.
-    Eased,
 }
 
 impl InputPause {
     /// Returns whether the packet that begins with this byte must wait.
     pub(super) fn applies_to(self, next: Option<&u8>) -> bool {
-        let eased = InputPause::Except(AllowedPackets::MessagesAndPings);
-        let InputPause::Except(passing) = (if self == InputPause::Eased { eased } else { self }) else {
+        let InputPause::Except(passing) = self else {
             return self == InputPause::All
                 || (self == InputPause::Review && next.is_some_and(|first| first >> 4 != kind::PINGREQ));
         };
         next.is_some_and(|first| match passing {
             AllowedPackets::Subscriptions => first >> 4 != kind::SUBSCRIBE,
-            AllowedPackets::MessagesAndPings if first >> 4 == kind::PINGREQ => false,
-            AllowedPackets::Messages | AllowedPackets::MessagesAndPings => {
+            AllowedPackets::Messages => {
                 !matches!(first >> 4, kind::PUBLISH | kind::PUBACK | kind::PUBREC | kind::PUBCOMP)
             }
         })

@@ -33,6 +33,7 @@ mod output;
 mod pacing;
 mod peers;
 mod pending_conns;
+mod pings;
 mod readiness;
 mod receipts;
 mod recording;
@@ -139,6 +140,8 @@ pub struct Worker {
     has_deadlines: bool,
     /// Connections whose socket send buffer is full, with the time since when.
     write_blocked: BTreeMap<u32, Now>,
+    /// Connections whose waiting input may have a PINGREQ, with the time since when.
+    stalled: BTreeMap<u32, Now>,
     flapping: FlappingDetector,
     /// Counter of slow authentication and authorization requests, used to give each an id.
     login_checks: u64,
@@ -211,6 +214,7 @@ impl Worker {
             last_sweep: Now(0),
             has_deadlines: false,
             write_blocked: BTreeMap::new(),
+            stalled: BTreeMap::new(),
             flapping: FlappingDetector::default(),
             login_checks: 0,
             asked_clients: HashMap::new(),
@@ -277,6 +281,7 @@ impl Worker {
         self.has_deadlines
             || self.storing.is_waiting()
             || !self.write_blocked.is_empty()
+            || !self.stalled.is_empty()
             || self.listeners.iter().any(|(_, l)| l.paused)
     }
 

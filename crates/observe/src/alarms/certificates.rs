@@ -1,4 +1,4 @@
-//! Alarms about certificates that expire soon: those of listeners and HTTP ports, and the one for connections between nodes.
+//! Alarms about certificates that expire soon or cannot be renewed: those of listeners and HTTP ports, and the one for connections between nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,6 +34,23 @@ pub async fn watch(alarms: AlarmHandle, in_use: impl Fn() -> Vec<Certificate>) {
                 alarms.activate(&name, json!({ "expires_at": end / 1000 }), expiry_message(&user, end, due));
             }
         }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+/// Keeps an alarm for each listener whose changed TLS files cannot be used, until the future is dropped.
+pub async fn watch_reloads(alarms: &AlarmHandle, faults: impl Fn() -> Vec<(String, String)>) {
+    let mut known: BTreeMap<String, String> = BTreeMap::new();
+    loop {
+        let current = BTreeMap::from_iter(faults());
+        for id in known.keys().filter(|id| !current.contains_key(*id)) {
+            alarms.deactivate(&format!("tls_file_invalid/{id}"));
+        }
+        for (id, why) in current.iter().filter(|(id, why)| known.get(*id) != Some(why)) {
+            let message = format!("{id} still uses an old TLS file: {why}");
+            alarms.update(&format!("tls_file_invalid/{id}"), json!({ "error": why }), message);
+        }
+        known = current;
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

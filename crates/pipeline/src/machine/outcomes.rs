@@ -19,6 +19,8 @@ pub(super) struct Attempt {
     pub time: Time,
     /// True if the buffer or read window has free space, so the pipeline already sees the records of all keys.
     has_room: bool,
+    /// Number of streams that wait for a retry.
+    retrying: usize,
 }
 
 /// The consequence of an outcome for the stream of its record.
@@ -50,7 +52,8 @@ impl Pipeline {
             }
             return;
         }
-        let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.free_window_bytes() > 0 };
+        let retrying = self.streams.retrying.len() + self.streams.parked.len();
+        let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.free_window_bytes() > 0, retrying };
         outcomes.resize(attempt.size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
             // Treat a batch without any attempt as a failure, so that the back-off keeps the sink from being called in a
@@ -64,7 +67,8 @@ impl Pipeline {
         // Take the streams out of `self`, so that a stream and the pipeline can be borrowed mutably at the same time.
         let mut streams = std::mem::take(&mut self.streams);
         let by_lane = self.limits.order == KeyOrdering::ByLane;
-        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) = (by_lane, stream, &outcomes[..])
+        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::ServerError(_) | Outcome::Blocked(_)]) =
+            (by_lane, stream, &outcomes[..])
         {
             // Only the failed record moves to its key's own stream now. Later records of that key follow when they reach the
             // front of the lane.
@@ -163,10 +167,11 @@ impl Pipeline {
         stream: &mut Stream,
         (number, record): (u64, Record),
         outcome: Outcome,
-        Attempt { size, sent, time, has_room }: Attempt,
+        Attempt { size, sent, time, has_room, retrying }: Attempt,
         out: &mut Effects,
     ) -> NextStep {
         let is_blocked = matches!(outcome, Outcome::Blocked(_));
+        let is_server_error = matches!(outcome, Outcome::ServerError(_));
         let is_alone = size == 1 || self.limits.order == KeyOrdering::ByKey;
         let (step, cause) = match outcome {
             Outcome::Delivered => {
@@ -174,6 +179,7 @@ impl Pipeline {
                     Some(_) => self.health.record_recovery(sent),
                     None => self.health.record_delivery(sent),
                 }
+                self.blame.record_good_record(record.key);
                 self.stats.count_delivery(time.age(&record), time.epoch);
                 self.finish_record(number, &record, out);
                 return NextStep::Answered;
@@ -196,8 +202,10 @@ impl Pipeline {
                 stream.suspicion = None;
                 (NextStep::BackOff, cause)
             }
-            Outcome::Failed(cause) | Outcome::Blocked(cause) if !is_alone => (NextStep::Search, cause),
-            Outcome::Failed(cause) | Outcome::Blocked(cause) => {
+            Outcome::Failed(cause) | Outcome::ServerError(cause) | Outcome::Blocked(cause) if !is_alone => {
+                (NextStep::Search, cause)
+            }
+            Outcome::Failed(cause) | Outcome::ServerError(cause) | Outcome::Blocked(cause) => {
                 // Give up a bad record within half of the time to live, so that the records behind it do not expire with it.
                 let patience_ms = self.options.ttl_ms.map_or(PATIENCE_MS, |ttl| PATIENCE_MS.min(ttl / 2));
                 let failure = FailedAttempt {
@@ -205,6 +213,9 @@ impl Pipeline {
                     key: record.key,
                     cause: &cause,
                     is_blocked,
+                    is_server_error,
+                    failing_keys: retrying + 1,
+                    created: Now(time.now.0.saturating_sub(time.age(&record))),
                     waiting: stream.count(),
                     has_room,
                     is_spared: has_room && self.would_evict_recent_letter(record.memory_bytes() + cause.len() as u64),

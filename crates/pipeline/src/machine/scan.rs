@@ -78,6 +78,7 @@ impl Pipeline {
         let cause = match outcome {
             Outcome::Delivered => return self.reject_scanned_records(scan, (number, record), attempt, out),
             Outcome::Failed(cause)
+            | Outcome::ServerError(cause)
             | Outcome::Blocked(cause)
             | Outcome::Rejected(cause)
             | Outcome::BatchRejected(cause) => Some(cause),

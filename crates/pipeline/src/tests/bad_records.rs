@@ -1,5 +1,6 @@
 //! The bounds of time for bad records and for the keys beside them, with a receiver that takes simulated time.
 
+mod web_server;
 mod without_proof;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -37,6 +38,8 @@ enum State {
     Deceptive,
     /// All records time out. Probes pass.
     Sluggish,
+    /// It is healthy for this many of 100 attempts, and deceptive for the others.
+    Recovering(u64),
 }
 
 #[derive(Debug)]
@@ -54,6 +57,8 @@ struct World {
     state: State,
     /// The outcome of a probe that passes.
     probe: Outcome,
+    /// The outcome of a refused record.
+    refusal: fn(String) -> Outcome,
     now: u64,
     pushed: u64,
     /// The records that a window has not read yet.
@@ -75,7 +80,7 @@ impl World {
         World::with(order, lanes, None, None)
     }
 
-    /// Its probes write nothing, as those of a web server.
+    /// Its probes write nothing, as those of Redis.
     fn unprobed(order: KeyOrdering, lanes: usize) -> World {
         World { probe: Outcome::Skipped, ..World::new(order, lanes) }
     }
@@ -91,6 +96,7 @@ impl World {
             limits,
             state: State::Healthy,
             probe: Outcome::Delivered,
+            refusal: Outcome::Failed,
             now: 0,
             pushed: 0,
             stored,
@@ -140,6 +146,7 @@ impl World {
     /// A batch is one transaction.
     fn send(&mut self, batch: Batch) {
         let has = |kind| batch.records.iter().any(|record| self.fates[number(record)].kind == kind);
+        let chance = order_key(format!("{} {} {}", self.now, batch.slot, self.pushed).as_bytes()) % 100;
         let (outcome, took): (fn(String) -> Outcome, _) = match self.state {
             State::Away => (Outcome::Retry, ANSWER_MS),
             State::Sick => (Outcome::Failed, ANSWER_MS),
@@ -147,12 +154,13 @@ impl World {
             _ if batch.is_probe() => (|_| Outcome::Delivered, ANSWER_MS),
             State::Sluggish => (Outcome::Failed, TIME_OUT_MS),
             State::Closed => (Outcome::Blocked, ANSWER_MS),
-            State::Deceptive => (Outcome::Failed, ANSWER_MS),
+            State::Deceptive => (self.refusal, ANSWER_MS),
+            State::Recovering(percent) if chance >= percent => (self.refusal, ANSWER_MS),
             _ if has(Kind::Hanging) => (Outcome::Failed, TIME_OUT_MS),
-            _ if has(Kind::Refused) => (Outcome::Failed, ANSWER_MS),
+            _ if has(Kind::Refused) => (self.refusal, ANSWER_MS),
             _ if has(Kind::Forbidden) => (Outcome::Blocked, ANSWER_MS),
             _ if has(Kind::Invalid) => (Outcome::BatchRejected, ANSWER_MS),
-            State::Healthy => (|_| Outcome::Delivered, ANSWER_MS),
+            State::Healthy | State::Recovering(_) => (|_| Outcome::Delivered, ANSWER_MS),
         };
         let outcome = match outcome(format!("{:?}", self.state)) {
             Outcome::Delivered if batch.is_probe() => self.probe.clone(),

@@ -443,7 +443,7 @@ impl Device {
             io.send(Packet::DISCONNECT);
         }
         io.peer = None;
-        while self.outgoing.as_mut().is_some_and(|outgoing| outgoing.drop_oldest_qos0(LossReason::Expired, io)) {}
+        self.drop_qos0(io);
         while !self.is_logging_in()
             && let Some(datagram) = self.backlog.as_deref_mut().and_then(Backlog::pop)
             && let Some(packet) = Packet::decode(&datagram)
@@ -454,6 +454,11 @@ impl Device {
             sleep::update_expiry(before.sleep_secs(), 0, io);
         }
         io.fx.close(io.session, end);
+    }
+
+    /// Reports the waiting QoS 0 messages as dropped. The session has the others.
+    pub fn drop_qos0(&mut self, io: &mut DeviceIo<'_>) {
+        while self.outgoing.as_mut().is_some_and(|outgoing| outgoing.drop_oldest_qos0(LossReason::Expired, io)) {}
     }
 
     /// The bytes of variable-size memory that the device and its messages use.

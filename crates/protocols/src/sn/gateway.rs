@@ -216,9 +216,12 @@ impl Gateway {
 
     fn handle_session_end(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
         let displaced = self.device_displaced_by(session).map(|(old, _)| old);
-        let Some(device) = self.remove(session).filter(|device| device.reach == Reachability::Attached) else {
+        let Some(mut device) = self.remove(session) else { return };
+        let (trust, shared) = (device.trust, &mut self.shared);
+        device.drop_qos0(&mut DeviceIo { session, peer: None, bytes: 0, trust, now, shared, fx });
+        if device.reach != Reachability::Attached {
             return;
-        };
+        }
         let packet = if device.is_logging_in() && !device.is_waking { REFUSAL } else { Packet::DISCONNECT };
         fx.send(&device.peer, packet.encode(&mut self.shared.buffer));
         if let Some(old) = displaced {

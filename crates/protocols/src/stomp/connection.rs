@@ -84,6 +84,7 @@ impl Connection {
             }
             (State::LoggingIn(_), Event::Ended(reason)) => self.refuse(login::refusal_fault(reason), None, now),
             (State::Open(session), Event::Ended(reason)) => {
+                session.drop_parked(fx);
                 session.handle_broker_end(reason, &mut self.output, now);
                 self.enter_closed();
             }

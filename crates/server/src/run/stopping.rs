@@ -64,5 +64,9 @@ impl RunningNode {
         let outcome = lifecycle::stop(node, show, run).await;
         progress.end(outcome.warning, outcome.failure);
         tracing::warn!(target: NOTICE, "the node has stopped");
+        if let Some(failure) = outcome.failure {
+            tracing::error!("{failure}");
+            stop::exit_with_failure();
+        }
     }
 }

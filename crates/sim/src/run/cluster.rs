@@ -8,13 +8,8 @@ use rand::RngExt;
 use super::check::placement;
 use super::plan::Layout;
 use super::{Phase, Run, Timer};
-use crate::excuses::defects;
 use crate::process::Disk;
-use crate::violation::{Check, violated};
 use crate::world::AfterStop;
-
-/// Milliseconds after which a lost snapshot would have been repeated.
-const STUCK_MS: u64 = 4_000;
 
 impl Run<'_> {
     /// True if a node joins the cluster, or an operator has removed it.
@@ -105,25 +100,11 @@ impl Run<'_> {
     /// A node that was removed begins a cluster of its own when it hears of that. The oldest cluster goes on.
     fn find_removed_nodes(&mut self) {
         let running = || (0..self.plan.hosts).filter(|n| self.world.hosts[*n].process.is_some());
-        if self.troubles.removal.since(0) && running().count() == self.plan.hosts {
-            let oldest = running().min_by_key(|n| self.troubles.hosts[*n].wiped.ends().last()).unwrap_or(0);
-            self.is_outside = running().map(|n| !self.world.in_same_cluster(n, oldest)).collect();
-        }
-    }
-
-    /// Only a restart helps a node that takes its idle disk for stuck.
-    pub(super) fn restart_stuck_nodes(&mut self) {
-        for n in 0..self.plan.hosts {
-            let host = &self.world.hosts[n];
-            let is_idle = host.disk.journals.busy_until.max(host.paused_until) + STUCK_MS < self.world.now;
-            let is_stuck = |it: ReplicaMetrics| it.group.is_stuck && it.group.role == Role::Waiting;
-            if is_idle
-                && host.replicated().is_some_and(|own| own.wipes > 0)
-                && self.metrics(n, SessionGroup::UNDIVIDED).is_some_and(is_stuck)
-            {
-                self.judge(violated(Check::Progress, Some(defects::STUCK_JOIN), format!("n{n} gets no copy")));
-                self.kill(n);
-                self.start(n);
+        let wiped_at = |n: usize| self.troubles.hosts[n].wiped.ends().last();
+        let oldest = running().find(|n| (0..self.plan.hosts).all(|other| wiped_at(*n) <= wiped_at(other)));
+        if let Some(oldest) = oldest.filter(|_| self.troubles.removal.since(0)) {
+            for n in running() {
+                self.is_outside[n] = !self.world.in_same_cluster(n, oldest);
             }
         }
     }

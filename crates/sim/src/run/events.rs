@@ -113,7 +113,6 @@ impl Run<'_> {
         self.judge(check::exclusive::has_one_client(self));
         check::presence::watch(self);
         if now.is_multiple_of(10 * WATCH_MS) {
-            self.restart_stuck_nodes();
             self.judge(check::homes::are_right(self.world));
             check::live::watch(self);
         }

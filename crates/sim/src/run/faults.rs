@@ -158,7 +158,6 @@ impl Run<'_> {
         }
         self.troubles.is_impaired = true;
         self.troubles.delay.note(self.world.now);
-        self.troubles.broken_links.note_if(fault == Fault::BreakLinks, self.world.now);
         // With the shipped times, only a long split lets a node go on alone.
         let longest = if self.plan.is_pair && self.plan.has_shipped_times { 20_000 } else { 7_000 };
         self.after(10..longest, Timer::Heal);

@@ -102,10 +102,7 @@ impl Run<'_> {
             self.replace_host(n);
             self.run_until("a new node is ready", |run| run.is_ready(n));
         }
-        // In a divided cluster a member that is down keeps its votes, as a restart must move no replica.
-        if !self.is_divided() {
-            self.run_until("the new nodes have the votes", Run::is_whole);
-        }
+        self.run_until("the new nodes have the votes", Run::is_whole);
         for name in former {
             self.world.command(order[0], Command::ForceLeave(name));
         }

@@ -73,7 +73,6 @@ pub(super) struct Troubles {
     pub delay: Periods,
     /// Any two hosts are apart.
     pub split: Periods,
-    pub broken_links: Periods,
     /// A node is short of memory or disk, or has run out of one.
     pub shortage: Periods,
     pub no_room: Periods,

@@ -105,10 +105,27 @@ impl World {
                     socket.input.extend_from_slice(bytes);
                     socket.flow.has_eof |= end;
                 }
+                if bytes.first() == Some(&(mqtt::packet::kind::PINGREQ << 4)) {
+                    let call =
+                        Box::new(move |world: &mut World, host| world.answer_waiting_pings(host, shard, attempt));
+                    let event = Event::Call { host, run: process.run, shard: Some(shard), call };
+                    self.push(self.now + broker::PING_WAIT_MS, event);
+                }
                 self.notice_eof(host, shard, conn);
             }
         }
         self.drain(host);
+    }
+
+    fn answer_waiting_pings(&mut self, host: usize, shard: usize, attempt: u64) {
+        let Some((process, now)) = self.process(host) else { return };
+        let io = &process.workers[shard].io;
+        let Some(conn) = io.conn_of(attempt) else { return };
+        let Some(input) = io.sockets[conn.0 as usize].as_ref().map(|socket| socket.input.clone()) else { return };
+        let others =
+            process.shard_input(shard, now, |shard, now, fx| shard.answer_waiting_pings(conn, &input, now, fx));
+        self.keep_input(host, shard, conn, &others);
+        self.notice_eof(host, shard, conn);
     }
 
     /// Ends a connection that its client has closed, once the shard has taken all its packets.

@@ -19,6 +19,7 @@ pub(super) fn held_until(holds: &Holds, event: &Event) -> u64 {
         Event::ToReplica { input: ReplicaInput::Disk(job, _), .. } if holds.syncs && job.is_sync() => HELD,
         Event::Stored { .. } if holds.syncs => HELD,
         Event::ToShard { message: ShardMessage::Routes(_), .. } => holds.routes_until,
+        Event::ToShard { message: ShardMessage::Lane(..), .. } => holds.lanes_until,
         _ => 0,
     }
 }

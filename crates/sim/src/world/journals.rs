@@ -153,8 +153,10 @@ impl ImportDriver for Handle {
         self.call(|world, host| !world.hosts[host].disk.journals.set_aside.is_empty()).await
     }
 
-    async fn open_oldest(&self) -> io::Result<(Journal, DivergedState, bool)> {
-        let (mut journal, fork) = self.call(|world, host| world.hosts[host].disk.journals.set_aside[0].clone()).await;
+    async fn open_next(&self, open: &[Journal]) -> io::Result<(Journal, DivergedState, bool)> {
+        let at = open.len();
+        let next = self.call(move |world, host| world.hosts[host].disk.journals.set_aside.get(at).cloned()).await;
+        let (mut journal, fork) = next.ok_or(io::ErrorKind::NotFound)?;
         let (state, has_gaps) = journal.diverged_since(fork);
         Ok((journal, state, has_gaps))
     }

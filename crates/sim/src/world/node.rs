@@ -181,10 +181,13 @@ impl World {
 
     /// Gives a new process the sessions of the last one.
     pub(super) fn restore_sessions(&mut self, host: usize) {
+        let Some(offset) = self.life(host).map(|life| life.clock_offset) else { return };
+        let unconfirmed = offset.saturating_sub(std::mem::replace(&mut self.hosts[host].disk.clock_offset, offset));
         let zones = self.hosts[host].zones.clone();
         let (zone, sessions) = (self.zone.clone(), std::mem::take(&mut self.hosts[host].disk.sessions));
         let Some((process, now)) = self.process(host) else { return };
-        for session in sessions.into_values().flat_map(StoredSessions::into_sessions) {
+        for mut session in sessions.into_values().flat_map(StoredSessions::into_sessions) {
+            session.discount_offline_time(unconfirmed);
             let home = process.home_shard(session.client_id());
             let zone = zones.get(session.zone()).unwrap_or(&zone).clone();
             process.shard_input(home, now, |shard, now, fx| shard.restore_session(session, zone, now, fx));

@@ -90,3 +90,36 @@ fn the_raft_log_does_not_publish_a_will_that_new_rules_deny() {
     nodes.wait(2 * SILENT_MS);
     assert_eq!((&*boss.message().text, boss.message_within(10_000)), ("kept", None));
 }
+
+#[test]
+fn a_session_keeps_the_rights_of_its_login_through_a_move_and_a_restart() {
+    for durability in [Memory, Local] {
+        let nodes = cluster(durability, "${client_attrs.t}/#");
+        let rules = Rules(allowing("own").0[2..].into());
+        let mut grant = Grant { certificate: Some(["cn".into(), "dn".into()].into()), ..Grant::default() };
+        grant.acl = Some(broker::access::TokenAcl { rules, expires_at: None, falls_through: true });
+        grant.attributes.insert("t", "acme").unwrap();
+        let mut client = nodes[0].connect("id").grant(grant).expiry(600).open();
+        client.subscribe("acme/a", 1).subscribe("acme/b", 1);
+        client.close();
+        nodes[0].stop();
+        let home = nodes.iter().find(|node| node.show("id").is_some()).unwrap();
+        if durability == Local {
+            home.kill();
+            home.start();
+        }
+        home.set_rules(&allowing("${client_attrs.t}/a"));
+        assert_eq!(home.show("id").unwrap().subscriptions, 1, "{durability:?}");
+    }
+}
+
+#[test]
+fn a_restored_will_is_published_if_an_attribute_allows_it() {
+    let nodes = cluster(Local, "${client_attrs.t}/#");
+    let mut boss = nodes[1].connect("watcher").user("boss").open();
+    boss.subscribe("#", 1);
+    let _client = tenant(&nodes[0], "acme").will("acme/will", "gone").open();
+    nodes[0].kill();
+    nodes[0].start();
+    assert_eq!(boss.message().text, "gone");
+}

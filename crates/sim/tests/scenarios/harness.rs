@@ -212,6 +212,12 @@ impl Cluster {
         self.stage.act(|world| world.isolate(&side));
     }
 
+    /// Cuts two nodes off from each other. Both still reach the others.
+    pub fn cut_link(&self, a: usize, b: usize) {
+        let (a, b) = (self[a].number, self[b].number);
+        self.stage.act(|world| world.network.cuts.extend([(a, b), (b, a)]));
+    }
+
     /// Holds back the frames of the replicas of one node to another. Both nodes still count each other as running.
     pub fn delay_frames(&self, from: usize, to: usize) {
         self.stage.act(|world| world.hold_frames(self[from].number, self[to].number));
@@ -265,10 +271,15 @@ impl Cluster {
         self[index].is_ready();
     }
 
+    /// Sends SIGTERM to these nodes.
+    pub fn begin_stops(&self, indexes: &[usize]) {
+        self.stage.act(|world| indexes.iter().for_each(|n| world.stop_in_steps(self[*n].number, AfterStop::Exit)));
+    }
+
     /// Stops these nodes at once, in good order.
     #[track_caller]
     pub fn stop_together(&self, indexes: &[usize]) {
-        self.stage.act(|world| indexes.iter().for_each(|n| world.stop_in_steps(self[*n].number, AfterStop::Exit)));
+        self.begin_stops(indexes);
         self.until("the nodes have stopped", || indexes.iter().all(|n| !self[*n].runs()));
     }
 }

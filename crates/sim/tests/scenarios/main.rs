@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+mod back_ends;
 mod changed_rights;
 mod defects;
 mod harness;
+mod moves;
 mod ownership;
 mod quorum;
 mod read_check;

@@ -387,3 +387,27 @@ fn the_queued_and_unacknowledged_messages_of_a_member_that_loses_its_permission_
         assert_eq!(got, ["1", "2", "3", "4", "5"], "{mode:?}");
     }
 }
+
+#[test]
+fn the_only_reader_is_found_behind_many_replicated_members() {
+    let nodes = cluster(1, (Quorum, 1), |_| {});
+    let mut all = Vec::from_iter((0..40).map(|n| device(&nodes[0], &format!("member-{n}"))));
+    all.push(nodes[0].connect("boss").user("boss").expiry(600).open());
+    all.iter_mut().for_each(|member| _ = member.subscribe("$share/g/#", 1));
+    // The Raft log tries new members in any case.
+    nodes.wait(11_000);
+    nodes[0].client("publisher").publish_burst("secret/a", 1..=3);
+    assert_eq!((all[40].texts(3).len(), denials(&nodes[..])), (3, 0));
+}
+
+#[test]
+fn the_only_reader_is_found_although_it_is_absent_and_connected_members_come_first() {
+    let nodes = cluster(2, (Memory, 1), |config| config.settings.shared_ack = true);
+    let boss = || nodes[1].connect("boss").user("boss").expiry(600).open();
+    let _others = members(&nodes[..], 1);
+    boss().subscribe("$share/g/#", 1);
+    nodes.wait(300);
+    nodes[0].client("publisher").publish_burst("secret/a", 1..=10);
+    nodes.wait(300);
+    assert_eq!((boss().texts(10).len(), denials(&nodes[..])), (10, 0));
+}

@@ -19,6 +19,15 @@ const SMALL_BYTES: u64 = 256 << 10;
 /// Minimum number of packed files that one compaction call may write before it yields to other work.
 const FILES_MIN: usize = 8;
 
+/// Says which files are worth a copy of their live bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Packing {
+    /// Files that are less than half live.
+    Cheap,
+    /// For a short disk: also those with an eighth of dead bytes, unless another journal shares them.
+    Tight,
+}
+
 /// Adjacent journal files that are merged into one packed file.
 #[derive(Default)]
 struct FilesToMerge {
@@ -30,7 +39,13 @@ struct FilesToMerge {
 impl Catalog {
     /// Frees the bytes below the address `before`, except for the sorted `live` ranges. If `must_yield` returns true, the
     /// remaining copying is left to the next call.
-    pub fn compact(&self, before: u64, live: &[Range<u64>], mut must_yield: impl FnMut() -> bool) -> io::Result<()> {
+    pub fn compact(
+        &self,
+        before: u64,
+        live: &[Range<u64>],
+        packing: Packing,
+        mut must_yield: impl FnMut() -> bool,
+    ) -> io::Result<()> {
         self.recount_links();
         let mut files: Vec<JournalFile> = self.files.lock().values().copied().collect();
         // Never compact the last file: at start-up it shows where the journal ends.
@@ -45,7 +60,9 @@ impl Catalog {
                 self.replace_files(&[entry], None)?;
                 continue;
             }
-            let stays = 2 * bytes >= self.share_of(&entry) && entry.bytes >= SMALL_BYTES;
+            let share = self.share_of(&entry);
+            let dead_max = if packing == Packing::Tight && share == entry.bytes { share / 8 } else { share / 2 };
+            let stays = bytes + dead_max >= share && entry.bytes >= SMALL_BYTES;
             // Do not merge files across the address range of a lost file with live data: a repair must be able to fill that
             // range.
             let gap = live.partition_point(|extent| extent.end <= last_end);

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
-use super::catalog::{Catalog, JournalFile};
+use super::catalog::{Catalog, JournalFile, remove};
 use super::{packed, record};
 
 /// Two ranges are read in one system call if fewer than this many bytes lie between them.
@@ -61,7 +61,22 @@ impl Catalog {
                 file.write_all_at(&bytes[part], offset)
             },
         )?;
-        if written < bytes.len() { self.fill_gap(address, bytes) } else { Ok(()) }
+        if written < bytes.len() {
+            self.remove_files_without_index(&(address..address + bytes.len() as u64))?;
+            self.fill_gap(address, bytes)?;
+        }
+        Ok(())
+    }
+
+    /// No byte of a packed file can be found if both its indexes are damaged. It then counts as lost.
+    fn remove_files_without_index(&self, range: &Range<u64>) -> io::Result<()> {
+        for entry in self.files_overlapping(range) {
+            if self.open_file(entry, File::options().read(true))?.is_some_and(|open| open.extents.is_empty()) {
+                remove(&self.path(entry))?;
+                self.files.lock().remove(&entry.start);
+            }
+        }
+        Ok(())
     }
 
     /// Calls `act` for each stored part of `range`, with the file, the offset in that file, and the position within `range`.

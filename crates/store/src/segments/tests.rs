@@ -92,7 +92,7 @@ fn live_bytes_keep_their_addresses_and_little_else_stays() {
     let (dir, mut segments) = (dir.path(), filled(dir.path(), 6));
     hard_link_journal(dir, backup.path()).unwrap();
     let live = [part(0, 50..90), part(0, 9_000..900_000), part(2, 20..30), part(3, 20..6 << 20), part(4, 70..99)];
-    segments.catalog.compact(segments.end, &live, || false).unwrap();
+    segments.catalog.compact(segments.end, &live, Packing::Cheap, || false).unwrap();
     assert_eq!([paths(dir, "log").len(), paths(dir, "packed").len()], [2, 2]);
     // A crash may keep the files that a packed one has replaced.
     let old = &paths(backup.path(), "log")[2];
@@ -100,7 +100,7 @@ fn live_bytes_keep_their_addresses_and_little_else_stays() {
     assert!(has(dir, &live) && paths(dir, "log").len() == 2);
 
     let live = [part(0, 50..90), part(4, 70..99)];
-    segments.catalog.compact(segments.end, &live, || false).unwrap();
+    segments.catalog.compact(segments.end, &live, Packing::Cheap, || false).unwrap();
     let [packed] = &paths(dir, "packed")[..] else { panic!("one packed file") };
     let mut bytes = fs::read(packed).unwrap();
     assert!(bytes.len() < 200);
@@ -113,6 +113,30 @@ fn live_bytes_keep_their_addresses_and_little_else_stays() {
 }
 
 #[test]
+fn a_short_disk_gets_back_the_dead_quarter_of_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let (segments, live) = (filled(dir.path(), 2), [part(0, 20..6 << 20)]);
+    for (packing, packed) in [(Packing::Cheap, 0), (Packing::Tight, 1)] {
+        segments.catalog.compact(segments.end, &live, packing, || false).unwrap();
+        assert!(has(dir.path(), &live) && paths(dir.path(), "packed").len() == packed);
+    }
+}
+
+#[test]
+fn the_bytes_of_a_packed_file_without_an_intact_index_can_be_put_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (segments, live) = (filled(dir.path(), 2), [part(0, 50..90), part(0, 500..900)]);
+    segments.catalog.compact(segments.end, &live, Packing::Cheap, || false).unwrap();
+    let packed = &paths(dir.path(), "packed")[0];
+    let mut bytes = fs::read(packed).unwrap();
+    [25, bytes.len() - 10].into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(packed, bytes).unwrap();
+    assert!(!has(dir.path(), &live));
+    live.iter().for_each(|range| segments.catalog.repair(range.start, &expected(range)).unwrap());
+    assert!(has(dir.path(), &live));
+}
+
+#[test]
 fn the_bytes_of_a_lost_file_can_be_put_back() {
     let dir = tempfile::tempdir().unwrap();
     drop(filled(dir.path(), 3));
@@ -120,7 +144,7 @@ fn the_bytes_of_a_lost_file_can_be_put_back() {
     let (segments, live) = (open(dir.path()), [part(0, 20..SEGMENT_BYTES), part(1, 20..90), part(1, 500..900)]);
     live[1..].iter().for_each(|range| segments.catalog.repair(range.start, &expected(range)).unwrap());
     assert!(has(dir.path(), &live));
-    segments.catalog.compact(segments.end, &live, || false).unwrap();
+    segments.catalog.compact(segments.end, &live, Packing::Cheap, || false).unwrap();
     assert!(has(dir.path(), &live) && paths(dir.path(), "packed").len() == 1);
 }
 
@@ -132,7 +156,7 @@ fn an_obsolete_file_is_written_over_unless_a_backup_has_it() {
         if has_backup {
             hard_link_journal(dir.path(), backup.path()).unwrap();
         }
-        segments.catalog.compact(segments.end, &[], || false).unwrap();
+        segments.catalog.compact(segments.end, &[], Packing::Cheap, || false).unwrap();
         append(&mut segments, 30);
         assert_eq!(fs::metadata(&paths(dir.path(), "log")[1]).unwrap().len() < SEGMENT_BYTES, has_backup);
         assert_eq!(has(backup.path(), &[part(0, 20..99)]), has_backup);
@@ -204,7 +228,7 @@ fn sharing(root: &Path, count: u64) -> [Segments; 2] {
 fn a_journal_neither_reuses_nor_extends_a_file_that_another_one_has() {
     let root = tempfile::tempdir().unwrap();
     let [mut a, b] = sharing(root.path(), 3);
-    a.catalog.compact(a.end, &[], || false).unwrap();
+    a.catalog.compact(a.end, &[], Packing::Cheap, || false).unwrap();
     (0..3).for_each(|_| append(&mut a, SEGMENT_BYTES));
     assert!(has(&root.path().join("b"), &[0, 1, 2].map(|segment| part(segment, 20..SEGMENT_BYTES))));
     let again = open(&root.path().join("b"));
@@ -217,9 +241,9 @@ fn a_shared_file_counts_once_and_is_packed_when_the_other_journal_has_left_it() 
     let ([a, mut b], dir) = (sharing(root.path(), 3), root.path().join("a"));
     assert_eq!((a.catalog.bytes() + b.catalog.bytes()) / SEGMENT_BYTES, 3);
     let live = [0, 1].map(|segment| part(segment, 20..SEGMENT_BYTES / 3));
-    a.catalog.compact(a.end, &live, || false).unwrap();
+    a.catalog.compact(a.end, &live, Packing::Cheap, || false).unwrap();
     assert!(paths(&dir, "packed").is_empty() && a.catalog.has_shared_files());
     b.clear().unwrap();
-    a.catalog.compact(a.end, &live, || false).unwrap();
+    a.catalog.compact(a.end, &live, Packing::Cheap, || false).unwrap();
     assert!(paths(&dir, "log").len() == 1 && !a.catalog.has_shared_files() && has(&dir, &live));
 }

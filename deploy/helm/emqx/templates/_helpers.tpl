@@ -24,7 +24,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 {{- end }}
 
-{{- /* These two repeat their defaults, because `helm upgrade --reuse-values` takes the defaults of the older chart. */}}
+{{- /* These two have defaults here too, because `helm upgrade --reuse-values` takes the defaults of the older chart. */}}
 {{- define "emqx.clusterDomain" -}}
 {{ .Values.clusterDomain | default "cluster.local" | trimAll "." | lower }}
 {{- end }}
@@ -33,6 +33,21 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- $seconds := has $given (list nil "") | ternary 60 (int $given) }}
 {{- if lt $seconds 10 }}{{ fail "terminationGracePeriodSeconds must be at least 10: a pod needs time to hand over its sessions." }}{{ end }}
 {{- $seconds }}
+{{- end }}
+
+{{- /* The claim template of a StatefulSet is immutable. So the size of earlier charts stays unless the cluster shows that the release is new. */}}
+{{- define "emqx.volumeSize" -}}
+{{- $size := .Values.persistence.size }}
+{{- if not $size }}
+  {{- $all := lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}
+  {{- $size = empty $all | ternary "1Gi" "8Gi" }}
+  {{- range $all.items }}
+    {{- if eq .metadata.name (include "emqx.fullname" $) }}
+      {{- range .spec.volumeClaimTemplates }}{{ $size = .spec.resources.requests.storage }}{{ end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $size }}
 {{- end }}
 
 {{- define "emqx.serviceAccountName" -}}

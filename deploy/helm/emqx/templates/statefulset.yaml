@@ -169,7 +169,7 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ include "emqx.volumeSize" . }}
   {{- end }}
 ---
 apiVersion: policy/v1

@@ -62,7 +62,9 @@ pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<Sessi
                 Some(Extension::Will(WillRequest::Published(..) | WillRequest::Lost { .. })) => {
                     SessionGroups::SUBGROUPS
                 }
-                Some(Extension::Will(WillRequest::Remove { id, .. })) => subgroup_of(id),
+                Some(Extension::Will(WillRequest::Remove { id, .. } | WillRequest::Start { id, .. })) => {
+                    subgroup_of(id)
+                }
                 None if matches!(by, Publisher::Any) => {
                     add_if_will(frame.0, &mut all);
                     SessionGroups::NONE

@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use consensus::{Blob, BlobContents, NodeKey, Now};
+use consensus::{Blob, BlobContents, NodeKey, Now, codec};
+use mqtt::Epoch;
 
+use crate::base::ownership::OwnedSubscriptions;
 use crate::delayed::Key;
 use crate::replica::copies::DelayedCopyAnswer;
 use crate::replica::instance::Replica;
 use crate::replica::notice::{AttachAnswer, Notice};
 use crate::replica::remote::state::{Caller, PendingCall};
 use crate::replica::remote::wire::{Call, Reply};
-use crate::replica::request::{ConnAddress, SessionProbe};
+use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
+use crate::replica::session::{Session, connected_at};
 
 impl Replica {
     /// False if a client id surely has no session in this group.
@@ -42,6 +45,10 @@ impl Replica {
     pub(super) fn start_probe(&mut self, address: ConnAddress, id: &Arc<str>, probe: SessionProbe, now: Now) {
         let caller = if probe == SessionProbe::Owner { Caller::Owner(address) } else { Caller::Probe(address) };
         let reply = match &self.remote.guest {
+            None if probe == SessionProbe::Rival => self.probe(self.node, id, SessionProbe::Owner, now),
+            Some(_) if probe == SessionProbe::Rival => {
+                return self.call_upstream(Call::Probe(id.to_string(), SessionProbe::Owner), caller, now);
+            }
             None => self.probe(self.node, id, probe, now),
             Some(_) if probe != SessionProbe::Owner && self.is_incomplete(now) => Reply::MayExist(true),
             Some(guest)
@@ -72,7 +79,7 @@ impl Replica {
         let sessions = self.sessions();
         let session = sessions.table.find(id).map(|slot| &sessions.table[slot]);
         if probe == SessionProbe::Owner {
-            return Reply::Owner(session.map(|session| session.facts.clone()).unwrap_or_default());
+            return Reply::Owner(session.and_then(encode_owner).unwrap_or_default());
         }
         let is_it = session.is_some_and(|session| {
             let has_work = || session.subscriptions.iter().any(|s| sessions.work_queues.contains_key(&s.filter));
@@ -117,6 +124,10 @@ impl Replica {
             (Caller::Probe(to), Reply::MayExist(false)) => {
                 sessions.notify_shard(to.shard, Notice::Answer(to, AttachAnswer::NoSession))
             }
+            (Caller::Probe(to), Reply::Owner(facts)) => {
+                let rival_at = Some(connected_at(&facts).unwrap_or(Epoch(0)));
+                sessions.notify_shard(to.shard, Notice::Answer(to, AttachAnswer::AskAgain { rival_at }))
+            }
             (Caller::Owner(to), Reply::Owner(facts)) => {
                 sessions.notify_shard(to.shard, Notice::Owner(to.serial, facts))
             }
@@ -157,4 +168,12 @@ impl Replica {
             Caller::Copies(query) => self.copying.answer(query, DelayedCopyAnswer::Unavailable),
         }
     }
+}
+
+/// Encodes the facts of a session and its [`OwnedSubscriptions`]. The stored facts may lack their last fields, so they are encoded anew.
+fn encode_owner(session: &Session) -> Option<Box<[u8]>> {
+    let (facts, mut bytes) = (codec::take::<ConnectionFacts<'_>>(&mut &*session.facts)?, Vec::new());
+    let filters = session.subscriptions.iter().map(|it| (it.filter.to_string(), it.options)).collect();
+    codec::put(&mut bytes, &(&facts, OwnedSubscriptions { username: facts.username.map(str::to_owned), filters }));
+    Some(bytes.into())
 }

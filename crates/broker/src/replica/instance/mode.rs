@@ -4,7 +4,7 @@ use consensus::Now;
 
 use crate::replica::instance::Replica;
 use crate::replica::notice::{Notice, ReplicaMode};
-use crate::replica::route_feed::RouteSourceState;
+use crate::routing::routes::RouteKnowledge;
 use crate::timing::replica::{ABANDONED_MS, BEHIND_MS, LEFT_OUT_MS, LONG_WAIT_MS, START_MS, UNSERVED_MS};
 
 impl Replica {
@@ -31,7 +31,7 @@ impl Replica {
     }
 
     /// True while the state is being read, from the Raft log, a snapshot or an upstream.
-    fn is_loading(&self) -> bool {
+    pub(super) fn is_loading(&self) -> bool {
         match &self.remote.guest {
             Some(guest) => guest.link.as_ref().is_some_and(|link| link.is_receiving_state()),
             None => self.group.is_applying(),
@@ -106,7 +106,8 @@ impl Replica {
         last - u64::from(self.remote.guest.is_none() && self.group.partly_applied_index() == Some(last))
     }
 
-    pub(super) fn route_source_state(&mut self, now: Now) -> RouteSourceState {
+    /// Judges the state from which the routes are taken.
+    pub(super) fn judge_knowledge(&mut self, now: Now) -> RouteKnowledge {
         let own = self.last_subscription_index();
         // Subscriptions that were made while this node was down did not wait for it. So a starting node counts as behind until it
         // has applied them, even if the peer that has reported them goes silent.
@@ -127,10 +128,14 @@ impl Replica {
             self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
         let has_no_state = self.remote.guest.as_ref().map_or(self.group.applied_index() == 0, |it| it.routes.is_none());
         let is_empty = self.mode != ReplicaMode::Off && (has_no_state || self.group.has_unapplied_salvage());
-        match self.is_starting(now) {
-            true if self.is_loading() => RouteSourceState::Busy,
-            is_starting if is_starting || is_behind || is_empty => RouteSourceState::Behind,
-            _ => RouteSourceState::Current,
+        if has_no_state && self.remote.guest.is_some() && !self.feed.was_complete && now.at >= self.starts_until {
+            RouteKnowledge::Unavailable
+        } else if is_empty || self.is_starting(now) {
+            RouteKnowledge::Awaited
+        } else if is_behind {
+            RouteKnowledge::Behind
+        } else {
+            RouteKnowledge::Current
         }
     }
 }

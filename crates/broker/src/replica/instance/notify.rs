@@ -17,10 +17,14 @@ impl Replica {
         // shards have then seen entries that the group lacks.
         let is_guest = self.remote.guest.is_some();
         let is_replaced = events().any(|event| match event {
-            Event::Installed { is_sequel: false, .. } | Event::Discarded => !is_guest,
+            Event::Installed { is_sequel: false, .. } | Event::Discarded | Event::Outgrown => !is_guest,
             event => *event == Event::Diverged,
         });
-        let is_installed = !is_guest && events().any(|event| matches!(event, Event::Installed { .. }));
+        let has_snapshot = events().any(|event| matches!(event, Event::Installed { .. }));
+        if let Some(guest) = self.remote.guest.as_mut().filter(|_| has_snapshot) {
+            guest.snapshot_index = self.group.applied_index();
+        }
+        let is_installed = !is_guest && has_snapshot;
         if is_replaced || !self.supports_extensions() {
             self.consumers.invalidate_cursors();
         }
@@ -61,7 +65,7 @@ impl Replica {
             self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
         }
         let members = self.copying.members.iter().copied().chain([self.node]);
-        self.group.machine_mut().end_flushes(members);
+        self.group.machine_mut().end_flushes(members, self.running.iter().copied().chain([self.node]));
     }
 
     /// Offers the work queues of shared groups to the shards, which take messages for members without replicated sessions.

@@ -4,8 +4,7 @@ use consensus::{MarkedEntryProgress, Now};
 
 use crate::replica::instance::Replica;
 use crate::replica::notice::{Notice, ReplicaMode};
-use crate::replica::route_feed::RouteSourceState;
-use crate::routing::routes::Change;
+use crate::routing::routes::{Change, RouteKnowledge};
 
 impl Replica {
     /// Reports that all shards see the last [`super::ReplicaOutput::routes`].
@@ -26,7 +25,9 @@ impl Replica {
 
     /// True while a starting node waits for the routes of a subgroup, and its shards do not refuse messages yet.
     pub(super) fn awaits_first_routes(&self, now: Now) -> bool {
-        let is_open = self.session_group.is_subgroup() && !self.feed.was_complete && !self.feed.is_lacking;
+        let is_open = self.session_group.is_subgroup()
+            && !self.feed.was_complete
+            && self.feed.told != RouteKnowledge::Unavailable;
         is_open && (now.at < self.starts_until || self.is_guest_without_routes())
     }
 
@@ -34,32 +35,26 @@ impl Replica {
         self.remote.guest.as_ref().is_some_and(|guest| guest.routes.is_none())
     }
 
-    /// Makes the shards refuse messages if a guest still has no routes at the end of its start. The catch-all route does not
-    /// suffice: it misses shared groups, because the publisher's shard chooses their members.
-    pub(super) fn notify_lack_of_routes(&mut self, now: Now) {
-        let is_lacking = !self.feed.was_complete
-            && (self.feed.is_lacking || (now.at >= self.starts_until && self.is_guest_without_routes()));
-        if std::mem::replace(&mut self.feed.is_lacking, is_lacking) != is_lacking {
-            self.notify_all_shards(|| Notice::LacksRoutes(is_lacking));
-        }
-    }
-
     pub(super) fn next_route_changes(&mut self, now: Now) -> Vec<Change> {
-        let (subscribed_in, source) = (self.last_subscription_index(), self.route_source_state(now));
+        let (subscribed_in, source) = (self.last_subscription_index(), self.judge_knowledge(now));
+        let is_replaying = self.is_starting(now) && self.is_loading();
+        if let Some(knowledge) = self.feed.take_visible_knowledge() {
+            self.notify_all_shards(|| Notice::Knowledge(knowledge));
+        }
         let mut changes = Vec::new();
         if self.feed.is_idle() {
             let (routes, is_anew) = match &mut self.remote.guest {
                 Some(guest) => (guest.routes.as_mut(), std::mem::take(&mut guest.are_routes_new)),
                 None => {
                     let filters = &mut self.group.machine_mut().filters;
-                    let is_anew = filters.changes.is_none() && source != RouteSourceState::Busy;
+                    let is_anew = filters.changes.is_none() && !is_replaying;
                     if is_anew {
                         filters.changes = Some(filters.all_routes());
                     }
                     (filters.changes.as_mut(), is_anew)
                 }
             };
-            changes = self.feed.next_changes(routes, is_anew, subscribed_in, source);
+            changes = self.feed.next_changes(routes, is_anew, subscribed_in, (source, self.outlook));
         }
         let applied = self.subscribed_in().max(self.doubtful_subscription);
         let progress = MarkedEntryProgress { applied, in_force: self.feed.in_force };
@@ -67,14 +62,20 @@ impl Replica {
         changes
     }
 
-    pub(super) fn notify_routed_batches(&mut self, now: Now) {
+    /// Returns the number of import proposals among these batches.
+    pub(super) fn notify_routed_batches(&mut self, now: Now) -> usize {
         if self.unrouted.is_empty() {
-            return;
+            return 0;
         }
+        let mut imported = 0;
         let everywhere =
             self.group.marked_progress_of_peers().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
         while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
-            self.group.machine_mut().notify_shard(done.shard, Notice::Routed(done.batch));
+            match done.origin {
+                Some((shard, batch)) => self.group.machine_mut().notify_shard(shard, Notice::Routed(batch)),
+                None => imported += 1,
+            }
         }
+        imported
     }
 }

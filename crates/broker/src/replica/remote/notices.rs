@@ -35,6 +35,7 @@ pub(super) enum ShardNotice {
     WillPublished(String, u64),
     Flushed(u64, Vec<String>),
     RelaysDrained(u64),
+    DirectQos0(ConnAddress, u64),
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -61,6 +62,7 @@ impl ShardNotice {
             Notice::Deliver(to, delivery) => ShardNotice::Deliver(to, delivery.item),
             Notice::Backlog(to, backlog) => ShardNotice::Backlog(to, backlog),
             Notice::Moved(to, end) => ShardNotice::Moved(to, end),
+            Notice::DirectQos0(to, end) => ShardNotice::DirectQos0(to, end),
             Notice::QueuedWill(to, client, end) => ShardNotice::QueuedWill(to, client, end),
             Notice::Inherits(to) => ShardNotice::Inherits(to),
             Notice::Displaced(to, ConnectionEndCause::TakenOver) => ShardNotice::Displaced(to, Displacement::TakenOver),
@@ -86,6 +88,7 @@ impl ShardNotice {
             ShardNotice::Deliver(to, item) => Notice::Deliver(to, item.into()),
             ShardNotice::Backlog(to, backlog) => Notice::Backlog(to, backlog),
             ShardNotice::Moved(to, end) => Notice::Moved(to, end),
+            ShardNotice::DirectQos0(to, end) => Notice::DirectQos0(to, end),
             ShardNotice::QueuedWill(to, client, end) => Notice::QueuedWill(to, client, end),
             ShardNotice::Inherits(to) => Notice::Inherits(to),
             ShardNotice::Displaced(to, Displacement::TakenOver) => Notice::Displaced(to, ConnectionEndCause::TakenOver),

@@ -38,7 +38,7 @@ impl Replica {
         sessions.filters.changes = None;
         self.remote.guest = Some(Box::new(GuestState {
             refusing: sessions.refusing.keys().cloned().collect(),
-            routes: self.feed.is_exact().then(Default::default),
+            routes: self.feed.is_current().then(Default::default),
             subscribed_in: self.feed.in_force,
             served_at: now.at,
             had_replica: self.feed.was_complete,
@@ -57,7 +57,7 @@ impl Replica {
         if guest.link.as_ref().is_some_and(|link| link.is_open) {
             guest.served_at = now.at;
         }
-        if self.group.has_replica() && !self.group.is_receiving_snapshot() {
+        if self.group.has_replica() && !self.group.is_receiving_snapshot() && !self.awaits_recent_notices(&guest, now) {
             let Some(waiting) = self.try_own_replica(guest, now) else { return };
             guest = waiting;
         }
@@ -84,6 +84,14 @@ impl Replica {
     fn last_recent_key(&self, guest: &GuestState) -> Option<RecentKey> {
         let followed = self.group.followed().filter(|_| self.group.has_caught_up_since_start())?;
         Some(guest.recent.max((followed.index, u32::MAX)))
+    }
+
+    /// True while the feed has not reached the snapshot of the local replica, and an upstream can still fill that gap.
+    fn awaits_recent_notices(&self, guest: &GuestState, now: Now) -> bool {
+        self.last_recent_key(guest).is_some_and(|key| key < (guest.snapshot_index, u32::MAX))
+            && now.at < guest.served_at + SWITCH_MS
+            && self.is_leader(now) != Some(true)
+            && self.group.replica_views(now).any(|view| view.is_healthy && view.applied >= guest.snapshot_index)
     }
 
     /// Switches to the node's own replica if that has caught up with the feed. Otherwise returns the guest's state.

@@ -22,10 +22,10 @@ use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::ProposalOrigin;
 use crate::replica::notice::{Notice, Notices, ReplicaMode};
 use crate::replica::request::{Extension, Request, RequestBatch};
-use crate::replica::route_feed::catch_all_route;
+use crate::replica::route_feed::forget_routes;
 use crate::replica::sessions::Sessions;
-use crate::routing::routes::{Change, Destination};
-use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, SECOND_VOTER_MS, TELL_MS};
+use crate::routing::routes::{Change, RouteKnowledge};
+use crate::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, TELL_MS};
 
 /// Maximum bytes of the frames for subgroups that arrive before this node has opened them. They are kept because a lost request
 /// for votes would cost a second election.
@@ -49,7 +49,7 @@ pub(super) struct LocalDivision {
     shards: Vec<(DivisionAck, Vec<RequestBatch>)>,
     early_envelopes: VecDeque<(NodeKey, Bytes)>,
     early_bytes: usize,
-    /// The time at which this node adds the catch-all route, see [`LATE_OPENING_MS`]; `u64::MAX` once it has done so.
+    /// The time at which this node stops trusting its routes, see [`LATE_OPENING_MS`]; `u64::MAX` once it has done so.
     late_at: Option<u64>,
     /// True if the connections survive the division: the shards have seen all entries of the undivided group, and it has
     /// confirmed all their requests.
@@ -91,10 +91,20 @@ impl Replicas {
     pub(super) fn is_division_advancing(&self) -> bool {
         match self.division.stage {
             DivisionStage::Requested | DivisionStage::Closing => {
-                self.participants[0].mode == ReplicaMode::Ready || self.participants[0].group.ending() != Ending::Open
+                (self.participants[0].mode == ReplicaMode::Ready && !self.awaits_second_voter())
+                    || self.participants[0].group.ending() != Ending::Open
             }
             stage => stage == DivisionStage::Writing,
         }
+    }
+
+    /// True while only one of several members votes. A node that misses `End` drops its copy of the messages, which may be the
+    /// only intact one.
+    pub(super) fn awaits_second_voter(&self) -> bool {
+        let undivided = &self.participants[0];
+        undivided.group.voter_nodes().count() < self.setup.voters.min(2)
+            && self.nodes.iter().any(|(_, state)| state.is_member())
+            && !undivided.sessions().is_unused()
     }
 
     /// Overrides the readiness of the node: a starting node waits for a running division, and a ready node stays ready. `None` if
@@ -114,7 +124,7 @@ impl Replicas {
         self.notify_shards(|| Notice::Divided);
         self.division.stage = DivisionStage::Divided;
         // A subgroup takes all QoS 1 and 2 messages from its first turn on, until it has its routes.
-        self.routes.push(SessionGroups::NONE, routes_of_undivided_removed());
+        self.routes.push(SessionGroups::NONE, forget_routes(SessionGroup::UNDIVIDED));
     }
 
     pub(super) fn submit_after_begin(&mut self, mut batch: RequestBatch, now: Now) {
@@ -164,7 +174,8 @@ impl Replicas {
         }
         if self.division.has_begun() && self.division.late_at.is_some_and(|at| at <= now.at) {
             self.division.late_at = Some(u64::MAX);
-            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::UNDIVIDED)]);
+            self.routes
+                .push(SessionGroups::NONE, vec![Change::Knowledge(SessionGroup::UNDIVIDED, RouteKnowledge::Awaited)]);
         }
         match (self.division.stage, ending) {
             (DivisionStage::Undivided, _) => self.divide_if_unused(now),
@@ -191,11 +202,9 @@ impl Replicas {
     }
 
     fn propose_next_step(&mut self, now: Now) {
+        let awaits_voter = self.awaits_second_voter();
         let (undivided, node) = (&mut self.participants[0], self.setup.node);
         let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
-        let awaits_voter = undivided.group.voter_nodes().count() < self.setup.voters.min(2)
-            && !undivided.running.is_empty()
-            && !undivided.sessions().is_unused();
         let step = match &undivided.sessions().division.progress {
             // A node of an earlier release has joined before the division could begin.
             DivisionProgress::Undivided if !undivided.sessions().has_version_3() => {
@@ -210,7 +219,7 @@ impl Replicas {
                 let is_ready = |node: &NodeKey| closed.contains(node) && undivided.group.is_replicated_to(*node);
                 let awaits_node = !undivided.running.iter().all(is_ready);
                 let waited = now.at.saturating_sub(self.division.since);
-                if (awaits_node && waited < CLOSE_MS) || (awaits_voter && waited < SECOND_VOTER_MS) {
+                if (awaits_node && waited < CLOSE_MS) || awaits_voter {
                     return;
                 }
                 DivideStep::End
@@ -250,7 +259,8 @@ impl Replicas {
         self.copy_answers.append(&mut undivided.take_copy_answers());
         self.buffer_answers.append(&mut undivided.abandon_buffer_queries());
         if job.is_none() {
-            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::UNDIVIDED)]);
+            self.routes
+                .push(SessionGroups::NONE, vec![Change::Knowledge(SessionGroup::UNDIVIDED, RouteKnowledge::Awaited)]);
         }
         if !self.division.keeps_connections {
             self.notify_shards(|| Notice::Reset);
@@ -310,7 +320,7 @@ impl Replicas {
             .all(|participant| participant.has_routes() && participant.mode == ReplicaMode::Ready);
         if are_open || now.at >= self.division.since + OLD_ROUTES_MS {
             self.division.stage = DivisionStage::Divided;
-            self.routes.push(SessionGroups::NONE, routes_of_undivided_removed());
+            self.routes.push(SessionGroups::NONE, forget_routes(SessionGroup::UNDIVIDED));
         }
     }
 
@@ -341,9 +351,4 @@ impl Replicas {
         let notices = (0..self.shards).map(|shard| (shard, Notices::new(SessionGroup::UNDIVIDED, vec![notice()])));
         self.out.notices.extend(notices);
     }
-}
-
-fn routes_of_undivided_removed() -> Vec<Change> {
-    let destinations = [Destination::LOG, Destination::LOG_ACKNOWLEDGED, Destination::LOG_UNKNOWN];
-    destinations.map(|destination| Change::Forget { destination }).into()
 }

@@ -42,13 +42,13 @@ impl Replicas {
     }
 
     /// Takes a proposal of an [`crate::replica::Import`]. [`super::ReplicasOutput::imported`] counts it when all its groups
-    /// have applied it, and all earlier proposals.
+    /// have applied it, and all earlier proposals. An empty one also waits until all nodes have the routes of the subgroups.
     pub fn import(&mut self, proposal: Vec<u8>) {
         let (is_divided, mut awaited) = (self.is_divided(), SessionGroups::NONE);
         let mut requests = requests_by_group(&proposal, is_divided);
         // Propose even without requests, so that a later turn reports this proposal as applied.
         if requests.is_empty() {
-            requests.insert(self.participants[0].session_group(), Vec::new());
+            requests.extend(self.groups().iter().map(|group| (group, Vec::new())));
         }
         for (group, requests) in requests {
             awaited.insert(group);

@@ -43,6 +43,7 @@ pub enum DivisionRefusal {
     NoLeader,
     MembersDown(Vec<NodeKey>),
     OldRelease,
+    OneCore,
     Importing,
     LacksDisk(NodeKey),
     /// Each node holds the sessions twice for a moment. The numbers are bytes, and `free` is the least of all nodes.
@@ -77,6 +78,7 @@ impl fmt::Display for DivisionRefusal {
             DivisionRefusal::OldRelease => {
                 "A member runs a release that cannot divide the sessions. Upgrade all nodes first."
             }
+            DivisionRefusal::OneCore => "The division needs a second voter. Add a node with node.role = core.",
             DivisionRefusal::Importing => {
                 "Earlier sessions of this node are still being imported. Wait until that has ended."
             }
@@ -127,6 +129,7 @@ impl Replicas {
             _ if !down.is_empty() => DivisionRefusal::MembersDown(down),
             _ if undivided.mode != ReplicaMode::Ready => DivisionRefusal::NoLeader,
             _ if !undivided.sessions().has_version_3() => DivisionRefusal::OldRelease,
+            _ if self.awaits_second_voter() && undivided.group.report(now).non_voters > 0 => DivisionRefusal::OneCore,
             _ if !self.imports.is_empty() || undivided.group.has_unapplied_salvage() => DivisionRefusal::Importing,
             Some(Shortage::Disk(node)) => DivisionRefusal::LacksDisk(node),
             Some(Shortage::Memory(_)) => DivisionRefusal::LacksMemory { needed, free: 0 },

@@ -7,8 +7,8 @@ use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::import::proposal::sort_into_parts;
 use crate::replica::instance::{Replica, ReplicaOutput};
 use crate::replica::notice::Notice;
-use crate::replica::route_feed::catch_all_route;
 use crate::replica::sessions::Sessions;
+use crate::routing::routes::{Change, RouteKnowledge};
 
 /// The Raft log of a subgroup may have this share of [`Setup::log_bytes`]. A node of a larger cluster has about four subgroups.
 const LOGS_PER_NODE: u64 = 4;
@@ -91,7 +91,7 @@ impl Replicas {
             }
         }
         undivided.add_salvaged(self.division.salvaged);
-        out.routes.push(catch_all_route(SessionGroup::UNDIVIDED));
+        out.routes.push(Change::Knowledge(SessionGroup::UNDIVIDED, RouteKnowledge::Awaited));
         (Recoveries::undivided(undivided), ReplicasOutput { layout: Some(LayoutChange::Unite), ..out })
     }
 }

@@ -1,6 +1,6 @@
 //! One turn of [`Replicas`]: passes frames to the participants, runs each that has work, and collects their output.
 
-use consensus::{Bytes, Capacity, Effect, NodeKey, Now, Transfers};
+use consensus::{Bytes, Capacity, Effect, Event, NodeKey, Now, ReplicaBudget, Transfers};
 
 use super::envelope::{self, Envelopes};
 use super::{Replicas, ReplicasOutput, position};
@@ -119,11 +119,13 @@ impl Replicas {
         if !self.is_divided() {
             return self.turn_undivided(now);
         }
-        let mut envelopes = Envelopes::default();
+        let (mut envelopes, mut ended) = (Envelopes::default(), Transfers::default());
         for group in self.prepare_subgroups(now).iter() {
-            let (transfers, at) = (self.transfers(), position(group));
+            let (transfers, at) = (self.transfers() | ended, position(group));
             self.participants[at].group.set_node_transfers(transfers);
             let output = run_participant(&mut self.participants[at], &mut self.inputs[at].frames, now);
+            // The capacity of this turn does not count a new replica, so it cannot tell whether a second one fits.
+            ended.is_receiving |= output.effects.iter().any(|it| matches!(it, Effect::Event(Event::Installed { .. })));
             self.add_output_of_subgroup(group, output, &mut envelopes);
         }
         self.finish_subgroups(envelopes, now)
@@ -184,6 +186,7 @@ impl Replicas {
     fn turn_undivided(&mut self, now: Now) -> ReplicasOutput {
         self.growth.update(&self.participants, self.capacity);
         self.participants[0].set_capacity(self.growth.apply_to(self.capacity));
+        self.update_budget(now);
         let ReplicaOutput { mut effects, mut notices, routes, imported } = self.participants[0].turn(now);
         if self.division.is_writing() {
             effects.retain(|effect| matches!(effect, Effect::Send(..) | Effect::Event(_)));
@@ -198,6 +201,8 @@ impl Replicas {
     fn prepare_subgroups(&mut self, now: Now) -> SessionGroups {
         self.placement.update(self.participants.iter_mut().map(|participant| &mut participant.group), now);
         self.growth.update(&self.participants, self.capacity);
+        self.update_budget(now);
+        let memory_promised = self.budget.memory_promised();
         let (mut due, mut load) = (SessionGroups::NONE, None);
         for (at, group) in SessionGroups::SUBGROUPS.iter().enumerate() {
             let input = &mut self.inputs[at];
@@ -211,12 +216,23 @@ impl Replicas {
                         .fold(ParticipantLoad::default(), |all, participant| all + participant.load())
                 };
                 let load = *load.get_or_insert_with(sum);
-                let capacity = self.growth.apply_to(Capacity { journal_bytes, is_writable, ..self.capacity });
+                let capacity =
+                    self.growth.apply_to(Capacity { journal_bytes, is_writable, memory_promised, ..self.capacity });
                 self.participants[at].share_capacity(capacity, load);
                 due.insert(group);
             }
         }
         due
+    }
+
+    fn update_budget(&mut self, now: Now) {
+        if !self.participants.iter().any(|participant| participant.group.needs_budget()) {
+            return self.budget = ReplicaBudget::default();
+        }
+        let undivided = (!self.is_divided()).then_some(self.capacity.journal_bytes);
+        let journals = self.inputs.iter().map(|input| undivided.or(input.journal.map(|it| it.0)).unwrap_or(0));
+        let groups = self.participants.iter_mut().map(|participant| &mut participant.group);
+        self.budget.update(groups.zip(journals), &self.capacity, now);
     }
 
     fn transfers(&self) -> Transfers {

@@ -72,8 +72,10 @@ impl Sessions {
         if self.group.is_subgroup() {
             self.audience.add_will(&will, self.at);
         }
-        if self.at.own.is_some() {
-            self.give_will_to_shards(will);
+        match self.at.own {
+            Some(own) if self.delayed.lost.contains_key(&own) && !will.is_in_charge => self.missed_wills.push(will),
+            Some(_) => self.give_will_to_shards(will),
+            None => {}
         }
     }
 

@@ -9,10 +9,11 @@ use mqtt::Epoch;
 use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
 use crate::ConnectionEndCause;
 use crate::base::will_time::ConnectionEnd;
+use crate::replica::division::DivisionProgress;
 use crate::replica::image::{ImageLoader, SessionsImage};
 use crate::replica::notice::Notice;
 use crate::replica::queue::PACKET_IDS;
-use crate::replica::request::{Extension, Request, SessionUpdate};
+use crate::replica::request::{Extension, Request, SessionUpdate, WillRequest};
 use crate::replica::run::RequestReader;
 use crate::replica::session::DetachReason;
 use crate::timing::replica::SHARD_LAG_MS;
@@ -32,6 +33,7 @@ impl Sessions {
     ) -> bool {
         match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
+                Some(Extension::Will(WillRequest::NodeEnded(node))) => return self.end_silence(node, seen),
                 Some(extension) => self.apply_extension(from, extension, others),
                 None => self.publish(from, seen, by, frame.0, others),
             },
@@ -40,6 +42,7 @@ impl Sessions {
                     self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_packet_id_in_series(id))))
                 }
                 (Some(slot), change) => self.apply_session_update(slot, change, others.proposal),
+                (None, SessionUpdate::Detach { will: Some(will), .. }) => self.correct_will_end(from, handle, will),
                 (None, _) => {}
             },
             Request::Attach(attach) => self.attach(from, seen, attach),
@@ -68,20 +71,25 @@ impl Sessions {
                 }
             }
             Request::Reset => {
-                return self.detach_all_of_node(from, Some(ConnectionEnd::silent_before(self.at.unix)));
+                return self.detach_all_of_node(
+                    from,
+                    Some(ConnectionEnd::silent_before(self.at.unix)),
+                    DetachReason::NodeLost,
+                );
             }
         }
         self.fan_out.is_none()
     }
 
     /// Detaches all sessions that are connected to `node`. Returns false if the work budget ran out first.
-    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) -> bool {
+    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>, how: DetachReason) -> bool {
         while self.deliver_wills() {
             let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
                 return true;
             };
             end.inspect(|end| self.table[slot].set_will_end_time(*end));
-            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::NodeLost);
+            self.work.needs_new_version |= how == DetachReason::NodeSilent;
+            self.evict_connection(slot, ConnectionEndCause::NoQuorum, how);
             if !self.has_budget() {
                 break;
             }
@@ -120,6 +128,12 @@ impl Machine for Sessions {
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
         self.at = position;
         self.delayed.lost.remove(&from);
+        if !self.missed_wills.is_empty() && position.own == Some(from) {
+            self.announce_missed_wills();
+        }
+        if !self.silent.is_empty() && !self.end_silence(from, seen) {
+            return false;
+        }
         let mut requests = RequestReader::starting_at(proposal, self.applied_bytes);
         while self.deliver_wills() {
             let Some(request) = requests.next_request() else {
@@ -141,7 +155,8 @@ impl Machine for Sessions {
     fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool {
         self.at = position;
         let end = settled.map(|unix| ConnectionEnd::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
-        let is_done = self.detach_all_of_node(node, end);
+        let how = if self.has_version_4() { DetachReason::NodeSilent } else { DetachReason::NodeLost };
+        let is_done = self.detach_all_of_node(node, end, how);
         if is_done {
             self.start_wills_of_lost_node(node, end);
             if self.has_version_3() {
@@ -182,6 +197,10 @@ impl Machine for Sessions {
         self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
     }
 
+    fn is_ending(&self) -> bool {
+        matches!(self.division.progress, DivisionProgress::Closing(_))
+    }
+
     fn has_ended(&self) -> bool {
         self.division.has_ended()
     }
@@ -214,7 +233,7 @@ impl Machine for Sessions {
     }
 
     fn salvage_emitted_output(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.salvage_wills(fork.index).into_iter().collect()
+        self.salvage_wills(fork.index)
     }
 
     fn has_clients(&self, node: NodeKey) -> bool {

@@ -119,7 +119,10 @@ impl Sessions {
         }
         let ends_later = match own.is_attached() {
             true => terms.rules.expiry > own.rules.expiry,
-            false => own.expires_at().is_some_and(|own| presence.expires_at(terms.rules).is_none_or(|it| it > own)),
+            false => own
+                .presence
+                .expires_at(own.rules)
+                .is_some_and(|own| presence.expires_at(terms.rules).is_none_or(|it| it > own)),
         };
         if !ends_later || own.is_buffer() {
             return;

@@ -249,7 +249,7 @@ impl Sessions {
 
     /// Queues an imported relay item for the plain subscribers in one subgroup. The subgroup may already have applied the item,
     /// and an import may be repeated. So a subscriber is skipped if it has more than `twins` messages with this checksum. `twins`
-    /// is the number of earlier messages in the relay queue that have the same checksum.
+    /// is the number of earlier messages with that checksum, in the relay queue and in the former queues of the subscribers.
     pub(super) fn queue_for_subscribers_in(
         &mut self,
         subgroup: SessionGroup,
@@ -335,12 +335,18 @@ impl Sessions {
         let session = &self.table[target.session()];
         let options = delivery_options(target, session, &messages[0].stored);
         let is_logged = options.qos > 0 || (is_ordered && target.options().qos > 0);
+        let has_no_direct_path = || match age {
+            MessageAge::Seen(seen) | MessageAge::Relayed(seen) => {
+                session.qos0_since().is_some_and(|since| since <= seen & !OUT_OF_TOUCH)
+            }
+            MessageAge::RelayedWill => false,
+        };
         // Queue the message only if no shard delivers it directly. A shard does that for QoS 0 to a connected client, and
         // may have done it while it still had the session.
         let is_wanted = match session.presence {
             _ if options.no_local && view.publisher == session.id.as_bytes() => false,
             _ if options.no_local && self.supports_extensions() && linked::is_own_message(view, &session.id) => false,
-            SessionPresence::Attached { .. } => is_logged,
+            SessionPresence::Attached { .. } => is_logged || has_no_direct_path(),
             SessionPresence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
             SessionPresence::Detached { how, index, unix, .. } => {
                 let was_offline = match age {
@@ -348,12 +354,13 @@ impl Sessions {
                     MessageAge::Relayed(seen) => index <= seen & !OUT_OF_TOUCH,
                     MessageAge::RelayedWill => unix <= view.created.0,
                 };
-                was_offline || (is_logged && how != DetachReason::Prepared)
+                was_offline || (is_logged && how != DetachReason::Prepared) || has_no_direct_path()
             }
         };
         if is_wanted && self.denies_absent_reader(target.session(), view.topic, options.qos) {
             self.denied += u64::from(self.at.is_author) * messages.len() as u64;
         } else if is_wanted {
+            self.work.needs_new_version |= !is_logged && self.has_version_4();
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
             // A subgroup sees only about a twelfth of the subscribers of a broadcast.
             let is_shared =

@@ -6,10 +6,13 @@ use mqtt::Epoch;
 use super::Sessions;
 use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
 use crate::base::will_time::ConnectionEnd;
-use crate::replica::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, Notice};
+use crate::replica::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, LOGS_QOS0, Notice};
 use crate::replica::pace::DeliveryRate;
-use crate::replica::request::{ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionParameters};
+use crate::replica::request::{
+    ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionParameters, SessionRules,
+};
 use crate::replica::session::{DetachReason, Session, SessionPresence, connected_at};
+use crate::routing::routes::split_shared_filter;
 use crate::{ConnectionEndCause, SessionChange};
 
 impl Sessions {
@@ -75,6 +78,8 @@ impl Sessions {
         self.slots_after_gap.iter_mut().for_each(|slots| _ = slots.insert(self.counters.attachments, slot));
         let (attachment, index) = (self.counters.attachments, self.at.index);
         let (unix, counts_sent, forked_until) = (self.at.unix, self.supports_extensions(), self.counters.forked_until);
+        let qos0_since = self.qos0_since_for_attach(slot, terms.rules);
+        self.work.needs_new_version |= qos0_since.is_some();
         self.update_session(slot, |session| {
             // Unpack the queue before its limits change, because its size was accounted under the old limits.
             session.queue_mut();
@@ -86,6 +91,9 @@ impl Sessions {
             (session.node, session.attached_in) = (node, index);
             (session.rules, session.facts, session.will) =
                 (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
+            if qos0_since.is_some() {
+                session.set_qos0_since(qos0_since);
+            }
         });
         if self.has_version_3() {
             // Renumber old inflight messages, as the queue may have used up a whole cycle of packet ids while offline.
@@ -93,6 +101,11 @@ impl Sessions {
         }
         let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
         let queue = session.queue();
+        let late_until = if queue.backlog.qos0 > 0 {
+            queue.next
+        } else {
+            queue.iter(0).next().map_or(0, |first| first.position + 1)
+        };
         AttachAnswer::Attached(Box::new(AttachedSession {
             handle: AttachmentToken { slot, attachment },
             is_present: kept.is_some(),
@@ -104,12 +117,17 @@ impl Sessions {
             sent: queue.handed,
             window: queue.window.iter().copied().collect(),
             backlog: session.backlog_summary(),
-            late_until: if queue.backlog.qos0 > 0 {
-                queue.next
-            } else {
-                queue.iter(0).next().map_or(0, |first| first.position + 1)
-            },
+            late_until: late_until | qos0_since.map_or(0, |_| LOGS_QOS0),
         }))
+    }
+
+    /// The `qos0_since` for a session that is about to be attached with these rules.
+    fn qos0_since_for_attach(&self, slot: u32, rules: SessionRules) -> Option<u64> {
+        let session = &self.table[slot];
+        let SessionPresence::Detached { index, .. } = session.presence else { return None };
+        let has_plain = session.subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_none());
+        (self.has_version_4() && rules.keeps_qos0 && has_plain)
+            .then(|| session.qos0_since().unwrap_or(index).min(index))
     }
 
     /// Frees a session for a new connection, which is on this node and shard. Returns false if the session has ended.

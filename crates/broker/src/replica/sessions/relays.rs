@@ -91,7 +91,12 @@ impl Sessions {
                 self.pop_relayed(target, |item| history_of(item) == history && item.position < end, drop)
             }
             RelayRequest::Assign { history, position, picks } => self.assign_to_groups(history, position, &picks),
-            RelayRequest::Return { history, position } => self.return_to_last_member(history, position),
+            RelayRequest::Return { history, position } => self.return_to_last_member(history, position, None),
+            RelayRequest::ReturnOrRelay { .. } if !self.has_version_4() => {}
+            RelayRequest::ReturnOrRelay { history, position, target } => {
+                self.work.needs_new_version = true;
+                self.return_to_last_member(history, position, Some(target));
+            }
             RelayRequest::Record { target, message: Raw(bytes) } => {
                 if let Ok(encoded) = EncodedMessage::check(bytes) {
                     let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
@@ -198,7 +203,7 @@ impl Sessions {
         first.and_then(|item| Some((item, item.stored?)))
     }
 
-    fn return_to_last_member(&mut self, history: u32, position: u64) {
+    fn return_to_last_member(&mut self, history: u32, position: u64, otherwise: Option<SessionGroup>) {
         if let Some((item, stored)) = self.take_unassigned(history, position)
             && let RelayRecipients::Member { tag, pick, .. } = RelayRecipients::from_item(&item)
         {
@@ -209,6 +214,8 @@ impl Sessions {
                 let options = delivery_options(member, &self.table[member.session()], &stored).pack();
                 let like = QueueItem { options, group: tag, ..QueueItem::default() };
                 self.change_queue(member.session(), |editor| editor.push(&stored.into(), like));
+            } else if let Some(target) = otherwise {
+                self.relay(target, &stored.into(), RelayRecipients::from_item(&item));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::NodeKey;
 
 use super::Sessions;
-use crate::replica::notice::{FlushBarrier, Notice};
+use crate::replica::notice::{FlushBarrier, Notice, OF_RUNNING_NODES};
 use crate::replica::session::{DetachReason, SessionPresence};
 use crate::routing::groups::group_tag;
 
@@ -18,7 +18,7 @@ impl Sessions {
         self.notify_guests(|| Notice::Flush { index, shards });
         if self.hears(from) {
             let flush = FlushBarrier { round, index, awaited: BTreeMap::new(), relay_ends: Default::default() };
-            self.flushes.insert((from, shard), flush);
+            self.flushes.insert((from, shard, round >= OF_RUNNING_NODES), flush);
         }
     }
 
@@ -31,15 +31,22 @@ impl Sessions {
     }
 
     /// Ends each flush barrier that all `members` have confirmed, and notifies the shard that waits for it.
-    pub(in crate::replica) fn end_flushes(&mut self, members: impl Iterator<Item = NodeKey> + Clone) {
+    pub(in crate::replica) fn end_flushes(
+        &mut self,
+        members: impl Iterator<Item = NodeKey> + Clone,
+        running: impl Iterator<Item = NodeKey> + Clone,
+    ) {
         let is_over = |flush: &FlushBarrier| {
-            members.clone().all(|node| flush.awaited.get(&node).is_some_and(BTreeSet::is_empty))
-                && self.has_relayed(&flush.relay_ends)
+            let has_confirmed = |node| flush.awaited.get(&node).is_some_and(BTreeSet::is_empty);
+            match flush.round {
+                OF_RUNNING_NODES.. => running.clone().all(has_confirmed),
+                _ => members.clone().all(has_confirmed) && self.has_relayed(&flush.relay_ends),
+            }
         };
         let over: Vec<_> =
             self.flushes.iter().filter(|(_, flush)| is_over(flush)).map(|(by, it)| (*by, it.round)).collect();
-        for ((node, shard), round) in over {
-            self.flushes.remove(&(node, shard));
+        for (key @ (node, shard, _), round) in over {
+            self.flushes.remove(&key);
             self.notify_node(node, shard, Notice::Flushed(round, self.work_queues.keys().cloned().collect()));
         }
     }
@@ -49,7 +56,7 @@ impl Sessions {
         let is_released = |slot: &u32| match self.table[*slot].presence {
             _ if self.table[*slot].node != from => false,
             SessionPresence::Attached { attachment: own, .. } => own == attachment,
-            SessionPresence::Detached { how, .. } => how == DetachReason::NodeLost,
+            SessionPresence::Detached { how, .. } => matches!(how, DetachReason::NodeLost | DetachReason::NodeSilent),
         };
         let Some(slot) = self.table.find(id).filter(is_released) else { return };
         self.work.needs_new_version = true;

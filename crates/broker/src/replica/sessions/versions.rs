@@ -3,6 +3,11 @@
 //! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
 //! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
 //! messages (ADR 0060 to 0062, 0094).
+//!
+//! Version 4 keeps that layout too, so that release 0.4 can read its checkpoints.
+//! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
+//! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
+//! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
 
 use consensus::NodeKey;
 
@@ -20,6 +25,10 @@ impl Sessions {
     #[cold]
     pub(super) fn change_machine_version(&mut self, version: u8) {
         self.counters.machine_version = version;
+        while let Some(&(.., slot)) = self.silent.first().filter(|_| !self.has_version_4()) {
+            self.begin_expiry(slot);
+        }
+        self.forget_all_qos0_since();
         if !self.has_version_3() {
             self.forget_fingerprints();
             self.counters.are_readers_suspended = false;
@@ -142,6 +151,8 @@ impl Sessions {
                 .filter(|_| self.has_version_3())
                 .into_iter()
                 .for_each(|it| self.forget_reader(it)),
+            Extension::DirectQos0(handle) => self.end_logged_qos0(from, handle),
+            Extension::MissedQos0(missed) if self.has_version_4() => self.insert_missed(from, missed, others.proposal),
             Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
             Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
             Extension::Release { id, attachment, received } if self.has_version_3() => {
@@ -150,6 +161,7 @@ impl Sessions {
             Extension::Barrier if self.has_version_3() => self.counters.subscribed_in = self.at.index,
             Extension::Abandon(_)
             | Extension::Barrier
+            | Extension::MissedQos0(_)
             | Extension::Limit { .. }
             | Extension::ReadRules { .. }
             | Extension::SuspendReaders(_)

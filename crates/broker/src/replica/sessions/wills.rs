@@ -20,6 +20,8 @@ use crate::timing::replica::{RETURN_SECS, WILL_GRACE_ALONE_MS, WILL_GRACE_MS};
 
 /// Approximate bytes of a will copy in a snapshot, without its client id and its message.
 const COPY_BYTES: usize = 24;
+/// Size at which a proposal with salvaged wills is full.
+const PROPOSAL_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::replica) struct WillCopy {
@@ -175,7 +177,7 @@ impl Sessions {
                 wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_version_3 && is_kept(copy)));
                 self.ask_for_wills(node);
             }
-            WillRequest::Published(..) => {}
+            WillRequest::Published(..) | WillRequest::NodeEnded(_) => {}
             WillRequest::Hold(id) => {
                 let has_left = |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
                 let slot = self.table.find(id).filter(has_left);
@@ -207,6 +209,16 @@ impl Sessions {
         })
     }
 
+    /// Omits the wills whose clients have connected again. The subscribers of this node have missed their announcements.
+    #[cold]
+    pub(super) fn announce_missed_wills(&mut self) {
+        for will in std::mem::take(&mut self.missed_wills) {
+            if !self.has_will_client_returned(CheckedMessageBytes(will.message.as_bytes())) {
+                self.give_will_to_shards(will);
+            }
+        }
+    }
+
     /// Ends the connections whose wills another Raft history has published.
     fn close_if_will_published(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
         self.work.needs_new_version = true;
@@ -221,18 +233,30 @@ impl Sessions {
         }
     }
 
-    /// Returns a proposal that carries the state of the wills into the Raft history that replaces this history. Both
+    /// Returns the proposals that carry the state of the wills into the Raft history that replaces this history. Both
     /// histories are equal up to the index `entry`.
-    pub(super) fn salvage_wills(&self, entry: u64) -> Option<Vec<u8>> {
+    pub(super) fn salvage_wills(&self, entry: u64) -> Vec<Vec<u8>> {
         let published = self.wills.published.iter().map(|(node, stamp)| WillRequest::Published(*node, *stamp));
         let lost = self.delayed.lost.iter().map(|(node, since)| WillRequest::Lost {
             node: *node,
             for_ms: self.at.unix.saturating_sub(*since),
             entry,
         });
-        let mut requests = Vec::new();
-        published.chain(lost).for_each(|request| Extension::Will(request).encode_into(&mut requests));
-        Some(requests).filter(|requests| !requests.is_empty())
+        // A running process sends the wills of its connections again. Only this history has those of an earlier process.
+        let is_orphan = |copy: &WillCopy| copy.kept_in > entry && (copy.due_at.is_some() || self.at.own.is_none());
+        let was_alone = entry > 0 && self.counters.forked_until == u64::MAX;
+        let orphans = self.wills.copies.iter().filter(|(_, copy)| was_alone && is_orphan(copy)).map(|(id, copy)| {
+            let wait = copy.due_at.map_or(WILL_GRACE_MS, |at| at.saturating_sub(self.at.time)).max(WILL_GRACE_ALONE_MS);
+            let delay = u32::try_from(wait.div_ceil(1_000)).unwrap_or(u32::MAX);
+            WillRequest::Start { id, stamp: copy.stamp, will: Will { message: copy.message.clone(), delay } }
+        });
+        let mut proposals: Vec<Vec<u8>> = Vec::new();
+        for request in published.chain(lost).chain(orphans) {
+            let mut last = proposals.pop_if(|last| last.len() < PROPOSAL_BYTES).unwrap_or_default();
+            Extension::Will(request).encode_into(&mut last);
+            proposals.push(last);
+        }
+        proposals
     }
 
     fn schedule_will(&mut self, node: NodeKey, id: &str, will: Will) {

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
+use super::knowledge::{GroupKnowledge, RouteKnowledge};
 use super::set::Member;
 use super::table::{FilterId, Table};
 use super::{Destination, split_shared_filter};
+use crate::base::session_group::SessionGroup;
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
 
@@ -45,6 +47,10 @@ pub enum Change {
     /// Sets the key of the destination's node. The key is the same on all nodes, so that all sort the members of a group
     /// alike. Without a key, the number of the destination is used.
     NodeKey { destination: Destination, key: u64 },
+    /// Says whether the routes of a session group are current.
+    Knowledge(SessionGroup, RouteKnowledge),
+    /// Says whether this node can expect commits of a session group.
+    Quorum { group: SessionGroup, is_reachable: bool },
 }
 
 impl Change {
@@ -144,6 +150,7 @@ pub struct Interest {
     /// The sequence number of the latest outage of any destination.
     absences: u32,
     node_keys: Vec<(Destination, u64)>,
+    knowledge: GroupKnowledge,
     version: u64,
 }
 
@@ -163,6 +170,7 @@ impl Interest {
             out_of_reach: Vec::new(),
             absences: 0,
             node_keys: Vec::new(),
+            knowledge: GroupKnowledge::default(),
             version: 0,
         }
     }
@@ -211,6 +219,9 @@ impl Interest {
                     self.masked.remove(at);
                 }
             }
+            Change::Knowledge(group, knowledge) => self.knowledge.set_routes(*group, *knowledge),
+            Change::Quorum { group, is_reachable: true } => self.knowledge.without_quorum.remove(*group),
+            Change::Quorum { group, is_reachable: false } => self.knowledge.without_quorum.insert(*group),
             Change::Forget { destination } => self.remove_destination(*destination),
             Change::NodeKey { destination, key } => match self.node_keys.binary_search_by_key(destination, |k| k.0) {
                 Ok(at) => self.node_keys[at].1 = *key,
@@ -265,6 +276,11 @@ impl Interest {
 
     fn outage_number(&self, destination: Destination) -> Option<u32> {
         self.out_of_reach.iter().find(|(p, _)| *p == destination).map(|(_, absence)| *absence)
+    }
+
+    #[inline]
+    pub(crate) fn knowledge(&self) -> GroupKnowledge {
+        self.knowledge
     }
 
     /// The name of a group.

@@ -2,12 +2,14 @@
 //! destinations that want a topic. This module knows neither sessions nor messages.
 
 mod interest;
+mod knowledge;
 mod levels;
 mod set;
 mod table;
 mod trie;
 
 pub use interest::{Change, DestinationInterest, GroupCount, Interest, RouteDemand};
+pub use knowledge::RouteKnowledge;
 pub use set::{Member, Set};
 pub use table::{FilterId, Table};
 
@@ -21,27 +23,20 @@ impl Destination {
     /// The number of the first peer. Shards have lower numbers.
     const PEERS: u16 = 256;
 
-    /// The number of the first destination that is a Raft log. Each session group has three.
-    const LOGS: u16 = u16::MAX - 3 * SessionGroup::SUBGROUPS as u16 - 2;
+    /// The number of the first destination that is a Raft log. Each session group has two.
+    const LOGS: u16 = u16::MAX - 2 * SessionGroup::SUBGROUPS as u16 - 1;
 
-    /// The destinations of the Raft log of a cluster that is not divided.
+    /// The Raft log of a cluster that is not divided.
     pub const LOG: Destination = Destination::log(SessionGroup::UNDIVIDED);
-    pub const LOG_ACKNOWLEDGED: Destination = Destination::log_acknowledged(SessionGroup::UNDIVIDED);
-    pub const LOG_UNKNOWN: Destination = Destination::log_unknown(SessionGroup::UNDIVIDED);
 
     /// The Raft log of a session group. It counts as a peer, so forwarded messages are not sent to it.
     pub const fn log(group: SessionGroup) -> Destination {
-        Destination(u16::MAX - 3 * group.index() as u16)
+        Destination(u16::MAX - 2 * group.index() as u16)
     }
 
     /// The Raft log as a destination for QoS 1 and 2 messages only.
     pub const fn log_acknowledged(group: SessionGroup) -> Destination {
         Destination(Destination::log(group).0 - 1)
-    }
-
-    /// The Raft log as the destination of the catch-all filter, which is used while its real filters are unknown.
-    pub const fn log_unknown(group: SessionGroup) -> Destination {
-        Destination(Destination::log(group).0 - 2)
     }
 
     /// True for the destinations of the Raft logs.
@@ -53,7 +48,7 @@ impl Destination {
     /// The session group whose Raft log this is.
     #[inline]
     pub fn session_group(self) -> Option<SessionGroup> {
-        SessionGroup::from_index(usize::from(u16::MAX - self.0) / 3)
+        SessionGroup::from_index(usize::from(u16::MAX - self.0) / 2)
     }
 
     /// Shard `n` of this node. `n` is below 256.
@@ -107,7 +102,7 @@ mod tests {
     #[test]
     fn each_destination_of_a_raft_log_names_its_session_group() {
         for group in (0..=SessionGroup::SUBGROUPS).filter_map(SessionGroup::from_index) {
-            let all = [Destination::log(group), Destination::log_acknowledged(group), Destination::log_unknown(group)];
+            let all = [Destination::log(group), Destination::log_acknowledged(group)];
             assert!(all.iter().all(|it| it.is_log() && it.session_group() == Some(group)));
         }
         assert!((0..=u16::MAX).map(Destination).all(|it| it.is_log() == it.session_group().is_some()));

@@ -152,8 +152,7 @@ impl Shard {
             return;
         }
         if let State::Disconnected(kept) = &mut client.state {
-            let ended = Some(client.info.disconnected_at).filter(|at| *at > 0).unwrap_or(fx.epoch().0);
-            let left = (ended + u64::from(secs) * 1_000).saturating_sub(fx.epoch().0);
+            let left = kept.left_of(secs, fx.steady_epoch());
             kept.ends_at = (secs != NEVER).then(|| now.plus(left));
             kept.will_at = kept.will_at.map(|at| at.min(kept.ends_at.unwrap_or(at)));
         }

@@ -72,7 +72,7 @@ impl Shard {
         debug_assert!(self.clients[slot].is_connected(), "a connection ends once");
         forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
         let (outbox, client) = (&mut self.sessions.outbox, &self.clients[slot]);
-        let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping);
+        let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping, fx);
         let staged = outbox.staged_count;
         if client.will.is_some() {
             self.stamp_will_end(slot, fx);
@@ -93,6 +93,9 @@ impl Shard {
         let connected = std::mem::replace(&mut client.state, State::Disconnected(Box::new(kept)));
         if let (State::Connected { session, .. }, State::Disconnected(kept)) = (connected, &mut client.state) {
             kept.inflight = session.into_inflight_state();
+            if client.expiry > 0 {
+                kept.absent_since = fx.steady_epoch().0;
+            }
         }
         self.subscriptions.set_connected(slot, &client.groups(), false, fx);
         if client.expiry > 0 {
@@ -123,7 +126,8 @@ impl Shard {
         }
         // The Raft log may have counted this node as lost for longer than the will delay, and published the will.
         let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(&client.id)];
-        let waited = outbox.outage.1.unwrap_or(now).since(outbox.outage.0);
+        let connected_ms = fx.epoch().0.abs_diff(client.info.connected_at);
+        let waited = outbox.outage.1.unwrap_or(now).since(outbox.outage.0).min(connected_ms);
         let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
         if cause == ConnectionEndCause::NoQuorum || !outbox.is_ready() {
             if is_due {
@@ -137,6 +141,9 @@ impl Shard {
         // reports only sessions that have outlived their connections.
         if client.expiry == 0 {
             self.report_session(slot, end, fx);
+        }
+        if !matches!(cause, ConnectionEndCause::NoQuorum | ConnectionEndCause::Discarded) {
+            self.leave_stand_in(slot, now, fx);
         }
         self.detach_replicated_session(slot, now, fx);
     }
@@ -222,8 +229,11 @@ impl Shard {
         if self.clients[slot].is_connected() {
             self.retain_published_will(slot, now, fx);
             // A merge of the Raft histories may lose the published will, so schedule the will again unless the client
-            // reconnects in time.
-            if let Some(will) = self.clients[slot].will.as_mut().filter(|_| self.sessions.outbox.is_alone) {
+            // reconnects in time. The other history may report the will of a clean session after the merge.
+            let (client, outbox) = (&mut self.clients[slot], &self.sessions.outbox);
+            let may_be_lost =
+                outbox.is_alone || (!client.is_replicated() && client.serial < outbox.wills.reunited_serial);
+            if let Some(will) = client.will.as_mut().filter(|_| may_be_lost) {
                 will.delay = RETURN_SECS;
                 self.hold_will(slot, now, fx);
             }

@@ -189,6 +189,7 @@ impl Shard {
         if queue.len() > client.zone.max_mqueue_len.map_or(MOVING_MAX, |max| max.max(MOVING_MAX)) {
             let Some(oldest) = queue.pop_front() else { return };
             client.mailbox.count_dropped();
+            self.sessions.session_log.mark_changed(slot, client, false);
             self.record_drop(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
         }
     }

@@ -193,11 +193,11 @@ impl Shard {
     }
 
     /// Sends a follow-up of a QoS 2 message in one proposal with the packet identifier, for the same reason as its records.
-    /// The mark is from before the follow-up was dispatched.
+    /// Later follow-ups of the connection take the same way. The mark is from before the follow-up was dispatched.
     pub(crate) fn keep_follow_up_with_packet_id(&mut self, mark: PublishMark) {
         let recording = &self.source.recording;
-        if let (Some(slot), PublishOrigin::Client(QoS::ExactlyOnce)) = (recording.relayed_for, recording.root) {
-            self.relay_follow_up(slot, mark.0);
+        if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
+            self.relay_follow_up(slot, qos, mark.0);
         }
     }
 

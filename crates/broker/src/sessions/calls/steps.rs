@@ -8,16 +8,18 @@ use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::step::{OpaqueStep, SessionStep};
 use crate::sessions::transit::{ArrivingStep, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::SHARD_HOP_MS;
+use crate::timing::shard::{ARRIVING_LIMIT_MS, SHARD_HOP_MS, STORING_NOTICE_MS};
 
 impl Shard {
     /// Takes a step whose wait has ended.
     pub(crate) fn continue_session_step(&mut self, step: OpaqueStep, now: Now, fx: &mut impl Effects) {
         match step.0 {
-            SessionStep::Settle { slot, request } => self.settle_when_stored(slot, request, fx),
-            SessionStep::SettleStored { slot, request } => self.announce_settled(slot, request, fx),
+            SessionStep::Settle { slot, request } => self.settle_when_stored(slot, request, now, fx),
+            SessionStep::SettleStored { slot, request } => self.announce_settled(slot, request, now, fx),
             SessionStep::Decline { client, request } => request.refuse(&client, fx),
             SessionStep::Adopt { slot, serial } => self.on_adoption_routes_synced(slot, serial, now),
+            SessionStep::Overlap { slot, serial } => self.advance_overlap(slot, serial, now, fx),
+            SessionStep::StandIn(slot) => self.close_stand_in(slot, now, fx),
             SessionStep::LiveCopies => self.sessions.outbox.on_direct_messages_arrived(now),
             SessionStep::Release(switched) => self.sessions.outbox.release_switched_sessions(switched),
         }
@@ -39,24 +41,28 @@ impl Shard {
     }
 
     /// Confirms a handoff (step 5) once a stored session is on disk here, as the old node then deletes its own copy.
-    fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+    fn settle_when_stored(&mut self, slot: u32, request: u64, now: Now, fx: &mut impl Effects) {
         if self.clients.get(slot).is_some_and(|client| client.is_stored()) {
             let ticket = self.pending.next_ticket();
             if fx.await_sessions_stored(ticket) == Completion::Later {
+                if let Some(arriving) = self.clients[slot].arriving.as_mut().filter(|a| a.request == request) {
+                    (arriving.step, arriving.give_up_at) = (ArrivingStep::Storing, now.plus(STORING_NOTICE_MS));
+                    self.clients.arm_timer(slot);
+                }
                 return self
                     .pending
                     .insert(ticket, PendingAction::Session(OpaqueStep(SessionStep::SettleStored { slot, request })));
             }
         }
-        self.announce_settled(slot, request, fx);
+        self.announce_settled(slot, request, now, fx);
     }
 
     /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
-    fn announce_settled(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+    fn announce_settled(&mut self, slot: u32, request: u64, now: Now, fx: &mut impl Effects) {
         // A stopping node does not confirm the handoff, so that the old node keeps the session.
         let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
         if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
-            arriving.step = ArrivingStep::Settled;
+            (arriving.step, arriving.give_up_at) = (ArrivingStep::Settled, now.plus(ARRIVING_LIMIT_MS));
             fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
         }
     }

@@ -8,8 +8,10 @@ use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::replica::request::SessionUpdate;
 use crate::sessions::calls::changes::Changed;
-use crate::sessions::transit::{LeavingStep, Transit};
+use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::transit::{ArrivingStep, LeavingStep, Transit};
 use crate::shard::Shard;
+use crate::timing::shard::STORING_NOTICE_MS;
 
 impl Shard {
     /// Runs the timers that belong to no client of the directory.
@@ -27,8 +29,18 @@ impl Shard {
     /// Runs all timers of a client that are due.
     pub(crate) fn expire_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.session_changed(slot, Changed::State);
-        if self.clients[slot].arriving.as_ref().is_some_and(|a| a.give_up_at <= now) {
-            self.finish_incoming_handoff(slot, Vec::new(), now, fx);
+        let client = &mut self.clients[slot];
+        match client.arriving.as_mut().filter(|a| a.give_up_at <= now) {
+            Some(arriving) if arriving.step == ArrivingStep::Storing => {
+                arriving.give_up_at = now.plus(STORING_NOTICE_MS);
+                fx.send_handoff(
+                    arriving.from,
+                    &client.id,
+                    &HandoffMessage::Storing.encode(&client.id, arriving.request),
+                );
+            }
+            Some(_) => self.finish_incoming_handoff(slot, Vec::new(), now, fx),
+            None => {}
         }
         let Some(client) = self.clients.get(slot) else { return };
         if client.is_here() && client.is_overfull() {

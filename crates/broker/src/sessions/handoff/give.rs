@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use mqtt::Now;
+use mqtt::{Now, Reason};
 
-use crate::base::ending::{ConnectionEndCause, SessionChange};
+use crate::base::ending::{ConnectionEndCause, NEVER, SessionChange};
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
@@ -45,6 +45,7 @@ impl Shard {
         if let Some(Transit::Leaving(leaving)) = known.state.transit_mut() {
             if leaving.to != request.from {
                 // The session was given to another node, so pass the request on to that node.
+                leaving.forwarded = Some(request);
                 return request.forward_to(leaving.to, client, fx);
             }
             if leaving.request == request.request {
@@ -103,6 +104,7 @@ impl Shard {
                     stamp: request.stamp,
                     kept: std::mem::take(&mut **kept),
                     late: Default::default(),
+                    forwarded: None,
                     step: LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) },
                     next: None,
                 };
@@ -187,6 +189,9 @@ impl Shard {
         // If the new node has claimed the session only for an offline move, no client has got any of its messages there.
         let had_no_client = absence == Some(AbsenceReason::Ended)
             && self.sessions.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
+        // The claim of the new node has shortened the expiry.
+        let left = leaving.kept.left_of(client.expiry, fx.steady_epoch());
+        leaving.kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
         self.session_changed(slot, Changed::State);
         if let Some(absence) = absence.filter(|_| !had_no_client) {
@@ -233,6 +238,15 @@ impl Shard {
             self.finish_outgoing_handoff(slot, now, fx);
         }
         self.clients.arm_timer(slot);
+    }
+
+    /// Keeps a session that is on no other disk yet. Its client cannot get it back meanwhile.
+    pub(super) fn await_new_disk(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut() else { return };
+        leaving.step = LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) };
+        if let Some(waiting) = leaving.next.take() {
+            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
     }
 
     /// Step 6 of a handoff: sends the late messages to the new node, and removes the session.

@@ -92,6 +92,7 @@ impl Shard {
                 && !waiting.contains(&queued.publication)
         };
         arriving.held.retain(|queued| !has_got(queued));
+        self.session_changed(slot, Changed::State);
         let inflight = InflightState::decode(&older.inflight).unwrap_or_default();
         let mut messages = self.sessions.dedup.take_in_doubt(slot);
         messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());

@@ -28,6 +28,8 @@ const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
 // Earlier releases ignore this kind of handoff message.
 const WILL_PUBLISHED: u8 = 11;
+// Release 0.4 counts this kind as a bad frame.
+const STORING: u8 = 19;
 // This kind is sent only to a node that has asked about the owner of a session.
 const ADMISSION: u8 = 20;
 
@@ -190,7 +192,8 @@ pub(crate) enum HandoffMessage<'a> {
         claimant: &'a [u8],
     },
     /// Says whether the client may take over the session. It answers an `AskAs` that only queries the session's owner.
-    Admission(TakeoverDecision),
+    /// The bytes are the encoded [`crate::base::ownership::OwnedSubscriptions`], or empty.
+    Admission(TakeoverDecision, &'a [u8]),
     /// A session request that is passed on for the node with this key. That node asked the sender, but the sender had
     /// already handed the session to the receiver.
     AskFor {
@@ -200,6 +203,8 @@ pub(crate) enum HandoffMessage<'a> {
     },
     /// The encoded session; `None` if the sender has no such session.
     Give(Option<&'a [u8]>),
+    /// The new node still waits for its disk, so the old node has to keep the session.
+    Storing,
     /// All nodes send messages for the session to its new node now.
     Settled,
     /// Messages that reached the old node before all nodes knew the session's new routes.
@@ -239,6 +244,8 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) is_stored: bool,
     /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: &'a [u8],
+    /// An encoded [`crate::access::Grant`], or nothing. Release 0.4 ignores it.
+    pub(crate) grant: &'a [u8],
 }
 
 impl<'a> SessionOffer<'a> {
@@ -249,6 +256,7 @@ impl<'a> SessionOffer<'a> {
         out.extend_from_slice(&self.keepalive.to_be_bytes());
         out.push(u8::from(self.is_stored));
         put_bytes(out, self.header);
+        out.extend_from_slice(self.grant);
     }
 
     fn decode(reader: &mut ByteReader<'a>) -> Option<SessionOffer<'a>> {
@@ -260,6 +268,7 @@ impl<'a> SessionOffer<'a> {
             keepalive: reader.u16()?,
             is_stored: reader.byte()? != 0,
             header: reader.bytes()?,
+            grant: reader.0,
         })
     }
 }
@@ -279,7 +288,10 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&stamp.encode());
                 out.extend_from_slice(claimant);
             }
-            HandoffMessage::Admission(admission) => out.extend_from_slice(&[ADMISSION, *admission as u8]),
+            HandoffMessage::Admission(admission, subscriptions) => {
+                out.extend_from_slice(&[ADMISSION, *admission as u8]);
+                out.extend_from_slice(subscriptions);
+            }
             HandoffMessage::AskFor { key, discard, stamp } => {
                 out.extend_from_slice(&[ASK_FOR, u8::from(*discard)]);
                 out.extend_from_slice(&stamp.encode());
@@ -290,6 +302,7 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&[GIVE, 1]);
                 put_bytes(&mut out, session);
             }
+            HandoffMessage::Storing => out.push(STORING),
             HandoffMessage::Settled => out.push(SETTLED),
             HandoffMessage::Offer(offer) => {
                 out.push(OFFER);
@@ -340,7 +353,7 @@ impl HandoffMessage<'_> {
                     claimant => HandoffMessage::AskAs { discard, stamp, claimant },
                 }
             }
-            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?),
+            ADMISSION => HandoffMessage::Admission(*TakeoverDecision::ALL.get(usize::from(reader.byte()?))?, reader.0),
             ASK_FOR => {
                 let discard = reader.byte()? != 0;
                 let stamp = Stamp::decode(reader.take(16)?)?;
@@ -348,6 +361,7 @@ impl HandoffMessage<'_> {
             }
             GIVE if reader.byte()? == 0 => HandoffMessage::Give(None),
             GIVE => HandoffMessage::Give(Some(reader.bytes()?)),
+            STORING => HandoffMessage::Storing,
             SETTLED => HandoffMessage::Settled,
             LATE => HandoffMessage::Late(decode_messages(&mut reader)?),
             OFFER => HandoffMessage::Offer(SessionOffer::decode(&mut reader)?),
@@ -399,7 +413,7 @@ impl ArrivingSession {
     pub(crate) fn abandon(self, client: &str, stamp: Stamp, fx: &mut impl Effects) {
         let message = match self.step {
             ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp },
-            ArrivingStep::TakenIn | ArrivingStep::Settled => HandoffMessage::Settled,
+            ArrivingStep::TakenIn | ArrivingStep::Storing | ArrivingStep::Settled => HandoffMessage::Settled,
         };
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
         if let Some(request) = self.next {
@@ -488,9 +502,10 @@ mod tests {
         for message in [
             HandoffMessage::Ask { discard: true, stamp },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
-            HandoffMessage::Admission(TakeoverDecision::Refuse),
+            HandoffMessage::Admission(TakeoverDecision::Refuse, &[]),
             HandoffMessage::Give(None),
             HandoffMessage::Give(Some(&[1, 2])),
+            HandoffMessage::Storing,
             HandoffMessage::Settled,
             HandoffMessage::Late(session().messages),
             HandoffMessage::Offer(SessionOffer {
@@ -500,6 +515,7 @@ mod tests {
                 keepalive: 3,
                 is_stored: true,
                 header: &[4],
+                grant: &[],
             }),
             HandoffMessage::OfferDeclined,
             HandoffMessage::Will { due_in_ms: 5, header: &[6] },

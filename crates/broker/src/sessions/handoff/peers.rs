@@ -33,7 +33,8 @@ impl Shard {
                 let request = SessionRequest { from, request, discard, stamp };
                 self.session_requested_by(client, request, claimant, now, fx);
             }
-            (HandoffMessage::Admission(admission), _) => {
+            (HandoffMessage::Admission(admission, subscriptions), _) => {
+                self.sessions.owner_checks.add_subscriptions(request, subscriptions);
                 self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
             }
             // A node of an earlier release answers an owner check with "no session".
@@ -48,6 +49,11 @@ impl Shard {
             }
             (HandoffMessage::Give(session), Some(slot)) => {
                 self.receive_session(slot, from, request, session, now, fx);
+            }
+            (HandoffMessage::Storing, slot) => {
+                if let Some(slot) = slot.filter(|slot| self.is_leaving_for(*slot, from, request)) {
+                    self.await_new_disk(slot, now, fx);
+                }
             }
             (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
             (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
@@ -135,11 +141,16 @@ impl Shard {
             {
                 fetching.send_request(&client.id, fx);
             }
+            if let Some(Transit::Leaving(leaving)) = client.state.transit()
+                && let Some(request) = leaving.forwarded.filter(|_| leaving.to == peer)
+            {
+                request.forward_to(peer, &client.id, fx);
+            }
             let Some(arriving) = client.arriving.as_ref().filter(|a| a.from == peer) else { continue };
             let claimant = &client.encode_claimant(self.settings.session_owner);
             let message = match arriving.step {
                 ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
-                ArrivingStep::TakenIn => continue,
+                ArrivingStep::TakenIn | ArrivingStep::Storing => continue,
                 ArrivingStep::Settled => HandoffMessage::Settled,
             };
             fx.send_handoff(peer, &client.id, &message.encode(&client.id, arriving.request));
@@ -198,6 +209,11 @@ impl Shard {
         }
         self.update_partition_state(now);
         self.serve_group_backlog(now, fx);
+    }
+
+    /// All claims that a peer had at its return have arrived, or the peer is down again.
+    pub fn handle_peer_claims_known(&mut self, peer: Destination) {
+        self.sessions.registry.finish_return(peer);
     }
 
     /// A peer has left the cluster.

@@ -30,14 +30,6 @@ pub(crate) struct PublishedWill {
     pub is_presumed: bool,
 }
 
-impl PublishedWill {
-    /// True if the will may have been published before this node had the claims of a peer that became reachable at the given
-    /// time. Both times are by the clock of this node.
-    pub fn may_precede(self, returned: Stamp) -> bool {
-        self.at.0 <= returned.unix_millis() + UNNOTICED_MS
-    }
-}
-
 impl PublishedWills {
     pub(crate) fn new(seed: u64) -> PublishedWills {
         let wills = HashMap::with_hasher(FixedState::with_seed(seed));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
+use crate::access::Grant;
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
@@ -90,6 +91,7 @@ impl Shard {
             keepalive: client.info.keepalive,
             is_stored: client.is_stored(),
             header: &header,
+            grant: &client.grant().map(Grant::encode).unwrap_or_default(),
         };
         let to = self.sessions.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
         HandoffMessage::Offer(offer).send(to, &client.id, fx);
@@ -111,10 +113,11 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(header) = SessionHeader::decode(offer.header) else {
+        let Some(mut header) = SessionHeader::decode(offer.header) else {
             self.stats.frames_bad += 1;
             return;
         };
+        header.grant = Grant::decode(offer.grant).map(Arc::new);
         let mut client = Client::from_stored_header(id.to_owned(), &header, self.settings.zone(&header.zone));
         let is_contested = self.clients.find(id).is_some()
             || self.sessions.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);
@@ -122,6 +125,12 @@ impl Shard {
             return HandoffMessage::OfferDeclined.send(from, id, fx);
         }
         let [ends_at, will_at] = [offer.ends_in_ms, offer.will_in_ms].map(|ms| ms.map(|ms| now.plus(ms)));
+        // The time in the header is by the clock of the other node, so it counts only for a session that does not expire.
+        let absent_ms = match offer.ends_in_ms {
+            Some(left) => (u64::from(header.expiry_secs) * 1_000).saturating_sub(left),
+            None => fx.epoch().0.saturating_sub(header.disconnected_at),
+        };
+        let absent_since = if header.disconnected_at == 0 { 0 } else { fx.steady_epoch().0.saturating_sub(absent_ms) };
         let stamp = claim_for_pushed_session(header.stamp);
         let fetching = FetchingSession {
             from,
@@ -131,8 +140,8 @@ impl Shard {
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
-            old_stamp: header.stamp,
-            offered: Some(DisconnectedSession { ends_at, will_at, ..DisconnectedSession::default() }),
+            asked: vec![(from, header.stamp)],
+            offered: Some(DisconnectedSession { absent_since, ends_at, will_at, ..DisconnectedSession::default() }),
         };
         self.claim(&client.id, Some(stamp), fx);
         fetching.send_request(id, fx);

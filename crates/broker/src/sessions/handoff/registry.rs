@@ -2,7 +2,7 @@
 //! peer are kept, but ignored.
 
 use cluster::Stamp;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -44,14 +44,16 @@ pub struct ClaimRegistry {
     ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
     /// The time at which a node last became reachable again.
     reunited: Stamp,
-    /// The same for each peer.
-    returns: BTreeMap<Destination, Stamp>,
+    /// The peers that are back, and whose claims from the time of the split may still arrive.
+    returning: BTreeSet<Destination>,
 }
 
 struct PeerClaim {
     client: Arc<str>,
     destination: Destination,
     stamp: Stamp,
+    /// True if the claim was in the table of the peer at its last return.
+    precedes_return: bool,
 }
 
 impl ClaimRegistry {
@@ -64,21 +66,23 @@ impl ClaimRegistry {
             out_of_reach: Vec::new(),
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
             reunited: Stamp::default(),
-            returns: BTreeMap::new(),
+            returning: BTreeSet::new(),
         }
     }
 
     /// Records that the peer has claimed the client id at `stamp`.
     pub fn claim(&mut self, destination: Destination, client: &Arc<str>, stamp: Stamp) {
         let hash = self.hasher.hash_one(&**client);
+        let precedes_return = self.returning.contains(&destination);
         if let Some(entry) =
             self.claims.part_mut(hash).find_mut(hash, |e| e.destination == destination && *e.client == **client)
         {
+            entry.precedes_return = precedes_return || (entry.precedes_return && entry.stamp == stamp);
             entry.stamp = stamp;
             return;
         }
         let hasher = &self.hasher;
-        let entry = PeerClaim { client: Arc::clone(client), destination, stamp };
+        let entry = PeerClaim { client: Arc::clone(client), destination, stamp, precedes_return };
         self.claims.part_mut(hash).insert_unique(hash, entry, |e| hasher.hash_one(&*e.client));
     }
 
@@ -106,10 +110,17 @@ impl ClaimRegistry {
         !self.out_of_reach.is_empty()
     }
 
-    /// The time at which a peer last became reachable; `None` unless the given claim is older than that.
-    #[inline]
-    pub(crate) fn return_after(&self, peer: Destination, claim: Stamp) -> Option<Stamp> {
-        self.returns.get(&peer).copied().filter(|returned| claim < *returned)
+    /// True if the peer has claimed the client id before its last return, and so perhaps during a split.
+    pub(crate) fn precedes_return(&self, peer: Destination, client: &str) -> bool {
+        let hash = self.hasher.hash_one(client);
+        self.claims
+            .part(hash)
+            .iter_hash(hash)
+            .any(|e| e.precedes_return && e.destination == peer && *e.client == *client)
+    }
+
+    pub(crate) fn finish_return(&mut self, peer: Destination) {
+        self.returning.remove(&peer);
     }
 
     /// True if a claim of this node is older than the end of the last network split.
@@ -118,10 +129,10 @@ impl ClaimRegistry {
         claim < self.reunited
     }
 
-    /// The end of the last network split; `None` during one.
+    /// The end of the last network split; `None` during one, and until its claims have arrived.
     #[inline]
     pub(crate) fn reunited_at(&self) -> Option<Stamp> {
-        (!self.has_unreachable_peer()).then_some(self.reunited)
+        (!self.has_unreachable_peer() && self.returning.is_empty()).then_some(self.reunited)
     }
 
     /// Marks a peer as reachable again. Returns the client ids that the peer claims, sorted.
@@ -135,17 +146,18 @@ impl ClaimRegistry {
     /// list while the peer is marked as absent.
     pub(crate) fn record_peer_return(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
         self.reunited = now;
-        self.returns.insert(destination, now);
+        self.returning.insert(destination);
         let of_destination =
             self.claims.iter().filter(|e| e.destination == destination && !self.masked.contains(&destination));
         let mut back: Vec<_> = of_destination.map(|e| (e.client.clone(), e.stamp)).collect();
         back.sort();
+        back.iter().for_each(|(client, stamp)| self.claim(destination, client, *stamp));
         back
     }
 
     /// Removes the claims of a peer that has left the cluster.
     pub fn remove_peer(&mut self, destination: Destination) {
-        self.returns.remove(&destination);
+        self.returning.remove(&destination);
         self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);
@@ -153,10 +165,25 @@ impl ClaimRegistry {
 
     /// The reachable peer with the newest claim.
     pub fn owner(&self, client: &str) -> Option<(Destination, Stamp)> {
+        self.newest_claim_except(client, &[])
+    }
+
+    /// True if the claims of a peer count.
+    pub(crate) fn is_reachable(&self, peer: Destination) -> bool {
+        !self.masked.contains(&peer)
+    }
+
+    /// The newest claim of a reachable peer that is not among `asked`.
+    #[inline]
+    pub(crate) fn newest_claim_except(
+        &self,
+        client: &str,
+        asked: &[(Destination, Stamp)],
+    ) -> Option<(Destination, Stamp)> {
         let hash = self.hasher.hash_one(client);
         let claims = self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
-        let newest = claims.filter(|e| !self.masked.contains(&e.destination)).max_by_key(|e| e.stamp);
-        newest.map(|e| (e.destination, e.stamp))
+        let reachable = claims.filter(|e| self.is_reachable(e.destination)).map(|e| (e.destination, e.stamp));
+        reachable.filter(|claim| !asked.contains(claim)).max_by_key(|(_, stamp)| *stamp)
     }
 
     /// The reachable peer to which the client has connected after `stamp`.

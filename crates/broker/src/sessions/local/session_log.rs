@@ -28,6 +28,7 @@ use crate::effects::Effects;
 use crate::routing::subscription::Subscription;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
+use crate::sessions::transit::Transit;
 
 pub use imported::ImportedSession;
 pub(crate) use stored::{SessionHeader, encode_header};
@@ -85,6 +86,8 @@ struct LoggedSession {
     header: u64,
     subscriptions: Box<[Subscription]>,
     messages: VecDeque<LoggedMessage>,
+    /// True if the last messages are those of a handoff, which may still change their order.
+    has_moving: bool,
 }
 
 /// A message of a session as the log has it. An unsent message has packet identifier 0; after its PUBREC, `message` is
@@ -208,8 +211,7 @@ impl SessionLog {
         let mut writer = LogEntryWriter::default();
         for &slot in &changed {
             match client(slot).filter(|client| client.belongs_on_disk()) {
-                // A session in a handoff is written only after it has arrived, or after the handoff was cancelled.
-                Some(client) if !client.is_here() => {}
+                Some(client) if !is_writable(client) => {}
                 Some(client) => self.write_session_changes(slot, client, subscriptions, &mut writer),
                 None => {
                     if self.forget(slot) {
@@ -246,7 +248,7 @@ impl SessionLog {
     /// Asserts that the session log describes a session exactly as it is now.
     #[cfg(debug_assertions)]
     pub(crate) fn assert_matches_session(&self, slot: u32, client: &Client, subscriptions: &Subscriptions) {
-        if client.belongs_on_disk() && client.is_here() {
+        if client.belongs_on_disk() && is_writable(client) {
             let (mut whole, mut writer) = (SessionLog::default(), LogEntryWriter::default());
             whole.write_session_changes(slot, client, subscriptions, &mut writer);
             whole.described.apply(&writer.finish().unwrap_or_default());
@@ -264,8 +266,7 @@ impl SessionLog {
             let Some(&(number, slot)) = self.whole.front() else { return };
             if self.known.get(&slot).is_some_and(|known| known.whole_in == number) {
                 match client(slot).filter(|client| client.belongs_on_disk()) {
-                    // A session in a handoff can be written only after it has arrived, or after the handoff was cancelled.
-                    Some(client) if !client.is_here() => return,
+                    Some(client) if !is_writable(client) => return,
                     Some(_) => {
                         self.forget(slot);
                         changed.push(slot);
@@ -307,7 +308,7 @@ impl SessionLog {
         subscriptions: &Subscriptions,
         writer: &mut LogEntryWriter,
     ) {
-        debug_assert!(client.is_here(), "a session is not written during its handoff");
+        debug_assert!(is_writable(client), "a session is not written before it has arrived");
         if self.known.get(&slot).is_some_and(|known| !Arc::ptr_eq(&known.id, &client.id)) {
             self.forget(slot);
         }
@@ -322,6 +323,7 @@ impl SessionLog {
                 header: 0,
                 subscriptions: Box::default(),
                 messages: VecDeque::new(),
+                has_moving: false,
             }
         });
         let header = header_hash(client);
@@ -337,8 +339,10 @@ impl SessionLog {
             known.bytes = writer.len() - before;
             self.live += known.bytes;
         }
-        let mut messages = MessageDiffWriter { slot, known: &mut known.messages, grown: 0, writer };
+        let mut messages =
+            MessageDiffWriter { slot, known: &mut known.messages, has_moving: known.has_moving, grown: 0, writer };
         messages.write(client);
+        known.has_moving = moving_messages(client).next().is_some();
         self.live = self.live.saturating_add_signed(messages.grown);
     }
 
@@ -350,12 +354,35 @@ impl SessionLog {
     }
 }
 
+/// False while a session is still to arrive, or moves into the Raft log.
+fn is_writable(client: &Client) -> bool {
+    matches!(client.state.transit(), None | Some(Transit::Leaving(_)))
+}
+
+/// The QoS 1 and 2 messages that wait outside the mailbox until a handoff ends.
+fn moving_messages(client: &Client) -> impl Iterator<Item = &QueuedMessage> {
+    let queue = match client.state.transit() {
+        Some(Transit::Leaving(leaving)) => Some(&leaving.late),
+        _ => client.arriving.as_ref().map(|arriving| &arriving.held),
+    };
+    queue.into_iter().flatten().filter(|queued| queued.options().qos > 0)
+}
+
+/// The log has the end of the last connection by the steady clock, so that no jump of the wall clock counts as absence.
+fn absent_since(client: &Client) -> u64 {
+    match (&client.state, client.state.transit()) {
+        (State::Disconnected(kept), _) => kept.absent_since,
+        (_, Some(Transit::Leaving(leaving))) => leaving.kept.absent_since,
+        _ => 0,
+    }
+}
+
 /// Hashes the fields of a session's header, to detect changes.
 fn header_hash(client: &Client) -> u64 {
     let mut hasher = FixedState::with_seed(1).build_hasher();
     let info = &client.info;
     (client.stamp.time, client.stamp.node, client.expiry, &*client.zone.name).hash(&mut hasher);
-    (info.created_at, info.connected_at, info.disconnected_at, info.discards_older).hash(&mut hasher);
+    (info.created_at, info.connected_at, absent_since(client), info.discards_older).hash(&mut hasher);
     client.will.as_ref().map(|will| (will.message.as_bytes().as_ptr(), will.lacks_consent())).hash(&mut hasher);
     awaiting_pubrel_ids(client).hash(&mut hasher);
     for replay in client.mailbox.replays() {
@@ -369,7 +396,7 @@ fn awaiting_pubrel_ids(client: &Client) -> SmallVec<[u16; 8]> {
     match &client.state {
         State::Connected { session, .. } if session.awaiting_rel_count() > 0 => session.awaiting_rel_ids().into(),
         State::Disconnected(kept) => kept.inflight.awaiting_rel().into(),
-        _ => SmallVec::new(),
+        state => state.transit().and_then(Transit::inflight).map(|it| it.awaiting_rel().into()).unwrap_or_default(),
     }
 }
 
@@ -378,7 +405,9 @@ fn inflight_entries(client: &Client) -> SmallVec<[&InflightEntry; 32]> {
     match &client.state {
         State::Connected { session, .. } => session.inflight_entries().collect(),
         State::Disconnected(kept) => kept.inflight.entries().collect(),
-        _ => SmallVec::new(),
+        moving @ State::InTransit(_) => {
+            moving.transit().and_then(Transit::inflight).map(|it| it.entries().collect()).unwrap_or_default()
+        }
     }
 }
 
@@ -407,6 +436,7 @@ fn write_subscriptions(
 struct MessageDiffWriter<'a> {
     slot: u32,
     known: &'a mut VecDeque<LoggedMessage>,
+    has_moving: bool,
     /// The number of bytes by which the session's logged messages have grown.
     grown: isize,
     writer: &'a mut LogEntryWriter,
@@ -424,11 +454,15 @@ impl MessageDiffWriter<'_> {
             let queued = queue.iter().nth(n).map(CurrentMessage::Waiting);
             queued.is_some_and(|queued| queued.matches_logged(&self.known[sent.len() + n]))
         };
-        let count = if rest > 0 && is_same(0) && is_same(rest - 1) { rest } else { 0 };
+        let count = if rest > 0 && !self.has_moving && is_same(0) && is_same(rest - 1) { rest } else { 0 };
         for (n, queued) in queue.iter().enumerate().skip(count) {
             self.write_message_at(sent.len() + n, CurrentMessage::Waiting(queued));
         }
-        let end = sent.len() + queue.len();
+        let mut end = sent.len() + queue.len();
+        for queued in moving_messages(client) {
+            self.write_message_at(end, CurrentMessage::Waiting(&queued.clone().clear_id_if_shared()));
+            end += 1;
+        }
         self.remove(end, self.known.len() - end);
     }
 

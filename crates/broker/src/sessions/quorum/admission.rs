@@ -46,7 +46,7 @@ impl Shard {
 
     /// True if the batches up to a position are committed, which means that they are on a quorum of disks.
     pub fn is_batch_committed(&self, position: LogPosition) -> bool {
-        self.sessions.outbox.is_committed(position)
+        self.sessions.outbox.is_committed_for_all(position)
     }
 
     /// False while too many requests wait for the Raft log. A subgroup without a leader holds up only its own messages: see

@@ -52,6 +52,7 @@ impl Client {
             },
             reader: self.reader_facts(),
             read_rules: Raw::default(),
+            qos0_since: None,
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
@@ -98,9 +99,17 @@ impl Shard {
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
         let restriction = client.takeover_restriction(self.settings.session_owner);
-        client.state =
-            Transit::Attaching(AttachingSession { waiting, serial: 0, since: now, window, probe, restriction })
-                .into_state();
+        client.state = Transit::Attaching(AttachingSession {
+            waiting,
+            serial: 0,
+            since: now,
+            window,
+            probe,
+            awaits_rival: false,
+            is_deferred: false,
+            restriction,
+        })
+        .into_state();
         if probe == SessionProbe::Session
             && (self.sessions.outbox.should_replicate(client) || self.sessions.outbox.has_pending_release(&client.id))
         {
@@ -127,6 +136,13 @@ impl Shard {
     }
 
     pub(super) fn send_attach_request(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        if let Some(Transit::Attaching(attaching)) = client.state.transit_mut() {
+            attaching.is_deferred = !client.info.clean_start && self.sessions.outbox.paths.has_stand_in(&client.id);
+            if attaching.is_deferred {
+                return;
+            }
+        }
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         if self.sessions.outbox.is_full(group.into()) {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
@@ -191,8 +207,10 @@ impl Shard {
     /// requests for that session.
     pub(in crate::sessions) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         // Wait for the commit even during a Raft election, because the new connection has to wait for the election anyway.
-        let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(client)];
-        let expects_commit = outbox.is_ready() || outbox.patience.reaches_quorum();
+        let outbox = &self.sessions.outbox;
+        let may_commit = |group| outbox[group].is_ready() || outbox[group].patience.reaches_quorum();
+        let expects_commit = outbox.paths.has_stand_in(client)
+            || outbox.releasing.get(client).is_some_and(|release| release.groups().any(may_commit));
         match self.sessions.outbox.releasing.get_mut(client) {
             Some(release) if expects_commit => release.requests.push(request),
             _ => request.refuse(client, fx),
@@ -201,7 +219,11 @@ impl Shard {
 
     pub(super) fn release_claim(&mut self, group: SessionGroup, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
         let Some(release) = self.sessions.outbox.releasing.get_mut(id) else { return };
-        if release.end_wait(group, serial) {
+        let is_free = release.end_wait(group, serial);
+        if self.sessions.outbox.paths.has_stand_in(id) {
+            return;
+        }
+        if is_free {
             release.requests.drain(..).for_each(|request| request.refuse(id, fx));
         }
         if release.is_over() && self.sessions.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {

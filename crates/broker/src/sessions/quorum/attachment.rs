@@ -42,7 +42,7 @@ pub(crate) struct Attachment {
     /// message.
     pub doubtful: Box<[Fingerprint]>,
     pub last_published: Fingerprint,
-    /// `Some` once the connection has had a sink record relayed. The set has the target groups of the records for which no
+    /// `Some` once the connection has had a record or a follow-up relayed. The set has the target groups of the records for which no
     /// acknowledgement waits yet.
     pub record_targets: Option<SessionGroups>,
 }

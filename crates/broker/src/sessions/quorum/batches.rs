@@ -110,10 +110,10 @@ impl RaftOutbox {
         self.push_session_change(slot, SessionUpdate::Retained { message, options, since });
     }
 
-    /// Keeps a message that takes a catch-all route until this node has the routes of all earlier subscriptions.
+    /// Keeps a message until this node has the routes of all earlier subscriptions.
     pub(in crate::sessions) fn keep_for_missed_groups(&mut self, message: &MessageRef<'_>, targets: &Targets) {
         let (unknown, all) = (self.resolve(targets.logs.unknown), targets.logs.plain);
-        let is_refused = unknown.iter().any(|group| self[group].lacks_routes);
+        let is_refused = unknown.iter().any(|group| self[group].is_unavailable());
         if unknown.is_empty() || !self.has_raft_log() || self.is_full(all) || is_refused {
             return;
         }
@@ -203,6 +203,30 @@ impl RaftOutbox {
             self[group].uncommitted_since().or(staged).is_some_and(|since| since <= position.batch)
         };
         !position.groups.iter().any(is_pending) && !self.is_lost(position)
+    }
+
+    /// Like [`RaftOutbox::is_committed`], but also for the shared groups that this node did not know when it made the requests.
+    /// Only then may the source of a message forget it.
+    pub fn is_committed_for_all(&self, position: LogPosition) -> bool {
+        let has_missed = |group: SessionGroup| {
+            let GroupOutbox { unrouted, second_commits, .. } = &self[group];
+            let is_kept =
+                |wait: &CommitWait| wait.batch <= position.batch && matches!(wait.then, AfterCommit::MissedGroups(_));
+            (!self.missed.is_empty() && unrouted.iter().any(is_kept))
+                || second_commits.front().is_some_and(|(batch, _)| *batch <= position.batch)
+        };
+        self.is_committed(position) && !position.groups.iter().any(has_missed)
+    }
+
+    /// Forgets the second commits that have ended.
+    #[inline]
+    pub(super) fn end_second_commits(&mut self) {
+        for group in self.groups().union(SessionGroups::UNDIVIDED).iter() {
+            while self[group].second_commits.front().is_some_and(|(_, at)| self.is_committed(*at) || self.is_lost(*at))
+            {
+                self[group].second_commits.pop_front();
+            }
+        }
     }
 
     /// True if requests of the position were dropped, or their Raft log has ended without confirming them.

@@ -37,23 +37,19 @@ impl Shard {
             (AfterCommit::Attach, _) if !self.has_raft_log() => {
                 self.on_attach_answer(group, slot, serial, AttachAnswer::NoSession, now, fx)
             }
-            (AfterCommit::Attach, _) => {
-                // The answer to the attach request was lost in a Raft snapshot. Retry only if this CONNECT is still the
-                // newest: after a reset, a second attach would publish the will of the first attach.
-                match self.attaching_state(slot, serial).map(|attaching| attaching.since) {
-                    Some(since) if self.is_still_newest(slot, since, None, now) => {
-                        self.on_attach_answer(group, slot, serial, AttachAnswer::AskAgain { rival_at: None }, now, fx)
-                    }
-                    Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
-                    None => {}
-                }
-            }
+            // The answer to the attach request was lost in a Raft snapshot.
+            (AfterCommit::Attach, _) => self.judge_waiting_connect(slot, serial, None, now, fx),
             (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_ack_wait(ticket, Reason::Success, fx),
             (AfterCommit::Ack { kind, id }, Some(_)) => {
                 self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
             }
             (AfterCommit::Unsuback { id, codes }, _) => {
                 return self.send_held_unsuback(slot, serial, id, &codes, now, fx);
+            }
+            (AfterCommit::DirectQos0, _) => {
+                // A snapshot may have replaced the notice.
+                self.open_direct_path(slot, serial, 0);
+                self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Overlap { slot, serial }, now, fx)
             }
             (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
             _ => {}
@@ -84,7 +80,7 @@ impl Shard {
     pub(super) fn finish_routed_wait(
         &mut self,
         group: SessionGroup,
-        CommitWait { slot, serial, then, .. }: CommitWait,
+        CommitWait { batch, slot, serial, then, .. }: CommitWait,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -96,13 +92,23 @@ impl Shard {
                 self.sessions.outbox.resume(of_client, group, serial);
                 self.resume_if_connected(slot, of_client, now, fx);
             }
-            AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, now, fx),
+            AfterCommit::Dispatch(publish) => {
+                self.sessions.outbox.resume(serial, group, serial);
+                if self.clients.conn_with_serial(slot, serial).is_some() {
+                    self.publish_when_routed(publish, now, fx);
+                    self.resume_if_connected(slot, serial, now, fx);
+                }
+            }
+            AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, batch, now, fx),
+            AfterCommit::StandIn => {
+                self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::StandIn(slot), now, fx)
+            }
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
         }
     }
 
-    /// Gives a message that took the catch-all route to the shared groups that are known by now.
-    fn serve_missed_groups(&mut self, key: KeptKey, group: SessionGroup, now: Now, fx: &mut impl Effects) {
+    /// Gives a kept message to the shared groups that are known by now.
+    fn serve_missed_groups(&mut self, key: KeptKey, group: SessionGroup, batch: u64, now: Now, fx: &mut impl Effects) {
         let Some(mut kept) = self.sessions.outbox.missed.end_wait(key, group.into()) else { return };
         if kept.answer.is_some_and(|(_, ticket)| !self.tickets.has_pending_waits(ticket)) {
             return;
@@ -111,7 +117,10 @@ impl Shard {
         self.look_up_targets(&mut targets, kept.message.view().topic, fx);
         kept.serve(&targets, &mut deliveries);
         self.deliver_missed(deliveries, fx);
-        let Some((DeferredAck { slot, serial, ack, .. }, ticket)) = kept.answer else { return };
+        let Some((DeferredAck { slot, serial, ack, .. }, ticket)) = kept.answer else {
+            let second = (!kept.repeated_in.is_empty()).then(|| self.sessions.outbox.latest_position(kept.repeated_in));
+            return self.sessions.outbox[group].second_commits.extend(second.map(|position| (batch, position)));
+        };
         let conn = self.clients.conn_with_serial(slot, serial);
         for group in self.sessions.outbox.resolve(kept.repeated_in).iter().filter(|_| conn.is_some()) {
             let ticket = self.tickets.add_hold(Some(ticket));
@@ -132,8 +141,8 @@ impl Shard {
                 }
             }
             self.answer_pings(now, fx);
-            self.let_pings_pass(now, fx);
             self.send_will_copies(now, fx);
+            self.sweep_path_changes(now, fx);
             self.start_next_adoptions(now, fx);
         }
     }
@@ -158,18 +167,6 @@ impl Shard {
         self.release_held_messages_of(&serials, now, fx);
     }
 
-    /// Lets a PINGRESP overtake delayed acknowledgements after half of the keep-alive. Otherwise the client would
-    /// disconnect.
-    fn let_pings_pass(&self, now: Now, fx: &mut impl Effects) {
-        for wait in self.sessions.outbox.all_waits().filter(|wait| now.since(wait.since) >= 500) {
-            if let Some(conn) = self.clients.conn_with_serial(wait.slot, wait.serial)
-                && (1..=now.since(wait.since) / 500).contains(&self.clients[wait.slot].info.keepalive.into())
-            {
-                fx.let_pings_pass(conn);
-            }
-        }
-    }
-
     /// Fails a request that no quorum has confirmed in time. The request may still be committed if the leader has got it.
     fn refuse_overdue(
         &mut self,
@@ -188,6 +185,8 @@ impl Shard {
             }
             AfterCommit::MissedGroups(key) => return drop(self.sessions.outbox.missed.end_wait(*key, group.into())),
             AfterCommit::Refused => return self.resume_if_connected(slot, serial, now, fx),
+            AfterCommit::StandIn => return self.end_stand_in(slot, now, fx),
+            AfterCommit::DirectQos0 => return self.request_direct_path(slot, serial),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)

@@ -16,7 +16,7 @@ use super::wait::{AfterCommit, CommitWait};
 use crate::effects::Effects;
 use crate::replica::division::DivisionAck;
 use crate::replica::notice::ReplicaMode;
-use crate::replica::request::Extension;
+use crate::replica::request::{Extension, SessionProbe};
 use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
@@ -124,8 +124,9 @@ impl Shard {
         for slot in self.clients.slots() {
             if let Some(Transit::Attaching(state)) = self.clients[slot].state.transit()
                 && !attaching.contains(&state.serial)
+                && !state.is_deferred
             {
-                self.send_probe(slot, state.probe);
+                self.send_probe(slot, if state.awaits_rival { SessionProbe::Rival } else { state.probe });
             }
         }
     }

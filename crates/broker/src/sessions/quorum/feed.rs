@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use consensus::{Blob, BlobContents};
 use mqtt::Message;
 
+use super::qos0::state::PathOverlap;
 use crate::clients::mailbox::QueuedMessage;
 use crate::observers::profile::OwnedProfile;
 use crate::replica::SessionGroup;
@@ -39,6 +40,14 @@ pub(crate) struct DeliveryFeed {
     /// The waiting QoS 0 messages, each with the value that `late_until` had at its arrival.
     pub late: VecDeque<(u64, QueuedMessage)>,
     pub late_bytes: usize,
+    pub overlap: Option<PathOverlap>,
+}
+
+impl DeliveryFeed {
+    /// True if new QoS 0 messages go through `late`.
+    pub fn delays_direct(&self) -> bool {
+        self.late_until > 0 || self.overlap.is_some()
+    }
 }
 
 #[derive(Clone, Copy)]

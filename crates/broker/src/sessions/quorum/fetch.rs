@@ -20,6 +20,7 @@ use crate::routing::groups::PassStep;
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
 use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::qos0::state::OverlapStep;
 use crate::shard::Shard;
 use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
 use crate::timing::shard::CLOCK_SKEW_MS;
@@ -103,10 +104,7 @@ impl Shard {
             let next = |feed: &DeliveryFeed| feed.unread.front().map_or(end, |first| first.item.position);
             loop {
                 let next = next(feed);
-                while let Some((_, queued)) = feed.late.pop_front_if(|(until, _)| *until <= next) {
-                    feed.late_bytes -= queued_message_bytes(&queued);
-                    self.enqueue_held_message(slot, queued, fx);
-                }
+                self.release_late_messages(slot, feed, next, fx);
                 if !self.deliver_next_from_feed(slot, feed, fx) {
                     break;
                 }
@@ -128,7 +126,7 @@ impl Shard {
             }
         }
         let is_over =
-            feed.take_if(|feed| feed.unread.is_empty() && feed.late_until == 0 && !feed.is_fetching).is_some();
+            feed.take_if(|feed| feed.unread.is_empty() && !feed.delays_direct() && !feed.is_fetching).is_some();
         if is_over {
             self.sessions.outbox.fetches.end_feed();
         }
@@ -142,6 +140,22 @@ impl Shard {
             self.sessions.outbox.push_extension(group, &passed);
         }
         self.start_fetches(group);
+    }
+
+    /// Delivers the direct messages that have waited for the queue position `next`.
+    fn release_late_messages(&mut self, slot: u32, feed: &mut DeliveryFeed, next: u64, fx: &mut impl Effects) {
+        if feed.overlap.as_ref().is_some_and(|overlap| overlap.step < OverlapStep::Direct) {
+            return;
+        }
+        while let Some((_, queued)) = feed.late.pop_front_if(|(until, _)| *until <= next) {
+            feed.late_bytes -= queued_message_bytes(&queued);
+            if feed.overlap.as_mut().is_none_or(|overlap| overlap.logged.admits_direct(&queued.message)) {
+                self.enqueue_held_message(slot, queued, fx);
+            }
+        }
+        if feed.overlap.take_if(|overlap| matches!(overlap.step, OverlapStep::Arrived(end) if end <= next)).is_some() {
+            self.clients[slot].mailbox.set_has_two_paths(false);
+        }
     }
 
     /// Delivers or drops the connection's next message from the Raft log. Returns false if that message has to wait.
@@ -177,6 +191,12 @@ impl Shard {
         let Some(next) = feed.unread.pop_front_if(|first| first.missing_blob().is_none()) else {
             return false;
         };
+        if let (Some(overlap), Some(message)) = (&mut feed.overlap, &next.message)
+            && item.group == 0
+            && item.position >= overlap.first
+        {
+            overlap.logged.record(message, item.qos());
+        }
         if is_repeated {
             self.resend_inflight(slot, next, fx);
         } else {
@@ -267,11 +287,14 @@ impl Shard {
         client.mailbox.raise_limit_by_one();
         let fits = client.mailbox.bytes() < RANKED_BYTES + LATE_BYTES_MAX
             && client.mailbox.has_capacity(queued.message.view().topic, &client.zone);
-        match self.sessions.outbox.delivery_feed_mut(slot).filter(|feed| feed.late_until > 0) {
+        match self.sessions.outbox.delivery_feed_mut(slot).filter(|feed| feed.delays_direct()) {
             None if fits => self.enqueue(slot, queued, fx),
             Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
                 feed.late_bytes += queued_message_bytes(&queued);
                 feed.late.push_back((feed.late_until, queued));
+                if feed.late_until == 0 {
+                    self.sessions.outbox.schedule_mailbox_refill(slot);
+                }
                 self.feed_touched_mailboxes(fx);
             }
             _ => self.record_drop(Some(slot), &queued.message.view(), DropReason::SlowReader, fx),
@@ -349,7 +372,7 @@ impl Shard {
     }
 }
 
-fn queued_message_bytes(queued: &QueuedMessage) -> usize {
+pub(super) fn queued_message_bytes(queued: &QueuedMessage) -> usize {
     size_of::<QueuedMessage>() + queued.message.as_bytes().len()
 }
 

@@ -14,11 +14,13 @@ use crate::replica::SessionGroup;
 use crate::replica::admission::{FilterSums, ShortageRefusal, WeightLimits};
 use crate::replica::division::DivisionAck;
 use crate::replica::id_filter::IdFilter;
+use crate::replica::log_position::LogPosition;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::patience::QuorumWaitPolicy;
 use crate::replica::request::{RequestBatch, withdraw_refused};
-use crate::routing::routes::Table;
+use crate::routing::routes::{RouteKnowledge, Table};
 use crate::routing::subscription::Target;
+use crate::timing::replica::LAG_MS;
 use crate::timing::shard::LAZY_MS;
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
@@ -58,8 +60,7 @@ pub(crate) struct GroupOutbox {
     pub ids: Option<[IdFilter; 2]>,
     /// The number of the last batch that asked for messages from a shared group's work queue.
     pub last_yield: u64,
-    /// True while the node knows no subscriptions of the group, which may include shared ones.
-    pub(super) lacks_routes: bool,
+    pub(super) knowledge: RouteKnowledge,
     pub scarcity: ShortageRefusal,
     pub weights: Option<Arc<FilterSums>>,
     pub allowance: WeightLimits,
@@ -101,6 +102,8 @@ pub(crate) struct GroupOutbox {
     /// the routes.
     pub(super) waits: VecDeque<CommitWait>,
     pub(super) unrouted: VecDeque<CommitWait>,
+    /// The batches whose messages have missed shared groups, each with the position of the requests that make up for it.
+    pub(super) second_commits: VecDeque<(u64, LogPosition)>,
 }
 
 /// The state of the group.
@@ -141,8 +144,15 @@ impl GroupOutbox {
         self.mode == ReplicaMode::Ready
     }
 
+    #[inline]
+    pub fn is_unavailable(&self) -> bool {
+        self.knowledge == RouteKnowledge::Unavailable
+    }
+
     pub(super) fn set_mode(&mut self, mode: ReplicaMode, now: Now) {
         match (self.is_ready(), mode == ReplicaMode::Ready) {
+            // Old frames of a leader end no outage, although the replica follows that leader for a moment.
+            (true, false) if self.outage.1.is_some_and(|end| now.since(end) < LAG_MS) => self.outage.1 = None,
             (true, false) => self.outage = (now, None),
             (false, true) => self.outage.1 = Some(now),
             _ => {}
@@ -198,18 +208,18 @@ impl GroupOutbox {
 
     /// True if disk, memory or missing routes do not allow a message to this topic now.
     pub fn lacks_capacity_for(&self, topic: &str) -> bool {
-        self.lacks_routes || self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
+        self.is_unavailable() || self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
     }
 
     /// False if [`GroupOutbox::refusal_reason`] is `None` for every topic.
     #[inline]
     pub(super) fn may_refuse(&self) -> bool {
-        self.scarcity.is_active() || self.refusing.is_some() || self.weights.is_some() || self.lacks_routes
+        self.scarcity.is_active() || self.refusing.is_some() || self.weights.is_some() || self.is_unavailable()
     }
 
     /// Returns the reason why the group now refuses messages to this topic, if it does.
     pub fn refusal_reason(&self, topic: &str) -> Option<DropReason> {
-        if self.lacks_routes {
+        if self.is_unavailable() {
             return Some(DropReason::NoQuorum);
         }
         let mut reason = self.lacks_capacity_for(topic).then_some(DropReason::NoCapacity);

@@ -1,4 +1,4 @@
-//! The messages that take a catch-all route. That route reaches only plain subscribers, as a shard chooses the members of shared
+//! The messages of a node whose routes are not current. They reach only plain subscribers, as a shard chooses the members of shared
 //! groups. So the shard keeps such a message until it has the routes of all earlier subscriptions, and then gives it to the shared
 //! groups that it has missed. The acknowledgement waits for both. The limits of the outboxes bound these messages.
 
@@ -43,10 +43,9 @@ impl KeptMessage {
     /// Adds a delivery for each shared group with replicated members that lacks the message.
     pub fn serve(&mut self, targets: &Targets, deliveries: &mut Vec<MissedDelivery>) {
         for group in &targets.groups {
-            let logs: SessionGroups = group.candidates.iter().filter_map(|it| it.destination.session_group()).collect();
-            if !logs.is_empty() && !self.served.contains(&group.key) {
+            if group.candidates.iter().any(|it| it.destination.is_log()) && !self.served.contains(&group.key) {
                 self.served.push(group.key);
-                self.repeated_in = self.repeated_in.union(logs);
+                self.repeated_in = self.repeated_in.union(group.session_groups());
                 deliveries.push((shared_key(&group.name, &group.filter), self.message.clone()));
             }
         }

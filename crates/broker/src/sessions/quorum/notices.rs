@@ -12,9 +12,11 @@ use crate::observers::event::{Event, Profile, SubscribeDetails};
 use crate::observers::profile::OwnedProfile;
 use crate::replica::Notices;
 use crate::replica::SessionGroup;
-use crate::replica::notice::{AttachAnswer, CountedSessionEvent, Notice, ResyncedSession, SessionEvent};
+use crate::replica::notice::{
+    AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent,
+};
 use crate::replica::queue::packet_id;
-use crate::replica::request::{self, ConnAddress, Extension, SessionUpdate};
+use crate::replica::request::{self, ConnAddress, SessionUpdate};
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::shard::Shard;
@@ -38,6 +40,7 @@ impl Shard {
         self.feed_touched_mailboxes(fx);
         self.answer_pings(now, fx);
         self.advance_relays(now, fx);
+        self.sessions.outbox.end_second_commits();
         self.sessions.outbox.remove_ended_will_copies(false);
     }
 
@@ -101,10 +104,9 @@ impl Shard {
             Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
             Notice::Relay(notice) => self.on_relay_notice(group, *notice, fx),
             Notice::RelaysDrained(number) => self.on_relays_drained(number, now, fx),
-            Notice::Flush { index, shards } => {
-                let shard = self.subscriptions.destination.number();
-                self.sessions.outbox.push_extension(group, &Extension::Flushed { index, shard, shards });
-            }
+            Notice::DirectQos0(to, end) => self.open_direct_path(to.slot, to.serial, end),
+            Notice::Flush { index, shards } => self.confirm_flush(group, index, shards),
+            Notice::Flushed(round @ OF_RUNNING_NODES.., _) => self.on_paths_flushed(group, round, now, fx),
             Notice::Flushed(round, queued) => self.on_group_flushed(group, round, queued, now, fx),
             state => self.record_group_state(group, state, now, fx),
         }
@@ -121,6 +123,9 @@ impl Shard {
                 }
             }
             Notice::History { has_version_3, is_alone } if !outbox.is_divided() => {
+                if outbox.is_alone && !is_alone {
+                    outbox.wills.reunited_serial = self.clients.next_serial();
+                }
                 (outbox.has_version_3, outbox.is_alone) = (has_version_3, is_alone)
             }
             // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
@@ -135,7 +140,7 @@ impl Shard {
             Notice::Refusing(filter, refuses) => outbox[group].set_filter_refused(filter, refuses, self.rng.next()),
             Notice::FullBuffers(ids) => outbox.full_buffers = ids,
             Notice::Ids(ids) => outbox[group].ids = ids,
-            Notice::LacksRoutes(lacks) => outbox[group].lacks_routes = lacks,
+            Notice::Knowledge(knowledge) => outbox[group].knowledge = knowledge,
             Notice::Unwanted(true) if outbox.groups().contains(group) => outbox.switch_back.wanted.insert(group),
             Notice::Unwanted(_) => outbox.switch_back.wanted.remove(group),
             other => debug_assert!(matches!(other, Notice::History { .. }), "no arm takes {other:?}"),

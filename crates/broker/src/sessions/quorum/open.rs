@@ -6,14 +6,15 @@ use mqtt::{Epoch, Now, Reason};
 use crate::access::SessionRights;
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::Effects;
+use crate::effects::{Effects, RouteSyncScope};
 use crate::replica::SessionGroup;
-use crate::replica::notice::{AttachAnswer, AttachedSession};
+use crate::replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
 use crate::replica::request::{Request, SessionProbe, SessionUpdate};
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::step::SessionStep;
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
 use crate::timing::shard::ATTACH_RETRY_MS;
@@ -61,11 +62,14 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if let (&AttachAnswer::AskAgain { rival_at }, Some(&mut AttachingSession { waiting: Some(_), since, .. })) =
-            (&answer, self.attaching_state(slot, serial))
-            && (now.since(since) < ATTACH_RETRY_MS || self.is_still_newest(slot, since, rival_at, now))
-        {
-            return self.send_attach_request(slot, now, fx);
+        if let AttachAnswer::AskAgain { rival_at } = answer {
+            let is_fresh = |it: &mut AttachingSession| {
+                it.waiting.is_some() && !it.awaits_rival && now.since(it.since) < ATTACH_RETRY_MS
+            };
+            return match self.attaching_state(slot, serial).is_some_and(is_fresh) {
+                true => self.send_attach_request(slot, now, fx),
+                false => self.judge_waiting_connect(slot, serial, rival_at, now, fx),
+            };
         }
         let mut attaching = self.attaching_state(slot, serial);
         if let (AttachAnswer::NoSession, Some(AttachingSession { probe: SessionProbe::Queue, .. })) =
@@ -76,8 +80,7 @@ impl Shard {
         if let (AttachAnswer::Foreign, Some(_)) = (&answer, &attaching) {
             return self.give_up_attaching(slot, crate::sessions::ownership::REFUSAL, fx);
         }
-        let waiting =
-            attaching.as_mut().and_then(|a| a.waiting.take_if(|_| !matches!(answer, AttachAnswer::AskAgain { .. })));
+        let waiting = attaching.as_mut().and_then(|a| a.waiting.take());
         let Some(WaitingConn { pending, .. }) = waiting else {
             if attaching.is_some() {
                 self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
@@ -100,10 +103,33 @@ impl Shard {
         self.complete_connect(slot, &pending, is_present, now, fx);
     }
 
+    /// Repeats the attach request of a CONNECT that is still the newest, and refuses any other. If that depends on an unknown
+    /// rival, it first asks the replica. A CONNECT that finds its own attach there is refused: a second one would publish its will.
+    pub(super) fn judge_waiting_connect(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        rival_at: Option<Epoch>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(attaching) = self.attaching_state(slot, serial) else { return };
+        let (since, waits) = (attaching.since, attaching.waiting.is_some());
+        let has_asked = std::mem::take(&mut attaching.awaits_rival);
+        if waits && self.is_still_newest(slot, since, rival_at, now) {
+            self.send_attach_request(slot, now, fx);
+        } else if waits && rival_at.is_none() && !has_asked {
+            self.attaching_state(slot, serial).into_iter().for_each(|it| it.awaits_rival = true);
+            self.send_probe(slot, SessionProbe::Rival);
+        } else {
+            self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+        }
+    }
+
     /// True if a waiting CONNECT is still the newest of its client id. That is certain if all nodes have been reachable since it
     /// arrived, as a newer claim would have ended it. It is also certain if this node runs alone. Otherwise the CONNECT must be
     /// later than `rival_at`, the time of the CONNECT that has got the session meanwhile.
-    pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
+    fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         let outbox = &self.sessions.outbox[group];
         let may_wait = self.may_wait_for_groups(group.into(), self.clients[slot].zone.session_quorum_wait, since, now);
@@ -170,6 +196,7 @@ impl Shard {
             record_targets: None,
         };
         self.sessions.outbox.set_attachment(slot, Some(attachment));
+        let (logs_qos0, late_until) = (late_until >= LOGS_QOS0, late_until & !LOGS_QOS0);
         if late_until > 0
             && let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot)
         {
@@ -202,6 +229,10 @@ impl Shard {
             subscriptions.into_iter().filter(|s| s.is_exclusive).map(|s| s.filter).collect(),
             fx,
         );
+        if logs_qos0 {
+            self.begin_overlap(slot, backlog.end);
+            self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Overlap { slot, serial }, now, fx);
+        }
         if is_announced {
             // Delay the CONNACK until all nodes know the routes, or the client could miss later QoS 0 messages.
             fx.hold_until_routed(pending.conn);

@@ -24,7 +24,7 @@ pub(super) struct WaitLimit {
 }
 
 impl WaitLimit {
-    const LAG: WaitLimit = WaitLimit { ms: LAG_MS, is_patient: false };
+    pub const LAG: WaitLimit = WaitLimit { ms: LAG_MS, is_patient: false };
 }
 
 impl Shard {
@@ -85,7 +85,7 @@ impl Shard {
     }
 
     /// Keeps a client id claimed until all nodes have applied its will from the Raft logs of these groups. A CONNECT on another
-    /// node waits that long.
+    /// node waits that long, also through a stall, but not for a group without a quorum.
     pub(in crate::sessions) fn claim_until_applied(
         &mut self,
         id: Arc<str>,
@@ -94,7 +94,8 @@ impl Shard {
     ) -> &mut PendingClaimRelease {
         for group in groups.iter() {
             let then = AfterCommit::ReleaseApplied(Arc::clone(&id));
-            let serial = self.run_when_applied_by_all(group, 0, then, WaitLimit::LAG, now);
+            let serial =
+                self.run_when_applied_by_all(group, 0, then, WaitLimit { is_patient: true, ..WaitLimit::LAG }, now);
             self.sessions.outbox.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
         }
         self.sessions.outbox.releasing.entry(id).or_default()
@@ -102,7 +103,7 @@ impl Shard {
 
     /// Runs `then` when all nodes have applied this shard's requests to a group so far. The wait gets its own serial number,
     /// which is returned, so that its timeout refuses no connection.
-    fn run_when_applied_by_all(
+    pub(super) fn run_when_applied_by_all(
         &mut self,
         group: SessionGroup,
         slot: u32,

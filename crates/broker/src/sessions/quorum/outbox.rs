@@ -12,6 +12,7 @@ use super::attachment::{Attachment, UnopenedSession};
 use super::feed::{DeliveryFeed, MessageFetches};
 use super::group_outbox::GroupOutbox;
 use super::missed::MissedGroups;
+use super::qos0::state::PathChanges;
 use super::staged::StagedMessage;
 use super::switch_back_state::{SwitchBack, SwitchBackStep};
 use super::wait::{CommitWait, DeferredPings, PendingClaimRelease};
@@ -45,6 +46,8 @@ pub(crate) struct WillCopies {
     pub published: PublishedWills,
     /// A timestamp taken at the start of this process.
     pub started: Stamp,
+    /// The connections with lower serial numbers began before this node last stopped running alone.
+    pub reunited_serial: u64,
 }
 
 /// The event that ends a connection's back-pressure. Of two events, the greater one applies.
@@ -102,6 +105,7 @@ pub(crate) struct RaftOutbox {
     /// The requests that have moved sessions into the Raft log.
     pub last_adoption: LogPosition,
     pub switch_back: SwitchBack,
+    pub(super) paths: PathChanges,
     sweep_at: Now,
     /// Number of messages that were dropped for lack of capacity, and for which no publisher waits.
     pub dropped: u64,
@@ -307,7 +311,10 @@ impl RaftOutbox {
         }
         let is_any_ready = || self.groups().iter().any(|group| self[group].is_ready());
         let adopts = (self.has_unadopted || self.adopting_from.is_some()) && is_any_ready();
-        let own = earlier((adopts || !self.pings.is_empty()).then_some(self.sweep_at), self.switch_back_at());
+        let own = earlier(
+            (adopts || !self.pings.is_empty() || self.paths.needs_sweep()).then_some(self.sweep_at),
+            self.switch_back_at(),
+        );
         let own = earlier(own, self.undivided.wake_at(self.sweep_at));
         self.subgroups.iter().fold(own, |at, subgroup| earlier(at, subgroup.wake_at(self.sweep_at)))
     }

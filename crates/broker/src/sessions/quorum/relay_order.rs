@@ -58,41 +58,57 @@ impl Shard {
 
     /// Sends a record through the group of its publisher to the group of its order key.
     pub(super) fn relay_record(&mut self, slot: u32, target: SessionGroup, buffer: &Buffer, record: &[u8]) {
-        let (Some(own), Ok(record)) = (self.sessions.outbox.attachment_mut(slot), mqtt::message::decode(record)) else {
-            return;
-        };
-        let (source, is_first) = (own.group, own.record_targets.is_none());
-        own.record_targets.get_or_insert_default().insert(target);
-        if is_first {
-            let LogPosition { groups, batch } = self.sessions.outbox.latest_position(SessionGroups::SUBGROUPS);
-            self.fence_relays(source, groups, batch);
-        }
+        let Ok(record) = mqtt::message::decode(record) else { return };
+        let Some(source) = self.begin_relaying(slot, target.into()) else { return };
         let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
         self.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
     }
 
-    /// Relays the follow-up that was staged after the mark through the publisher's group. If the queue of a subscriber refuses
-    /// the follow-up, it stays staged. If a relay queue is full, the PUBLISH fails.
-    pub(in crate::sessions) fn relay_follow_up(&mut self, slot: u32, mark: u64) {
+    /// Makes a connection relay all its later records and follow-ups, behind those that went directly. The acknowledgement waits
+    /// for the `awaited` targets. Returns the group of the connection.
+    fn begin_relaying(&mut self, slot: u32, awaited: SessionGroups) -> Option<SessionGroup> {
+        let own = self.sessions.outbox.attachment_mut(slot)?;
+        let (source, all) = (own.group, own.record_targets.unwrap_or_default().union(awaited));
+        if own.record_targets.replace(all).is_none() {
+            let LogPosition { groups, batch } = self.sessions.outbox.latest_position(SessionGroups::SUBGROUPS);
+            self.fence_relays(source, groups, batch);
+        }
+        Some(source)
+    }
+
+    /// Relays the follow-up that was staged after the mark through the publisher's group. The PUBLISH, which has `qos`, fails if
+    /// a subscriber's queue or a relay queue refuses the follow-up.
+    pub(in crate::sessions) fn relay_follow_up(&mut self, slot: u32, qos: QoS, mark: u64) {
         let (serial, outbox) = (self.clients[slot].serial, &mut self.sessions.outbox);
         let Some((source, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) else { return };
         let (staged, by) = (outbox.staged(), Publisher::Once(serial, handle, NO_PACKET_ID));
         let targets = staged.groups().without(source.into());
+        if staged.number <= mark || targets.is_empty() || staged.message().is_none_or(|it| it.qos == QoS::AtMostOnce) {
+            return;
+        }
         let is_full = |target| {
             outbox[source].refusal_reason(RelayLimit::Full.filter(target)).is_some()
                 || outbox[source].scarcity.refuses_buffer(queue_id(target))
         };
-        let needs_relay = staged.number > mark
-            && !targets.is_empty()
-            && staged.message().is_some_and(|message| message.qos > QoS::AtMostOnce)
-            && outbox.refusal_of_staged().is_none();
-        if needs_relay && targets.iter().any(is_full) {
-            // Do not send the follow-up directly instead. A crash could lose it and keep the packet identifier, and the repeated
-            // PUBLISH would then run no rule.
-            outbox.discard_staged();
-            outbox.missed.forget_since(mark);
-            self.source.recording.failure = Some(DropReason::NoCapacity);
-        } else if needs_relay && outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all)) {
+        if let Some(reason) =
+            outbox.refusal_of_staged().or(targets.iter().any(is_full).then_some(DropReason::NoCapacity))
+        {
+            // Send the follow-up directly only if the PUBLISH cannot be refused. A crash could lose it and keep the packet
+            // identifier, and the repeated PUBLISH would then run no rule.
+            if qos > QoS::AtMostOnce {
+                outbox.discard_staged();
+                outbox.missed.forget_since(mark);
+                self.source.recording.failure = Some(reason);
+            }
+            return;
+        }
+        // The fences precede the follow-up, and must not flush it.
+        let staged = std::mem::take(&mut outbox.staged);
+        self.begin_relaying(slot, if qos == QoS::AtLeastOnce { targets } else { SessionGroups::NONE });
+        self.sessions.outbox.staged = staged;
+        let is_taken =
+            self.sessions.outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all));
+        if is_taken && qos == QoS::ExactlyOnce {
             self.sessions.relays.follow_up_targets = self.sessions.relays.follow_up_targets.union(targets);
         }
     }

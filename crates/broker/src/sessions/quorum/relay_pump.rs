@@ -17,11 +17,11 @@ use crate::replica::relay::{RelayNotice, RelayOffer, RelayRecipients, RelayReque
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::frame::HOPS_MAX;
 use crate::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
-use crate::routing::routes::{Destination, Interest};
+use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
 
-/// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a will is
+/// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a shared one is
 /// sent by the known routes. A deposed leader gets no further offer, so it drops nothing.
 const ATTEMPTS_MAX: u32 = 6;
 
@@ -124,7 +124,7 @@ impl Shard {
         offer: &RelayOffer,
         fx: &mut impl Effects,
     ) -> Option<TransferStep> {
-        let (target, unknown) = (offer.target, groups_with_unknown_routes(fx.interest()));
+        let (target, unknown) = (offer.target, self.sessions.outbox.resolve(fx.interest().knowledge().incomplete()));
         let (mut targets, mut end, mut weight, mut has_proposed) = (Targets::default(), None, 0, false);
         let is_one_message = |a: &Delivery, b: &Delivery| target != source && a.item.stored == b.item.stored;
         for items in offer.items.chunk_by(is_one_message) {
@@ -140,9 +140,8 @@ impl Shard {
                     }
                 }
                 Some(message) if target == source => {
-                    let waits = !unknown.is_empty() && offer.attempt < ATTEMPTS_MAX;
                     self.look_up_targets(&mut targets, message.view().topic, fx);
-                    if !self.assign_shared_message(source, first, &targets, (!unknown.is_empty(), waits), fx) {
+                    if !self.assign_shared_message(source, first, &targets, (offer, unknown), fx) {
                         break;
                     }
                     has_proposed = true;
@@ -185,17 +184,25 @@ impl Shard {
         source: SessionGroup,
         next: &Delivery,
         targets: &Targets,
-        (lacks_routes, waits): (bool, bool),
+        (offer, unknown): (&RelayOffer, SessionGroups),
         fx: &mut impl Effects,
     ) -> bool {
         let key_of = |group: &GroupTargets| shared_key(&group.name, &group.filter);
+        let waits = !unknown.is_empty() && offer.attempt < ATTEMPTS_MAX;
         let picks = match RelayRecipients::from_item(&next.item) {
             RelayRecipients::Member { tag, pick, .. } => {
                 let group = targets.groups.iter().find(|group| group_tag(&key_of(group)) == tag);
                 let token = if let MemberSelector::Sticky(token) = pick { token } else { self.rng.next() };
                 match group.map(|group| (self.choose_session_group(group, token), key_of(group))) {
                     Some((Some(target), key)) => vec![(target, key)],
-                    _ if lacks_routes => return false,
+                    _ if waits => return false,
+                    None if !unknown.is_empty() => {
+                        let other = unknown.without(source.into()).iter().next();
+                        let Some(target) = other.filter(|_| offer.has_version_4) else { return false };
+                        let (history, position) = (history_of(&next.item), next.item.position);
+                        self.push_relay_request(source, RelayRequest::ReturnOrRelay { history, position, target });
+                        return true;
+                    }
                     Some((None, key)) => {
                         next.message.iter().for_each(|message| self.redispatch_to_group(&key, message, HOPS_MAX, fx));
                         Vec::new()
@@ -255,15 +262,4 @@ fn items_to_deliver(
         recipients => Some((item.position, recipients, None)),
     };
     items.iter().filter_map(describe).collect()
-}
-
-/// The subgroups whose routes this node lacks, so that they have the catch-all route.
-pub(super) fn groups_with_unknown_routes(interest: &Interest) -> SessionGroups {
-    let mut unknown = SessionGroups::NONE;
-    interest.matches("any", |_, share| match share.destination.session_group() {
-        Some(SessionGroup::UNDIVIDED) => unknown = SessionGroups::SUBGROUPS,
-        Some(subgroup) if share.destination == Destination::log_unknown(subgroup) => unknown.insert(subgroup),
-        _ => {}
-    });
-    unknown
 }

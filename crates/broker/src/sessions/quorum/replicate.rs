@@ -73,6 +73,8 @@ impl Shard {
                     | AfterCommit::Read(_)
                     | AfterCommit::Adopt
                     | AfterCommit::Retained
+                    | AfterCommit::StandIn
+                    | AfterCommit::DirectQos0
                     | AfterCommit::MissedGroups(_)
                     | AfterCommit::Refused
             )
@@ -91,7 +93,14 @@ impl Shard {
 /// Waits for the Raft log.
 impl Shard {
     /// Runs `then` when all requests to a group so far are on a quorum of disks.
-    pub(super) fn wait_for_log(&mut self, group: SessionGroup, slot: u32, serial: u64, then: AfterCommit, now: Now) {
+    pub(in crate::sessions) fn wait_for_log(
+        &mut self,
+        group: SessionGroup,
+        slot: u32,
+        serial: u64,
+        then: AfterCommit,
+        now: Now,
+    ) {
         let setting = self.clients[slot].zone.session_quorum_wait;
         // These kinds of waits only hold back a client id or a connection. When they time out, no client is refused.
         let is_hold = matches!(

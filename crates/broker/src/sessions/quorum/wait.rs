@@ -8,6 +8,7 @@ use mqtt::session::AckTicket;
 use smallvec::SmallVec;
 
 use crate::effects::Ticket;
+use crate::observers::review::UnroutedPublish;
 use crate::replica::SessionGroup;
 use crate::replica::log_position::LogPosition;
 use crate::sessions::quorum::missed::KeptKey;
@@ -59,6 +60,12 @@ pub(crate) enum AfterCommit {
     Read(u64),
     /// Give a message to the shared groups that it has missed, when all nodes have applied the batch.
     MissedGroups(KeptKey),
+    /// Continue with a PUBLISH, when this node has the routes of all earlier subscriptions.
+    Dispatch(Box<UnroutedPublish>),
+    /// Continue with the stand-in in this slot, when all nodes have applied the batch.
+    StandIn,
+    /// Let a resumed connection get its QoS 0 messages directly.
+    DirectQos0,
     /// Continue to move a session into the Raft log.
     Adopt,
 }
@@ -69,8 +76,10 @@ impl AfterCommit {
         match self {
             AfterCommit::Suback { .. }
             | AfterCommit::Adopt
+            | AfterCommit::StandIn
             | AfterCommit::ReleaseApplied(_)
             | AfterCommit::Read(_)
+            | AfterCommit::Dispatch(_)
             | AfterCommit::MissedGroups(_) => true,
             // In a subgroup the UNSUBACK waits too. A node that has not seen the end of the subscription still relays messages to
             // it.
@@ -102,6 +111,10 @@ impl PendingClaimRelease {
     pub fn end_wait(&mut self, group: SessionGroup, serial: u64) -> bool {
         self.awaited.retain(|wait| *wait != (group, serial));
         self.awaited.iter().all(|(other, _)| *other == group)
+    }
+
+    pub fn groups(&self) -> impl Iterator<Item = SessionGroup> {
+        self.awaited.iter().map(|(group, _)| *group)
     }
 
     pub fn is_over(&self) -> bool {

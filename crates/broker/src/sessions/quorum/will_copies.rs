@@ -103,8 +103,8 @@ impl RaftOutbox {
         }
     }
 
-    /// Removes the copy of a will whose connection has ended. In a divided cluster it returns the copy instead, for
-    /// [`RaftOutbox::remove_will_copy_after`]: the will goes to other Raft logs, and a crash must not commit only the removal. A
+    /// Removes the copy of a will whose connection has ended. If the will may take further commits, it returns the copy instead, for
+    /// [`RaftOutbox::remove_will_copy_after`]: a crash must not commit only the removal. A
     /// stopping node needs no such care, as it waits for all its commits.
     #[inline]
     pub(in crate::sessions) fn end_will_copy(
@@ -112,8 +112,10 @@ impl RaftOutbox {
         slot: u32,
         client: &Client,
         is_stopping: bool,
+        fx: &impl Effects,
     ) -> Option<WillCopyKey> {
-        if self.is_divided() && client.will.is_some() && !is_stopping {
+        let takes_more_commits = || self.is_divided() || !fx.interest().knowledge().incomplete().is_empty();
+        if client.will.is_some() && !is_stopping && takes_more_commits() {
             return self.take_will_copy(slot, client);
         }
         self.remove_will_copy(slot, client);
@@ -151,7 +153,7 @@ impl RaftOutbox {
         let mut ending = std::mem::take(&mut self.wills.ending);
         ending.retain_mut(|queue| {
             while let Some((_, copy)) =
-                queue.pop_front_if(|(at, _)| is_stopping || self.is_committed(*at) || self.is_lost(*at))
+                queue.pop_front_if(|(at, _)| is_stopping || self.is_committed_for_all(*at) || self.is_lost(*at))
             {
                 self.push_will_removal(&copy);
             }

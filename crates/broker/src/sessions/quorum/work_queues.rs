@@ -22,7 +22,6 @@ use crate::routing::frame::HOPS_MAX;
 use crate::routing::groups::{GroupTargets, PassStep};
 use crate::routing::routes::{Destination, split_shared_filter};
 use crate::routing::subscription::Target;
-use crate::sessions::quorum::relay_pump::groups_with_unknown_routes;
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
 use crate::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
@@ -43,7 +42,7 @@ impl Shard {
         let Some(members) = members.flatten() else { return };
         let own = members.candidates.iter().find(|it| it.destination == Destination::log(source)).map(|it| it.count);
         let to = if members.candidates.is_empty() {
-            if is_in_charge && (!source.is_subgroup() || groups_with_unknown_routes(fx.interest()).is_empty()) {
+            if is_in_charge && (!source.is_subgroup() || fx.interest().knowledge().incomplete().is_empty()) {
                 self.sessions.outbox.push_extension(source, &Extension::Abandon(key));
             }
             None

@@ -20,6 +20,10 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> Option<ConnId> {
+        if query.kind == WillQueryKind::Resume {
+            self.resume_answered(&query, answers, now, fx);
+            return None;
+        }
         self.sessions.will_checks.end_query(query.kind);
         if query.kind != WillQueryKind::Due {
             self.record_early_answer(&query, answers, now);

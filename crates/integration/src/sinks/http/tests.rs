@@ -228,7 +228,8 @@ fn only_a_status_that_blames_the_request_rejects_it() {
         (&[400, 413, 422], "Rejected"),
         (&[409, 429, 502, 503, 504], "Retry"),
         (&[301, 401, 402, 403, 404, 405, 507], "Blocked"),
-        (&[408, 500], "Failed"),
+        (&[408], "Failed"),
+        (&[500], "ServerError"),
     ] {
         assert!(
             statuses.iter().all(|status| format!("{:?}", classify_status(*status)).starts_with(expected)),

@@ -10,7 +10,7 @@ use broker::replica::SessionGroup;
 use consensus::CheckpointStep;
 use control::replica::ReplicaMessage;
 use platform::disk::Callback;
-use store::segments::{Catalog, NewCheckpoint};
+use store::segments::{Catalog, NewCheckpoint, Packing};
 
 use super::disk::Disk;
 use super::subgroups::LiveBytes;
@@ -92,7 +92,9 @@ impl CheckpointThread<'_> {
     }
 
     fn compact(&mut self, group: SessionGroup, catalog: Arc<Catalog>, needed: LiveBytes) {
-        let result = catalog.compact(needed.before, &needed.live, || {
+        let capacity = self.disk.state().capacity;
+        let packing = if capacity.disk_free < 2 * capacity.disk_reserve { Packing::Tight } else { Packing::Cheap };
+        let result = catalog.compact(needed.before, &needed.live, packing, || {
             self.next = self.next.take().or_else(|| self.inbox.try_recv().ok());
             self.next.is_some()
         });

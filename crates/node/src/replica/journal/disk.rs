@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, io};
 
 use broker::replica::SessionGroup;
@@ -31,12 +31,16 @@ pub(super) struct Disk {
     catalogs: Mutex<[Option<Arc<Catalog>>; JOURNALS]>,
     /// True for each journal that was written since the last call of [`Disk::remove_idle_spare_files`].
     pub was_written: [AtomicBool; JOURNALS],
+    /// The number of [`consensus::Effect::Clear`] that wait in the inbox of each journal.
+    pub queued_clears: [AtomicUsize; JOURNALS],
+    /// Bytes that all journals have written since the last measurement.
+    pub unseen_bytes: AtomicUsize,
 }
 
 impl Disk {
     pub fn new(data_dir: &Path) -> Disk {
-        let (state, catalogs, was_written) = Default::default();
-        Disk { data_dir: data_dir.to_owned(), state, catalogs, was_written }
+        let (state, catalogs, was_written, queued_clears, unseen_bytes) = Default::default();
+        Disk { data_dir: data_dir.to_owned(), state, catalogs, was_written, queued_clears, unseen_bytes }
     }
 
     pub fn state(&self) -> DiskState {
@@ -88,6 +92,7 @@ impl Disk {
     /// Measures the disk capacity. The ballast file counts as free space, because it is deleted when a write needs the
     /// space.
     pub fn measure(&self) -> Capacity {
+        self.unseen_bytes.store(0, Ordering::Relaxed);
         let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
         let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| {
             disk_capacity(disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize + ballast)

@@ -74,8 +74,6 @@ pub(super) struct JournalWriter {
     segments: Segments,
     dir: PathBuf,
     disk: Arc<Disk>,
-    /// Bytes written since the last check of the free disk space.
-    unseen_bytes: usize,
     stamp_at: Instant,
     /// True once this process has synced the journal. `has_appended` is true if a record was appended after that first sync.
     has_synced: bool,
@@ -94,7 +92,6 @@ impl JournalWriter {
             segments,
             dir: layout::journal_dir(&disk.data_dir, group),
             disk,
-            unseen_bytes: 0,
             stamp_at: Instant::now(),
             has_synced: false,
             has_appended: false,
@@ -137,8 +134,9 @@ impl JournalWriter {
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if (is_monitor && Instant::now() >= look_at) || self.unseen_bytes >= LOOK_BYTES {
-                (look_at, self.unseen_bytes) = (Instant::now() + LOOK_EVERY, 0);
+            if (is_monitor && Instant::now() >= look_at) || self.disk.unseen_bytes.load(Ordering::Relaxed) >= LOOK_BYTES
+            {
+                look_at = Instant::now() + LOOK_EVERY;
                 self.disk.manage_space();
             }
         }
@@ -149,7 +147,7 @@ impl JournalWriter {
         for job in jobs {
             match job {
                 JournalJob::Effect(Effect::Append(address, record)) => {
-                    self.unseen_bytes += record.iter().map(Bytes::len).sum::<usize>();
+                    self.disk.unseen_bytes.fetch_add(record.iter().map(Bytes::len).sum(), Ordering::Relaxed);
                     self.segments.append(address, &record);
                     self.has_appended |= self.has_synced;
                 }
@@ -160,7 +158,10 @@ impl JournalWriter {
                     self.retry_until_written(|_| imports::set_aside_for_import(&disk.data_dir, &dir, group, fork));
                     let _ = others.imports.send(());
                 }
-                JournalJob::Effect(Effect::Clear) => self.clear(others),
+                JournalJob::Effect(Effect::Clear) => {
+                    self.clear(others);
+                    self.disk.queued_clears[group.index()].fetch_sub(1, Ordering::Relaxed);
+                }
                 JournalJob::Effect(Effect::Checkpoint(ticket, step)) => {
                     _ = others.checkpoints.send(CheckpointJob::Step(group, self.segments.catalog.clone(), ticket, step))
                 }
@@ -179,11 +180,11 @@ impl JournalWriter {
                 JournalJob::SignalEnd(signal) => self.end_signals.push(signal),
             }
             if self.segments.is_full() {
-                self.retry_until_written(Segments::sync);
+                self.store_records(Segments::sync);
             }
         }
-        let Some(address) = synced else { return self.retry_until_written(Segments::write) };
-        self.retry_until_written(Segments::sync);
+        let Some(address) = synced else { return self.store_records(Segments::write) };
+        self.store_records(Segments::sync);
         self.has_synced = true;
         others.replica.tell(ReplicaMessage::Synced(group, address));
         // Rewrite the stamp file (which detects copied journals) only after an append that follows a sync. Only then is the
@@ -256,6 +257,13 @@ impl JournalWriter {
         self.clear(others);
     }
 
+    /// Writes or syncs until that succeeds, or the replica is dropped. Its records must not hold up the clearing of a full disk.
+    fn store_records(&mut self, store: fn(&mut Segments) -> io::Result<()>) {
+        let (disk, index) = (self.disk.clone(), self.group.index());
+        let is_dropped = || disk.queued_clears[index].load(Ordering::Relaxed) > 0;
+        self.retry_until_written(|segments| store(segments).or_else(|error| is_dropped().then_some(()).ok_or(error)));
+    }
+
     /// Repeats a disk operation until it succeeds.
     fn retry_until_written<T>(&mut self, action: impl Fn(&mut Segments) -> io::Result<T>) -> T {
         let mut has_failed = false;
@@ -276,6 +284,8 @@ impl JournalWriter {
             if self.disk.record_write(self.group, Some(&error)) {
                 tracing::error!(%error, "the journal of replicated sessions cannot be written, trying again");
             }
+            // This thread may be the one that monitors the disk.
+            self.disk.measure();
             thread::sleep(RETRY_AFTER);
         }
     }

@@ -54,7 +54,7 @@ pub(super) fn combine(all: &[ReplicaStatus]) -> Option<ReplicaStatus> {
         lag: sum(|it| it.lag),
         snapshot_bytes: known_sum(|it| it.snapshot_bytes),
         snapshot_total_bytes: known_sum(|it| it.snapshot_total_bytes),
-        unfit_snapshot_bytes: known_sum(|it| it.unfit_snapshot_bytes),
+        unfit_snapshot_bytes: all.iter().filter_map(|it| it.unfit_snapshot_bytes).max(),
         is_disk_stuck: all.iter().any(|it| it.is_disk_stuck),
         sessions: sum(|it| it.sessions),
         queued: sum(|it| it.queued),
@@ -79,7 +79,7 @@ pub(super) fn no_quorum_message(status: &ReplicaStatus) -> Option<String> {
             "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck".to_owned()
         }
         unheard => format!(
-            "it has no quorum without {unheard}. Start these nodes or mend the network. If they are lost for good, \
+            "it has no quorum without {unheard}. Keep their data. Start these nodes or mend the network. If they are lost for good, \
              `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had"
         ),
     };

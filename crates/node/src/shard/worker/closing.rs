@@ -26,6 +26,7 @@ impl Worker {
             self.asked_clients.remove(&at);
             self.authenticated.remove(&at);
             self.blocked.remove(&at);
+            self.stalled.remove(&at);
             self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
             if let (Some(pending), None) = (conn.pending(), output.ended) {
@@ -47,6 +48,7 @@ impl Worker {
             self.end_overdue_connections(now);
         }
         self.close_overdue_disk_waits(now);
+        self.answer_stalled_pings(now);
         let conns = &self.conns;
         let overdue = self.write_blocked.iter().filter(|(at, since)| {
             let limit = conns.get(**at as usize).and_then(|conn| conn.listener.send_timeout);

@@ -98,6 +98,7 @@ impl Worker {
                 shard.wipe(now, fx);
                 send_reply(reply, ());
             }
+            ShardCommand::CountGatewayDrops(count) => shard.count_gateway_drops(count, fx),
             ShardCommand::Barrier(reply) => send_reply(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::LogAllRecords(records, reply) => send_reply(reply, self.append_records_with_receipt(records)),

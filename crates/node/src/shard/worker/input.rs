@@ -20,7 +20,7 @@ const PACKETS_PER_CLOCK_READ: u32 = 8;
 const DELIVERIES_PER_CLOCK_READ: u64 = 1_000;
 /// Unsent output in bytes (without large payloads) above which a client is not read. Deliveries stop at half this limit, so
 /// the rest are responses: a client that sends requests and never reads must not fill the memory.
-const UNREAD_MAX: usize = 2 << 20;
+pub(super) const UNREAD_MAX: usize = 2 << 20;
 /// Pause of a connection when there is no queue capacity for its message or for the responses to it.
 const FULL_PAUSE_MS: u64 = 50;
 /// Pause of a publisher when the send queue to a peer is full. No network can drain the queue in less time.
@@ -169,16 +169,14 @@ impl Worker {
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
         let pause = self.effects.output(ConnId(at)).pause;
         let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
-        if pause == InputPause::Eased {
-            self.effects.output(ConnId(at)).pause = InputPause::Except(broker::AllowedPackets::MessagesAndPings);
-        }
-        let stays_deferred = is_held || !matches!(pause, InputPause::None | InputPause::Eased);
+        let stays_deferred = is_held || pause != InputPause::None;
         let is_paused = pause == InputPause::All || (stays_deferred && conn.input_deferred);
         let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, PendingStep::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
             // Reading resumes when the broker ends the pause, or when the authentication result arrives.
             conn.in_read_queue = false;
             conn.input_deferred = true;
+            self.note_stalled_input(at, now);
             return false;
         }
         if awaits_check {
@@ -190,6 +188,7 @@ impl Worker {
             return false;
         }
         if std::mem::take(&mut conn.input_deferred) {
+            self.stalled.remove(&at);
             self.process_buffered_input(at, now);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
@@ -356,6 +355,7 @@ impl Worker {
         let is_paused = output.pause != InputPause::None && output.pause.applies_to(bytes.first());
         if is_held || is_paused || output.paused_until > now {
             conn.input_deferred = true;
+            self.note_stalled_input(at, now);
             return NextPacket::Wait;
         }
         let (version, limit) = (conn.version, packet_bytes_max(&conn.listener.zone));

@@ -46,7 +46,7 @@ impl Worker {
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let output = self.effects.output(ConnId(at));
-        if conn.input_deferred && matches!(output.pause, InputPause::None | InputPause::Eased) && !conn.in_read_queue {
+        if conn.input_deferred && output.pause == InputPause::None && !conn.in_read_queue {
             conn.in_read_queue = true;
             self.read_queue.push(at);
         }
@@ -77,12 +77,8 @@ impl Worker {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         match flushed {
             FlushOutcome::Broken if ended || !conn.is_open() => self.remove_connection(at, "tcp_closed"),
-            // The client closed its socket while its messages await an external hook. A later read reaches the end of
-            // stream.
-            FlushOutcome::Broken
-                if (conn.input_deferred || conn.in_read_queue)
-                    && self.effects.observers.selection.wants_event_kind(broker::EventKind::Publishing) =>
-            {
+            // The client has closed the connection while its last packets wait. A later read reaches the end of the stream.
+            FlushOutcome::Broken if conn.input_deferred || conn.in_read_queue => {
                 conn.read_closed = true;
                 self.effects.output(ConnId(at)).out = OutputBuffer::default();
                 self.effects.observers.mark_output_reported(at, 0);

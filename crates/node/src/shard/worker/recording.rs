@@ -43,7 +43,9 @@ impl Worker {
         self.blocked.insert(at, next);
         // Refresh the keep-alive: the client's PINGREQ may be stuck behind this packet.
         self.shard.on_partial_packet(ConnId(at), now);
-        matches!(next, BufferWaitState::WaitsSince(_))
+        let BufferWaitState::WaitsSince(since) = next else { return false };
+        self.stalled.insert(at, since);
+        true
     }
 
     #[cold]

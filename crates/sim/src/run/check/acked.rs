@@ -4,7 +4,7 @@ use broker::SessionDurability;
 use config::OverflowPolicy;
 use mqtt::QoS;
 
-use crate::excuses::{self, Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::history::{Audience, Published};
 use crate::run::periods::AGREE_MS;
@@ -105,7 +105,6 @@ fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published, qos: QoS
             (is_silent && (!device.client.keeps_session || qos == QoS::AtMostOnce)) || is_left_behind,
             excuses::SILENT_NODE,
         ),
-        (has_moved && troubles.broken_links.affects(from, routed_at + 1_000), defects::BEHIND_MOVE),
     ])
 }
 

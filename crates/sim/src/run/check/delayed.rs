@@ -3,12 +3,8 @@
 use super::acked;
 use crate::excuses::{self, defects};
 use crate::run::Run;
-use crate::run::plan::Layout;
 use crate::run::troubles::SKEW_MS;
 use crate::violation::{Check, Verdict, violated};
-
-/// Milliseconds without trouble after which no delayed message is left on a disk.
-const OVERDUE_MS: u64 = 20_000;
 
 pub fn is_due(run: &Run<'_>, number: u64) -> Verdict {
     let message = run.history.message(number);
@@ -31,11 +27,6 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
             !run.plan.is_quorum() && message.hosts.iter().any(|it| troubles.hosts[*it].lost.since(message.sent_at));
         let explanation =
             is_lost.then_some(excuses::DELAYED_ALONE).or_else(|| acked::explain_loss(run, n, number, debt));
-        let is_kept = |host: &usize| run.world.hosts[*host].disk.delayed.count() > 0;
-        let is_void = run.plan.layout == Layout::Dividing
-            && message.hosts.iter().any(is_kept)
-            && !troubles.slow.since(run.world.now.saturating_sub(OVERDUE_MS));
-        let explanation = explanation.or(is_void.then_some(defects::VOID_DELAYED));
         violated(Check::Delayed, explanation, format!("the delayed message m{number} never reached c{n}"))
     })
 }

@@ -3,14 +3,11 @@
 
 use broker::SessionDurability;
 
-use crate::excuses::{self, Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::periods::Periods;
 use crate::violation::{Check, Verdict, require, violated};
-
-/// The bound of [`defects::EARLY_EXPIRY`].
-const EARLY_MS: u64 = 6_000;
 
 /// To be called for a CONNACK, before the device's session is updated.
 pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
@@ -26,19 +23,9 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     let in_fork = |excuse| run.history.forks.explain(connection.sent_at, now, &run.troubles, excuse);
     let explanation = match device.role {
         _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
-        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at).or_else(|| {
-            let has_restarted =
-                device.hosts_during(alive_at, now).any(|host| run.troubles.hosts[host].down.since(alive_at));
-            let has_jumped = run.troubles.clocks_differ.since(alive_at);
-            (device.role == Role::Brief && has_restarted && has_jumped).then_some(defects::LOCAL_EXPIRY)
-        }),
+        _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at),
         Role::Subscriber(_) => None,
-        Role::Brief if run.is_divided() => {
-            let mut hosts = device.hosts_during(alive_at, alive_at).map(|host| &run.troubles.hosts[host]);
-            let was_lost =
-                hosts.any(|own| own.no_leader.affects(alive_at, alive_at) || own.is_apart(alive_at, alive_at));
-            (was_lost && now + EARLY_MS >= ends_at).then_some(defects::EARLY_EXPIRY)
-        }
+        Role::Brief if run.is_divided() => None,
         Role::Brief => in_fork(excuses::SPLIT_EXPIRY),
         _ => in_fork(excuses::SPLIT_SESSIONS),
     };
@@ -50,18 +37,25 @@ pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quot
     let (device, troubles) = (&run.devices[n], &run.troubles);
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let on_host = troubles.hosts.iter().zip(&device.visits).enumerate().find_map(|(host, (own, visits))| {
+        let is_leave = |at: u64| {
+            own.wiped.during(at, at)
+                && own.departing.during(at.saturating_sub(100), at)
+                && own.leaving.affects(own.departing.began_at(at, 100), at)
+        };
         let is_hit = |loss: &Periods| {
-            loss.ends().any(|at| at >= since && visits.during(loss.began_at(at, 0).saturating_sub(100), at))
+            loss.ends()
+                .any(|at| at >= since && !is_leave(at) && visits.during(loss.began_at(at, 0).saturating_sub(100), at))
         };
         let is_alone = |time: u64| {
             let mut others = troubles.hosts.iter().enumerate().filter(|(other, _)| *other != host);
             troubles.delay.is_recent(time) || others.any(|(_, it)| it.down.is_recent(time) && !run.plan.is_routine)
         };
         first_of([
-            (is_hit(&own.wiped) && own.leaving.affects(since, u64::MAX), defects::LEAVE_ENDS_SESSIONS),
             (is_hit(if is_local { &own.wiped } else { &own.lost }), excuses::SESSION_ENDS),
             (
-                !is_local && own.departing.ends().any(|at| at >= since && visits.is_recent(at) && is_alone(at)),
+                own.departing.ends().any(|at| {
+                    at >= since && (!is_local || own.wiped.during(at, at + 100)) && visits.is_recent(at) && is_alone(at)
+                }),
                 excuses::NO_TAKER,
             ),
         ])

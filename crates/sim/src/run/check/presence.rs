@@ -42,10 +42,10 @@ pub fn is_will_in_order(run: &Run<'_>, n: usize, old: u64) -> Verdict {
         return Ok(());
     }
     let (since, own) = (run.history.connections[&next].sent_at, &run.troubles.hosts[connection.host]);
-    let is_stalled = run.troubles.slow_commits.is_recent(since) || own.no_leader.is_recent(since);
     let explanation = explain(run, old, next)
         .or(run.history.forks.explain(connection.sent_at, now, &run.troubles, excuses::MERGE_REPEATS))
-        .or((own.is_apart(since, now) || (connection.is_clean && is_stalled)).then_some(defects::LATE_WILL));
+        .or((own.is_apart(since, now) || (connection.is_clean && own.no_leader.is_recent(since)))
+            .then_some(defects::LATE_WILL));
     violated(
         Check::Order,
         explanation,

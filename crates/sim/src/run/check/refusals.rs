@@ -40,12 +40,9 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
         Refusal::Connection(Cause::Refused(Reason::ServerBusy)) if troubles.no_room.is_recent(now) => {
             Some(excuses::MEMORY_ADMISSION)
         }
-        Refusal::Connection(Cause::Refused(reason)) => for_quorum(run, n, &[])
-            .or_else(|| for_rival(run, n).filter(|_| matches!(reason, Reason::Unspecified | Reason::ServerUnavailable)))
-            .or_else(|| {
-                let has_waited = reason == Reason::ServerUnavailable && own.snapshots.since(connection.sent_at);
-                has_waited.then_some(defects::WAITING_CONNECT)
-            }),
+        Refusal::Connection(Cause::Refused(reason)) => for_quorum(run, n, &[]).or_else(|| {
+            for_rival(run, n).filter(|_| matches!(reason, Reason::Unspecified | Reason::ServerUnavailable))
+        }),
         Refusal::Connection(Cause::NoQuorum) => for_quorum(run, n, &pending).or_else(|| {
             let has_will = run.devices[n].client.will.is_some();
             // The node hears only with its next snapshot that the others have ended its connections.
@@ -57,6 +54,8 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
             ])
         }),
         Refusal::Connection(Cause::Stopping) if run.changes_cluster(connection.host) => Some(excuses::NEW_CLUSTER),
+        // The end of a connection may wait for the disk until the node has its new identity.
+        Refusal::Connection(Cause::Stopping) if own.wiped.since(connection.sent_at) => Some(excuses::NEW_CLUSTER),
         Refusal::Connection(_) => None,
     };
     let is_stop = matches!(refusal, Refusal::Connection(_)) && own.departing.since(now);

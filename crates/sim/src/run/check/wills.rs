@@ -80,8 +80,6 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
             true => {
                 let copied_at = run.troubles.slow_commits.over_at(accepted_at + COPY_MS, 2 * COPY_MS);
                 let own = &run.troubles.hosts[connection.host];
-                let lost_at = own.lost.ends().find(|at| *at >= accepted_at && connection.ended_at.is_none());
-                let is_merged = lost_at.is_some_and(|at| own.merges.during(at, own.down.over_at(at, ORPHAN_MS)));
                 let is_slow = own.down.during(
                     accepted_at,
                     copied_at.min(own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS)),
@@ -89,7 +87,6 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
                 first_of([
                     (is_uncopied(run, connection, accepted_at), excuses::UNCOPIED_WILL),
                     (is_slow, defects::SLOW_WILL_COPY),
-                    (is_merged, defects::MERGED_WILL),
                 ])
                 .filter(|_| connection.is_clean)
             }

@@ -25,6 +25,8 @@ pub struct Config {
     pub session_groups: usize,
     /// `node.rack`.
     pub rack: Option<&'static str>,
+    /// `node.role`.
+    pub is_replicant: bool,
     /// `mqtt.session_alone_after`.
     pub alone_after_ms: Option<u64>,
     /// `cluster.autoclean`.
@@ -64,6 +66,7 @@ impl Config {
             voters,
             session_groups: std::env::var("SESSION_GROUPS").map_or(1, |count| count.parse().expect("1 or 12")),
             rack: None,
+            is_replicant: false,
             alone_after_ms: alone_after,
             autoclean_ms: None,
             move_rate,
@@ -117,6 +120,7 @@ impl Config {
             move_rate,
             slice,
             rack,
+            is_replicant: self.is_replicant,
             ..Replication::shipped()
         };
         host.zones = [String::new(), self.zone.name.clone()].map(|name| (name, Arc::new(self.zone.clone()))).into();

@@ -1,6 +1,7 @@
 //! A node as a story uses it: its clients, its faults, and the commands of an operator.
 
 use broker::access::rules::Rules;
+use broker::access::{Access, AclAnswer, AclFailure, Verdict};
 use broker::replica::{DivisionRefusal, DivisionStage, Notices, ReplicaMetrics, Replicas, SessionGroup, SessionGroups};
 use broker::stats::Stats;
 use broker::{ClientInfo, DropReason, EventKind, Selection, Selector, SelectorScope, Shard};
@@ -85,6 +86,16 @@ impl Node {
         self.until("the node has stopped", || !self.runs());
     }
 
+    /// Sets `node.stop_timeout`.
+    pub fn set_stop_timeout(&self, secs: u64) {
+        self.change(|host| host.stop.timeout = std::time::Duration::from_secs(secs));
+    }
+
+    /// True if its last stop has ended with a failure status.
+    pub fn has_failed_to_stop(&self) -> bool {
+        self.host(|host| host.last_stop.as_ref().expect("the node has stopped").failure.is_some())
+    }
+
     /// Ends it as `kill -9` does. Its delayed frames are lost.
     pub fn kill(&self) {
         self.stage.act(|world| {
@@ -138,6 +149,37 @@ impl Node {
         self.reconfigure(|config| config.rules = Some(rules.clone()), World::apply_acl);
     }
 
+    /// Replaces the ACL of its shards, for example by one with a back end.
+    pub fn set_access(&self, make: fn() -> Box<dyn Access>) {
+        self.each_shard(|shard, _, _| shard.set_access(make()));
+    }
+
+    /// Answers as a back end that denies one topic. Returns the number of queries.
+    pub fn answer_acl_queries(&self, denied: &str, failure: Option<AclFailure>) -> usize {
+        let answer = |(operation, topic): (_, String)| {
+            let verdict = if topic == denied { Verdict::Deny } else { Verdict::Allow };
+            AclAnswer { operation, topic, verdict, failure, source: None }
+        };
+        let mut count = 0;
+        self.each_shard(|shard, now, fx| {
+            for (query, wanted) in std::mem::take(&mut fx.io.acl_queries) {
+                shard.will_answered(query, &Vec::from_iter(wanted.into_iter().map(answer)), now, fx);
+                count += 1;
+            }
+        });
+        count
+    }
+
+    /// Lets none of its data lanes connect for this time.
+    pub fn delay_lanes(&self, ms: u64) {
+        self.stage.act(|world| world.hosts[self.number].holds.lanes_until = world.now + ms);
+    }
+
+    /// Sets `node.max_memory`, and the bytes that the node takes without any message.
+    pub fn use_memory(&self, base: u64, limit: u64) {
+        self.change(|host| (host.memory.base, host.memory.limit) = (base, Some(limit)));
+    }
+
     /// Changes its zone while it runs, as `emqx_ctl conf set` does.
     pub fn set_zone(&self, set: impl Fn(&mut ::config::Zone)) {
         self.reconfigure(|config| set(&mut config.zone), World::apply_settings);
@@ -154,6 +196,11 @@ impl Node {
     /// Keeps the answers `AskAgain` from its shards, as a snapshot does that replaces their entries.
     pub fn lose_requests_to_ask_again(&self) {
         self.change(|host| host.holds.loses_ask_again = true);
+    }
+
+    /// Sets the microseconds that its replicas take for each queued message.
+    pub fn slow_turns(&self, micros: u64) {
+        self.change(|host| host.replicated_mut().expect("the node runs").settings.item_micros = micros);
     }
 
     /// Makes its memory short from so many bytes for the addresses of queued messages on.
@@ -300,11 +347,15 @@ impl Node {
         self.command(Command::Join(other.host(|host| host.name.clone())));
     }
 
+    pub fn begin_leave(&self) {
+        self.stage.act(|world| world.stop_in_steps(self.number, AfterStop::Leave));
+    }
+
     /// Leaves its cluster, and goes on as an empty single node.
     #[track_caller]
     pub fn leave(&self) {
         let key = self.key();
-        self.stage.act(|world| world.stop_in_steps(self.number, AfterStop::Leave));
+        self.begin_leave();
         self.until("the node has left", || self.key() != key);
         self.is_ready();
     }
@@ -403,6 +454,21 @@ impl Node {
             set(&mut fx.io.actions);
             shard.select_events(Selection::new([&selector]));
         });
+    }
+
+    /// Publishes a message of its own with QoS 0, as it does below `$SYS/`.
+    pub fn report(&self, topic: &str, text: &str) {
+        let mut message = Some(mqtt::MessageRef {
+            topic,
+            payload: text.as_bytes(),
+            properties: mqtt::Properties::NONE,
+            qos: mqtt::QoS::AtMostOnce,
+            retain: false,
+            created: mqtt::Epoch(0),
+            expiry: None,
+            publisher: b"",
+        });
+        self.each_shard(|shard, _, fx| message.take().inspect(|message| shard.publish_local(message, fx)));
     }
 
     /// Begins `emqx_ctl durable divide`.

@@ -45,3 +45,33 @@ fn no_message_is_acknowledged_without_a_quorum() {
     nodes[1].kill();
     assert_eq!(nodes[0].client("publisher").try_publish("$delayed/600/t", "x", 1), Reason::QuotaExceeded);
 }
+
+#[test]
+fn a_delayed_message_comes_although_its_node_lags_during_the_division() {
+    let nodes = Cluster::with(3, Config::undivided);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[2].client("publisher").publish("$delayed/3/t", "1", 1);
+    nodes.wait(2_900);
+    nodes.delay_frames(2, 0);
+    nodes.wait(200);
+    nodes[0].divide().unwrap();
+    nodes.until("the others divide", || nodes[0].is_divided());
+    nodes.release_frames();
+    nodes.is_divided();
+    let mut client = resumed(&nodes[0], "device");
+    assert_eq!((client.message().text, client.message_within(15_000)), ("1".into(), None));
+}
+
+#[test]
+fn a_jump_of_the_clock_shortens_no_delay() {
+    let nodes = Cluster::new(1);
+    let (mut subscriber, mut publisher) = (watcher(&nodes[0], "t"), nodes[0].client("publisher"));
+    let began = nodes.now();
+    publisher.publish("$delayed/20/t", "20", 1);
+    nodes[0].set_clock_ahead(60_000);
+    publisher.publish("$delayed/5/t", "5", 1);
+    for secs in [5, 20] {
+        assert_eq!((subscriber.message().text, (nodes.now() - began) / 1_000), (secs.to_string(), secs));
+    }
+    assert_eq!(subscriber.message_within(10_000), None);
+}

@@ -548,10 +548,36 @@ fn a_node_that_becomes_the_only_voter_during_a_division_waits_for_a_second_one()
     (1..3).for_each(|node| nodes.delay_frames(0, node));
     nodes.start_together(&[1, 2]);
     nodes.until("the node leads alone", || nodes[0].replica().group.voters.len() == 1);
-    nodes.wait(5_000);
+    nodes.wait(40_000);
+    assert!(nodes[0].replica().is_waiting);
     assert_eq!(nodes[0].division_stage(), DivisionStage::Closing);
     nodes.release_frames();
     nodes.is_divided();
     nodes.is_healthy();
     gets(&nodes[1], &mut resumed(&nodes[2], "device"), 1..=3);
+}
+
+#[test]
+fn one_of_two_nodes_ends_a_division_only_when_the_other_is_back_or_removed() {
+    for (has_begun, returns) in [(true, true), (true, false), (false, true), (false, false)] {
+        let nodes = undivided_pair();
+        absent(&nodes[0], "device", "t", 1);
+        publish(&nodes[0], 1..=3);
+        nodes[0].divide().unwrap();
+        nodes.until("the division has begun", || !has_begun || nodes[0].division_stage() == DivisionStage::Closing);
+        nodes[1].kill();
+        nodes.wait(40_000);
+        assert_eq!(nodes[0].division_stage(), DivisionStage::Closing);
+        assert!(nodes[0].replica().is_waiting);
+        assert!(!has_begun || !nodes[0].replica().group.is_alone);
+        nodes[0].stop();
+        nodes[0].start();
+        if returns {
+            nodes[1].start();
+        } else {
+            nodes[1].force_out();
+        }
+        nodes.is_divided();
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
 }

@@ -339,7 +339,7 @@ fn a_starting_guest_admits_clients_only_when_its_shards_know_the_shared_groups()
     absent(&nodes[0], "device", "$share/g/t", 1);
     nodes[3].kill();
     nodes.start_together(&[3]);
-    // The first turn gives the shards the catch-all routes.
+    // The first turn tells the shards that the routes are awaited.
     nodes.wait(1);
     assert!(!nodes[3].participant(main_group()).has_routes);
     nodes.finish_start_without_routes(3, 2_000);
@@ -368,4 +368,29 @@ fn a_will_that_reaches_a_guest_late_does_not_replace_the_next_announcement() {
     nodes.release_frames();
     nodes.wait(3_000);
     assert_eq!(nodes[late].client("watcher").subscribe("state", 1).message().text, "online");
+}
+
+#[test]
+fn a_guest_that_gets_a_replica_while_its_upstream_is_silent_misses_no_will() {
+    let nodes = with_guest(|_| {});
+    let mut wills = watcher(&nodes[3], "wills");
+    // The leader has to send the snapshot, so the guest first gets another upstream.
+    nodes.delay_frames(0, 3);
+    nodes.until("another replica serves the guest", || {
+        nodes[3].participant(main_group()).upstream.is_some_and(|it| it != nodes[0].key())
+    });
+    nodes.release_frames();
+    nodes.wait(500);
+    let (silent, lost) = (upstream(&nodes), bystander(&nodes));
+    let client = nodes[0].connect("device").expiry(600).will("wills", "gone").open();
+    nodes[lost].kill();
+    nodes.wait(3_000);
+    nodes.delay_frames(silent, 3);
+    drop(client);
+    nodes.wait(50);
+    nodes[lost].force_out();
+    nodes.until("the guest has a replica", || nodes[3].role() != Role::Guest);
+    assert_eq!(wills.message_within(5_000).map(|message| message.text).as_deref(), Some("gone"));
+    nodes.release_frames();
+    assert_eq!(wills.message_within(2_000), None);
 }

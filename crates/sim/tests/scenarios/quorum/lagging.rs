@@ -1,4 +1,4 @@
-//! A node that lacks subscriptions sends its messages to the Raft log by the catch-all route.
+//! A node that lacks subscriptions sends all messages of QoS 1 and 2 to the Raft log.
 
 use super::*;
 
@@ -24,9 +24,9 @@ fn subgroup_of_device() -> SessionGroup {
 }
 
 #[test]
-fn the_catch_all_route_also_takes_a_topic_that_begins_with_a_dollar_sign() {
+fn a_lagging_node_also_keeps_a_topic_that_begins_with_a_dollar_sign() {
     for set in [Config::undivided, Config::divided] {
-        for topic in ["things/1", "$things/1"] {
+        for topic in ["things/1", "$things/1", "$SYS/brokers/1"] {
             assert_eq!(published_on_a_lagging_node(set, topic).as_deref(), Some("1"), "{topic}");
         }
     }
@@ -81,6 +81,51 @@ fn a_lagging_node_acknowledges_a_message_only_when_a_quorum_has_it_for_the_share
         nodes.iter().for_each(Node::cut_power);
         nodes.start_together(&[0, 1, 2]);
         nodes.is_healthy();
+        gets(&nodes[leader], &mut resumed(&nodes[leader], &id), 1..=1);
+    }
+}
+
+/// The index of the node that [`lagging_behind_a_member`] holds back.
+fn next_to_lag(nodes: &Cluster) -> usize {
+    (nodes.leader_of(if nodes[0].is_divided() { subgroup_of_device() } else { SessionGroup::UNDIVIDED }) + 1) % 3
+}
+
+/// Lets a lagging node commit its requests, and kills it before its shards have the new routes.
+fn crash_before_the_routes(nodes: &Cluster, lagging: usize) {
+    nodes.finish_start_without_routes(lagging, 5_000);
+    nodes.release_frames();
+    nodes.wait(2_500);
+    nodes[lagging].kill();
+}
+
+#[test]
+fn a_shared_group_gets_the_will_and_the_delayed_message_of_a_lagging_node_that_crashes() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = quorum_with(3, set);
+        let mut client = nodes[next_to_lag(&nodes)].connect("clean").will("t", "will").open();
+        client.publish("$delayed/3/t", "delayed", 1);
+        nodes.wait(200);
+        let (leader, lagging, id) = lagging_behind_a_member(&nodes);
+        drop(client);
+        crash_before_the_routes(&nodes, lagging);
+        nodes.wait(12_000);
+        let mut member = resumed(&nodes[leader], &id);
+        let mut texts = Vec::from_iter(std::iter::from_fn(|| Some(member.message_within(1_000)?.text)));
+        texts.sort();
+        assert_eq!(texts, ["delayed", "will"]);
+    }
+}
+
+#[test]
+fn a_shared_group_gets_a_qos_2_message_that_is_repeated_after_the_crash_of_a_lagging_node() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = quorum_with(3, set);
+        let mut old = device(&nodes[next_to_lag(&nodes)], "publisher");
+        let (leader, lagging, id) = lagging_behind_a_member(&nodes);
+        let packet_id = old.send_publish("t", "1", 2);
+        crash_before_the_routes(&nodes, lagging);
+        resumed(&nodes[leader], "publisher").begin_exchange(packet_id, true, "t", "1");
+        nodes.wait(3_000);
         gets(&nodes[leader], &mut resumed(&nodes[leader], &id), 1..=1);
     }
 }

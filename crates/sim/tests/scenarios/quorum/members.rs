@@ -212,3 +212,32 @@ fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
     let mut client = resumed(&nodes[0], "device");
     (0..900).for_each(|n| assert!(client.message().text == payload(n), "message {n}"));
 }
+
+#[test]
+fn a_leave_moves_the_sessions_that_are_not_replicated() {
+    for durability in [SessionDurability::Memory, SessionDurability::Local] {
+        let nodes = Cluster::with(2, |config| {
+            config.in_memory();
+            config.zone.session_durability = durability;
+        });
+        absent(&nodes[1], "device", "t", 1);
+        let _connected = device(&nodes[1], "connected");
+        publish(&nodes[1], 1..=3);
+        nodes[1].leave();
+        resumed(&nodes[0], "connected");
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+        assert!(!device(&nodes[1], "device").is_present);
+    }
+}
+
+#[test]
+fn a_leave_is_refused_if_the_other_nodes_decline_its_sessions() {
+    let nodes = Cluster::with(2, Config::in_memory);
+    nodes[1].configure(|config| config.zone.session_durability = SessionDurability::Local);
+    nodes[1].stop();
+    absent(nodes[1].start(), "device", "t", 1);
+    nodes[1].begin_leave();
+    nodes.wait(10_000);
+    assert_eq!(nodes[1].running_members(), 2);
+    resumed(&nodes[1], "device");
+}

@@ -216,6 +216,8 @@ fn a_session_that_has_expired_on_the_other_side_keeps_its_messages_from_before_t
         let mut client = brief(own, 20);
         client.subscribe("t", 1).acknowledge_by_hand();
         publish(own, 1..=3);
+        client.close();
+        nodes.wait(100);
         split(nodes);
         let mut client = brief(own, 20);
         client.acknowledge_by_hand();

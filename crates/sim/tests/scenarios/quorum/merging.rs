@@ -51,11 +51,13 @@ fn one_of_three_nodes_never_goes_on_alone() {
 }
 
 #[test]
-fn two_nodes_that_have_gone_on_alone_in_turn_lose_nothing() {
+fn two_nodes_that_serve_in_turn_after_a_split_lose_nothing() {
     let nodes = pair();
     absent(&nodes[0], "member", "$share/g/t", 1);
+    nodes.cut(&[1]);
+    nodes.iter().for_each(goes_on_alone);
     nodes[1].kill();
-    goes_on_alone(&nodes[0]);
+    nodes.heal();
     publish(&nodes[0], 4..=6);
     nodes[0].kill();
     goes_on_alone(nodes[1].start());
@@ -124,4 +126,19 @@ fn a_node_without_memory_for_two_states_sets_its_own_aside_before_it_takes_the_o
     };
     assert!(nodes.iter().any(has_made_room));
     gets_each_once(&mut resumed(&nodes[0], "device"), 1..=6);
+}
+
+#[test]
+fn a_will_that_the_losing_side_reports_after_the_merge_still_comes() {
+    let nodes = undivided_pair();
+    absent(&nodes[0], "monitor", "wills", 1);
+    let mut client = nodes[0].connect("device").will("wills", "gone").open();
+    nodes.wait(1_000);
+    nodes.cut(&[1]);
+    absent(&nodes[0], "user", "t", 1);
+    nodes.until("the other side publishes the will", || nodes[1].replica().queued == 1);
+    nodes[1].slow_syncs(700);
+    nodes.heal();
+    assert_eq!(client.ended(), Some(Reason::ServerBusy));
+    assert_eq!(resumed(&nodes[0], "monitor").message().text, "gone");
 }

@@ -151,10 +151,27 @@ fn a_will_in_the_queue_of_a_returning_subscriber_comes_before_the_next_connectio
         drop(connect());
         nodes.wait(10_000);
         let (mut subscriber, mut device) = (resumed(&nodes[0], "s"), connect());
+        // QoS 0 takes the direct path again a moment after the CONNACK.
+        nodes.wait(100);
         other.publish("t/b", "unrelated", 0);
         device.retain_at_most_once("t/a", "302");
         let mut all = subscriber.texts(303);
         assert_eq!(all.remove(32), "unrelated");
         assert_eq!(all, numbers(1..=302), "memory: {is_in_memory}");
     }
+}
+
+#[test]
+fn a_will_precedes_the_next_announcement_although_its_node_stalls() {
+    let (nodes, monitor) = (quorum(3), id_in(main_group(), "monitor"));
+    absent(&nodes[0], &monitor, "state", 1);
+    let old = nodes[2].connect("sensor").will("state", "offline").open();
+    nodes.delay_frames(2, 0);
+    drop(old);
+    nodes.wait(500);
+    let mut new = nodes[1].connect("sensor").send();
+    new.send_publish("state", "online", 1);
+    nodes.wait(8_000);
+    nodes.release_frames();
+    assert_eq!(resumed(&nodes[0], &monitor).texts(2), ["offline", "online"]);
 }

@@ -172,7 +172,12 @@ fn a_split_and_its_end_disconnect_nobody_on_the_only_side_with_traffic() {
     split_with_one_busy_side(0, Cluster::heal_at_once);
 }
 
-pub fn split_with_one_busy_side(round: u64, heal: fn(&Cluster)) {
+#[test]
+fn the_idle_side_of_a_split_never_replaces_the_history_of_the_busy_one() {
+    (0..16).for_each(|round| split_with_one_busy_side(round, Cluster::heal));
+}
+
+fn split_with_one_busy_side(round: u64, heal: fn(&Cluster)) {
     for (busy, has_quiet_client) in [(0, false), (1, false), (0, true), (1, true)] {
         let nodes = pair_with(|config| config.seed += round);
         // A client whose will the other side has published would have to reconnect.
@@ -270,19 +275,49 @@ fn a_node_that_has_handed_over_its_vote_does_not_go_on_alone() {
 }
 
 #[test]
+fn two_nodes_that_fail_in_turn_repeat_no_message() {
+    for has_heard in [false, true] {
+        let nodes = pair_with_a_queue();
+        nodes[1].kill();
+        take_queue(&nodes[0]).close();
+        nodes.wait(1_000);
+        if has_heard {
+            // The node hears of the later history, but gets no copy of it.
+            nodes[0].hold_syncs();
+            nodes.start_together(&[1]);
+            nodes.wait(1_000);
+        }
+        nodes[0].kill();
+        nodes[0].release_syncs();
+        if !has_heard {
+            nodes[1].start();
+        }
+        nodes.wait(30_000);
+        assert_eq!(nodes[1].connect("consumer").expiry(600).answer(), Reason::QuotaExceeded);
+        assert_eq!(nodes[1].replica().group.unheard, [nodes[0].key()]);
+        gets_nothing_again(&nodes, &mut resumed(nodes[0].start(), "consumer"));
+    }
+}
+
+#[test]
+fn a_node_that_starts_without_the_other_goes_on_when_that_is_removed() {
+    let nodes = pair_with_a_queue();
+    nodes.iter().for_each(Node::cut_power);
+    nodes[1].start();
+    nodes[0].force_out();
+    take_queue(&nodes[1]);
+}
+
+#[test]
 fn an_unused_history_neither_wins_nor_is_imported_although_its_node_restarts() {
     for restarts in [false, true] {
         let nodes = pair_with_a_queue();
-        // An old copy of the data does not know that its vote has been handed over.
-        nodes[1].kill();
-        let backup = nodes[1].back_up();
-        nodes[1].start();
-        nodes.is_healthy();
-        nodes[1].stop();
-        let mut consumer = take_queue(&nodes[0]);
-        nodes[1].restore(backup);
+        // The idle side has the older generation, which would win.
+        nodes[0].set_clock_ahead(5_000);
+        nodes.wait(1_000);
         nodes.cut(&[1]);
-        goes_on_alone(nodes[1].start());
+        nodes.iter().for_each(goes_on_alone);
+        let mut consumer = take_queue(&nodes[0]);
         if restarts {
             nodes[1].cut_power();
             nodes[1].start();
@@ -355,4 +390,20 @@ fn a_merge_repeats_no_unconfirmed_entry_that_both_nodes_had_and_imports_the_othe
         nodes.until("the import has ended", || !nodes[0].has_import());
         gets(&nodes[1], &mut consumer, 2..=2);
     }
+}
+
+#[test]
+fn the_reports_of_a_node_do_not_make_its_history_a_used_one() {
+    let nodes = pair_with(|_| {});
+    absent(&nodes[0], "monitor", "$SYS/#", 1);
+    nodes[0].set_clock_ahead(5_000);
+    nodes.cut(&[1]);
+    nodes.iter().for_each(goes_on_alone);
+    let mut client = device(&nodes[0], "device");
+    nodes[1].report("$SYS/brokers/n1/uptime", "9 seconds");
+    nodes.until("the report is queued", || nodes[1].replica().queued == 1);
+    nodes.heal_at_once();
+    nodes.is_healthy();
+    assert!(nodes.iter().all(|node| !node.events().contains(&Event::Merged)));
+    client.ping();
 }

@@ -281,7 +281,12 @@ fn a_node_takes_no_snapshot_that_exceeds_its_memory_and_keeps_its_other_replicas
     return_to_a_large_snapshot(Cluster::heal_at_once);
 }
 
-pub fn return_to_a_large_snapshot(heal: fn(&Cluster)) {
+#[test]
+fn a_node_whose_links_return_in_turn_takes_no_snapshot_that_exceeds_its_memory() {
+    return_to_a_large_snapshot(Cluster::heal);
+}
+
+fn return_to_a_large_snapshot(heal: fn(&Cluster)) {
     let nodes = with_small_node(100);
     absent(&nodes[0], "device", "own", 1);
     nodes.cut(&[2]);
@@ -351,7 +356,7 @@ fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
 
 #[test]
 fn a_hand_over_on_slow_disks_takes_one_election() {
-    for sync_ms in [300, 600] {
+    for sync_ms in [300, 600, 1_500] {
         let nodes = cluster_of(3, 6, |_| {});
         absent_in_all_subgroups(&nodes[0]);
         nodes.iter().for_each(|node| node.slow_syncs(sync_ms));

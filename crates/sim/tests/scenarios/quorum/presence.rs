@@ -277,7 +277,12 @@ fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
     death_behind_a_split(Cluster::heal_at_once);
 }
 
-pub fn death_behind_a_split(heal: fn(&Cluster)) {
+#[test]
+fn a_device_that_dies_behind_a_split_is_offline_although_old_frames_arrive() {
+    death_behind_a_split(Cluster::heal);
+}
+
+fn death_behind_a_split(heal: fn(&Cluster)) {
     for (expiry, delay, is_noticed) in (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0)) {
         let nodes = Cluster::new(3);
         let connect = nodes[2].connect("device").expiry(expiry).will_delay(delay);
@@ -295,11 +300,16 @@ pub fn death_behind_a_split(heal: fn(&Cluster)) {
 
 #[test]
 fn a_device_that_changes_sides_in_a_split_is_online_afterwards() {
-    // The split begins before the Raft log has the will. `defects.rs` has the other case.
+    // The split begins before the Raft log has the will.
     change_of_sides(|nodes| (1..nodes.len()).for_each(|to| nodes.delay_frames(0, to)), 0);
 }
 
-pub fn change_of_sides(prepare: fn(&Cluster), connected_ms: u64) {
+#[test]
+fn a_device_that_has_moved_to_the_majority_is_online_for_the_subscribers_of_the_minority() {
+    change_of_sides(|_| {}, 1_000);
+}
+
+fn change_of_sides(prepare: fn(&Cluster), connected_ms: u64) {
     for (count, is_noticed) in [(2, false), (2, true), (3, false), (3, true)] {
         let (nodes, story) = (surviving(count), format!("{count} nodes, noticed: {is_noticed}"));
         prepare(&nodes);
@@ -408,4 +418,30 @@ fn a_will_that_waits_for_a_group_without_a_quorum_keeps_the_time_of_its_connecti
     nodes[first].kill();
     dead.iter().for_each(|n| _ = nodes[*n].start());
     all_show(&nodes, "online", "after the loss of the first node");
+}
+
+#[test]
+fn a_device_that_dies_behind_a_split_is_offline_although_its_will_delay_outlasts_the_split() {
+    let nodes = Cluster::new(3);
+    let mut device = nodes[2].connect("device").expiry(600).will_delay(20).retained_will("state", "offline").open();
+    nodes.cut(&[2]);
+    nodes.wait(8_000);
+    device.retain("state", "online");
+    nodes.heal();
+    all_show(&nodes, "offline", "");
+}
+
+#[test]
+fn a_will_from_after_the_return_of_a_node_whose_clock_is_behind_ends_no_connection_there() {
+    let nodes = quorum(3);
+    nodes[0].kill();
+    nodes[0].set_clock_ahead(400_000);
+    nodes[0].start();
+    let connect = |node: usize| nodes[node].connect("device").will("state", "offline").open();
+    let old = connect(0);
+    nodes.cut(&[2]);
+    nodes.wait(SILENT_MS + 200);
+    drop(old);
+    nodes.wait(100);
+    assert_eq!(connect(1).packet_within(1_000), None);
 }

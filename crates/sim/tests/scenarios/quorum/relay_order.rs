@@ -197,6 +197,35 @@ fn a_message_is_refused_while_the_relay_queue_for_its_republished_copy_is_full()
 }
 
 #[test]
+fn a_message_is_refused_while_a_full_queue_refuses_its_republished_copy() {
+    let (nodes, source, target) = apart_with(|config| {
+        (config.zone.max_mqueue_len, config.zone.mqueue_overflow) = (Some(1), config::OverflowPolicy::Refuse);
+    });
+    let (home, id) = (&nodes[nodes.leader_of(source)], id_in(target, "to"));
+    absent(home, &id, "derived", 2);
+    absent(home, &id_in(source, "to"), "t", 2);
+    home.republish("t", "derived");
+    let mut publisher = device(home, &id_in(source, "from"));
+    publisher.publish("derived", "1", 1);
+    nodes.wait(500);
+    assert_eq!(publisher.try_publish("t", "2", 2), Reason::QuotaExceeded);
+    assert_eq!(drain(&mut [resumed(home, &id)]), ["1"]);
+}
+
+#[test]
+fn republished_copies_keep_their_order_whatever_the_qos_of_their_originals() {
+    let (nodes, source, target) = apart();
+    let (home, id) = (&nodes[nodes.leader_of(source)], id_in(target, "to"));
+    absent(home, &id, "derived", 2);
+    home.republish("t", "derived");
+    let mut publisher = device(home, &id_in(source, "from"));
+    nodes.iter().for_each(|node| node.slow_syncs(10));
+    let ids = [("1", 1), ("2", 2), ("3", 1), ("4", 2)].map(|(text, qos)| publisher.send_publish("t", text, qos));
+    assert!(ids.iter().all(|id| !publisher.answer(*id).is_error()));
+    assert_eq!(drain(&mut [resumed(home, &id)]), ["1", "2", "3", "4"]);
+}
+
+#[test]
 fn the_last_member_keeps_the_waiting_work_after_a_power_cut_at_its_unsuback() {
     let nodes = quorum_with(1, Config::divided);
     let node = &nodes[0];

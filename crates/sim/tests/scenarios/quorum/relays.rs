@@ -367,6 +367,73 @@ fn an_import_keeps_equal_messages_on_their_way_to_another_group() {
     assert_eq!(drain(&mut [resumed(&nodes[3], &to)]), ["same"; 3]);
 }
 
+/// A cluster of three nodes beside a single one, a group that the first node leads, and a later one that the second leads.
+fn before_import() -> (Cluster, SessionGroup, SessionGroup) {
+    let nodes = Cluster::apart_with(4, Config::divided);
+    nodes[1..3].iter().for_each(|node| node.join(&nodes[0]));
+    nodes.is_at_rest();
+    let leads = |node: usize, group| nodes[node].participant(group).group.role == Role::Leader;
+    let source = SessionGroups::SUBGROUPS.iter().find(|group| leads(0, *group)).unwrap();
+    let target = SessionGroups::SUBGROUPS.iter().filter(|group| leads(1, *group)).max().unwrap();
+    (nodes, source, target)
+}
+
+#[test]
+fn an_import_puts_relayed_messages_behind_those_that_have_arrived_even_if_they_are_equal() {
+    let (nodes, source, target) = before_import();
+    let to = id_in(target, "to");
+    absent(&nodes[2], &to, "t", 2);
+    let (mut publisher, began) = (device(&nodes[2], &id_in(source, "from")), nodes.now());
+    // All messages get one time, so that equal ones have one checksum.
+    let mut send = |text| {
+        nodes[2].set_clock_ahead(began + 1_000 - nodes.now());
+        publisher.publish("t", text, 2);
+    };
+    ["first", "same"].into_iter().for_each(&mut send);
+    nodes.until("both are relayed", || relayed(&nodes[2], source) == 0);
+    nodes.delay_frames(0, 1);
+    ["same", "last"].into_iter().for_each(&mut send);
+    assert_eq!((relayed(&nodes[2], source), nodes[2].participant(target).queued), (2, 2));
+    nodes[2].join(&nodes[3]);
+    nodes.until("all is imported", || !nodes[2].has_import());
+    nodes[2].repeat_imports();
+    nodes.until("all is imported again", || !nodes[2].has_import());
+    assert_eq!(drain(&mut [resumed(&nodes[3], &to)]), ["first", "same", "same", "last"]);
+}
+
+#[test]
+fn an_import_repeats_no_relayed_message_that_its_subscriber_has_got() {
+    let (nodes, source, target) = before_import();
+    let to = id_in(target, "to");
+    absent(&nodes[2], &to, "t", 2);
+    let mut publisher = device(&nodes[2], &id_in(source, "from"));
+    nodes.delay_frames(1, 0);
+    publisher.publish("t", "1", 2);
+    let mut subscriber = resumed(&nodes[2], &to);
+    assert_eq!((subscriber.message().text.as_str(), subscriber.message_within(50)), ("1", None));
+    assert_eq!((relayed(&nodes[2], source), nodes[2].participant(target).queued), (1, 0));
+    nodes[2].join(&nodes[3]);
+    nodes.until("all is imported", || !nodes[2].has_import());
+    assert_eq!(resumed(&nodes[3], &to).message_within(1_000), None);
+}
+
+#[test]
+fn an_import_waits_for_the_routes_of_the_shared_groups_that_it_brings() {
+    let (nodes, source, target) = before_import();
+    let [gone, heir] = [target, source].map(|group| id_in(group, "member"));
+    [&gone, &heir].into_iter().for_each(|id| absent(&nodes[2], id, GROUP, 2));
+    let (_only_connected, mut publisher) = (resumed(&nodes[2], &gone), device(&nodes[2], &id_in(source, "from")));
+    nodes.wait(300);
+    nodes.delay_frames(0, 1);
+    publish_once(&mut publisher, 1..=3);
+    nodes[2].client(&gone).close();
+    assert_eq!(nodes[2].show(&heir).map(|it| it.mqueue_len), Some(0));
+    nodes.finish_start_without_routes(3, 1_500);
+    nodes[2].join(&nodes[3]);
+    nodes.until("all is imported", || !nodes[2].has_import());
+    assert_eq!(resumed(&nodes[3], &heir).texts(3), numbers(1..=3));
+}
+
 #[test]
 fn a_node_that_misses_the_end_of_the_division_still_sends_the_will_of_a_clean_session() {
     let nodes = quorum_with(3, Config::undivided);
@@ -420,4 +487,32 @@ fn acknowledged_messages_reach_a_small_group_while_another_one_has_used_up_the_m
     far.iter().for_each(|node| nodes[*node].release_syncs());
     assert_eq!(consumer.texts(2), ["1", "2"]);
     assert_eq!(near.client("late").try_publish("small", "new", 1), Reason::QuotaExceeded);
+}
+
+#[test]
+fn a_message_for_members_in_an_unknown_group_holds_up_no_other_shared_group() {
+    let (nodes, source, unknown) = apart();
+    let (near, far) = (nodes.voters_of(source), nodes.voters_of(unknown));
+    let (home, ending) = (&nodes[near[0]], id_in(source, "member"));
+    let mut first = member(home, source, 1);
+    first.acknowledge_by_hand();
+    publish(home, 1..=3);
+    // A session keeps the messages of a shared group that it has left, until it ends.
+    first.unsubscribe(GROUP);
+    first.close();
+    nodes.wait(500);
+    absent(home, &id_in(unknown, "heir"), GROUP, 1);
+    nodes.iter().for_each(Node::kill);
+    nodes.start_together(&near);
+    nodes.wait(5_000);
+    let mut monitor = device(home, &id_in(source, "monitor"));
+    monitor.subscribe("$share/monitors/wills", 1);
+    home.client(&ending).close();
+    drop(home.connect(&id_in(source, "dying")).expiry(600).will("wills", "gone").open());
+    assert_eq!(monitor.message_within(5_000).map(|message| message.text).as_deref(), Some("gone"));
+    nodes.start_together(&far);
+    nodes.is_healthy();
+    let mut heir = resumed(home, &id_in(unknown, "heir"));
+    gets_each_once(&mut heir, 1..=3);
+    assert_eq!(heir.message_within(4_000), None);
 }

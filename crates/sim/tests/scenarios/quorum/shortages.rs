@@ -265,3 +265,63 @@ fn small_groups_stop_growing_and_lose_nothing_when_the_memory_of_one_node_is_use
     nodes.wait(500);
     publisher.publish("all", "again", 1);
 }
+
+#[test]
+fn absent_consumers_that_overfill_a_disk_cause_no_refusal_although_the_largest_is_in_a_small_group() {
+    let nodes = quorum_with(3, |config| {
+        config.divided();
+        config.log_bytes = 1 << 20;
+    });
+    let groups = Vec::from_iter(SessionGroups::SUBGROUPS.iter());
+    let ids = Vec::from_iter((0..9).map(|n| id_in(groups[n / 8], &format!("away{n}"))));
+    ids.iter().for_each(|id| absent(&nodes[0], id, id, 1));
+    absent(&nodes[0], &id_in(groups[2], "small"), "t", 1);
+    publish(&nodes[0], 1..=3);
+    nodes.iter().for_each(|node| node.limit_disk(20_000_000));
+    let (mut publisher, payload) = (nodes[1].client("camera"), "x".repeat(100_000));
+    for id in ids.iter().chain(&ids[8..]).cycle().take(300) {
+        publisher.publish(id, &payload, 1);
+        nodes.wait(20);
+    }
+    assert!((150..210).contains(&shortened(&nodes)), "{}", shortened(&nodes));
+    gets(&nodes[0], &mut resumed(&nodes[0], &id_in(groups[2], "small")), 1..=3);
+}
+
+#[test]
+fn queues_that_fill_a_disk_beside_a_larger_one_that_drops_nothing_refuse_only_their_own_messages() {
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
+    let hoarder = nodes[0].connect("hoarder").expiry(600).zone(|zone| zone.mqueue_overflow = OverflowPolicy::Refuse);
+    let mut hoarder = hoarder.open();
+    hoarder.subscribe("large", 1).acknowledge_by_hand();
+    absent(&nodes[0], "away", "readings", 1);
+    let (mut publisher, payload) = (nodes[1].client("camera"), "x".repeat(50_000));
+    (1..=80).for_each(|number| publisher.publish("large", &large(number), 1));
+    nodes.iter().for_each(|node| node.limit_disk(20_000_000));
+    for _ in 0..70 {
+        publisher.try_publish("readings", &payload, 1);
+        nodes.wait(30);
+    }
+    are_served(&nodes, live);
+}
+
+#[test]
+fn a_queue_that_grows_again_before_its_cut_has_freed_memory_refuses_only_its_own_messages() {
+    let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
+    absent(&nodes[0], "away", "readings", 1);
+    let mut publisher = nodes[1].client("sensor");
+    let mut is_taken = || {
+        nodes.wait(20);
+        publisher.publish_burst("readings", 1..=10) == [Reason::Success; 10]
+    };
+    assert!((0..165).all(|_| is_taken()));
+    nodes[2].limit_memory_with_reserve(20_000);
+    while shortened(&nodes) == 0 {
+        assert!(is_taken());
+    }
+    // A checkpoint still holds dropped items.
+    nodes[2].limit_memory_with_reserve(18_000);
+    assert!(!(0..50).all(|_| is_taken()));
+    are_served(&nodes, live);
+    nodes.wait(5_500);
+    assert!(is_taken());
+}

@@ -75,9 +75,12 @@ fn the_voters_of_a_subgroup_do_not_wait_for_a_leader_that_has_stepped_down() {
     let leads = |node: usize| nodes[node].participant(group).group.role == consensus::Role::Leader;
     (0..3).filter(|node| *node != old).for_each(|node| nodes.delay_frames(node, old));
     nodes.until("the leader misses its quorum", || !leads(old));
-    let began = nodes.now();
+    let (began, term) = (nodes.now(), nodes[old].participant(group).group.term);
+    nodes.until("an election begins", || nodes.iter().any(|node| node.participant(group).group.term > term));
+    assert!(nodes.now() - began < 400, "{} ms", nodes.now() - began);
     nodes.until("another node leads", || (0..3).any(leads));
-    assert!(nodes.now() - began < 700, "{} ms", nodes.now() - began);
+    let have_split = nodes.iter().any(|node| node.participant(group).group.term > term + 1);
+    assert!(have_split || nodes.now() - began < 700, "{} ms", nodes.now() - began);
 }
 
 #[test]

@@ -80,3 +80,54 @@ fn expired_messages_do_not_come_because_a_node_has_died() {
     node.start();
     gets(node, &mut connect(), 1..=1);
 }
+
+#[test]
+fn a_session_does_not_expire_while_its_node_acknowledges_messages() {
+    let nodes = Cluster::new(3);
+    let mut client = nodes[2].connect("device").expiry(5).open();
+    nodes.cut(&[2]);
+    nodes.wait(8_000);
+    client.publish("nobody", "1", 1);
+    nodes.wait(2_000);
+    resumed(&nodes[0], "device");
+}
+
+#[test]
+fn the_expiry_begins_when_a_silent_node_is_back_or_removed() {
+    for end in ["return", "restart", "removal"] {
+        let nodes = Cluster::with(4, |config| config.log_bytes = 1 << 18);
+        let _client = nodes[3].connect("device").expiry(8).open();
+        absent(&nodes[0], &id_in(main_group(), "other"), "t", 1);
+        nodes.cut(&[3]);
+        nodes.wait(4_000);
+        // The others restart from their checkpoints.
+        publish_large(&nodes[0], 1..=3);
+        nodes.wait(3_000);
+        nodes[..3].iter().for_each(Node::kill);
+        nodes.start_together(&[0, 1, 2]);
+        nodes.wait(8_000);
+        if end != "return" {
+            nodes[3].kill();
+        }
+        nodes.heal();
+        let began = nodes.now();
+        match end {
+            "restart" => nodes.start_together(&[3]),
+            "removal" => nodes[3].force_out(),
+            _ => {}
+        }
+        nodes.until("the session expires", || nodes[0].replica().sessions == 1);
+        assert!((8_000..14_000).contains(&(nodes.now() - began)), "{end}: {} ms", nodes.now() - began);
+    }
+}
+
+#[test]
+fn the_sessions_of_a_killed_node_expire_at_their_time() {
+    let nodes = Cluster::new(3);
+    let _client = nodes[2].connect("device").expiry(5).open();
+    nodes[2].kill();
+    nodes.wait(5_000);
+    assert_eq!(nodes[0].replica().sessions, 1);
+    nodes.wait(2_000);
+    assert_eq!(nodes[0].replica().sessions, 0);
+}

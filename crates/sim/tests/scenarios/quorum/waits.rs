@@ -89,3 +89,34 @@ fn the_last_of_several_connects_that_wait_for_an_election_gets_the_session() {
     nodes[1].start();
     assert!(matches!(second.packet(), Packet::Connack { reason: Reason::Success, .. }));
 }
+
+#[test]
+fn a_connect_outlasts_a_snapshot_while_another_node_is_down() {
+    let nodes = quorum(4);
+    nodes.cut(&[3]);
+    nodes.wait(12_000);
+    nodes.delay_frames(0, 2);
+    nodes[2].lose_requests_to_ask_again();
+    device(&nodes[0], "device").close();
+    let mut client = nodes[2].connect("device").expiry(600).send();
+    nodes.wait(1_500);
+    nodes.release_frames();
+    assert_eq!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
+}
+
+#[test]
+fn a_pingresp_overtakes_a_subscribe_that_waits_for_the_disk_and_the_packets_behind_it() {
+    let nodes = Cluster::new(1);
+    let mut client = nodes[0].connect("device").expiry(600).keep_alive(2).open();
+    nodes[0].hold_syncs();
+    let (subscribe, publish) = (client.send_subscribe("t", 1), client.send_publish("t", "1", 1));
+    for _ in 0..3 {
+        let began = nodes.now();
+        client.ping();
+        assert!(nodes.now() - began < 1_000);
+    }
+    nodes[0].release_syncs();
+    assert_eq!(client.packet(), Packet::Suback(subscribe, vec![1]));
+    assert_eq!((client.answer(publish), client.message().text), (Reason::Success, "1".into()));
+    assert_eq!(client.packet_within(1_000), None, "each PINGREQ has one answer");
+}

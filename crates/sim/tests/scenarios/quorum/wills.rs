@@ -201,3 +201,28 @@ fn the_retained_will_of_a_dead_node_is_on_all_nodes_until_its_device_returns() {
         assert_eq!(states(), ["online"; 3]);
     }
 }
+
+#[test]
+fn a_merge_keeps_the_wills_of_clean_sessions_whose_node_has_crashed() {
+    for (crashes, returns) in [(true, false), (true, true), (false, false)] {
+        let nodes = Cluster::with(2, Config::undivided);
+        absent(&nodes[0], "monitor", "wills/#", 1);
+        nodes.cut(&[1]);
+        nodes.until("both nodes go on alone", || nodes.iter().all(|node| node.replica().group.voters == [node.key()]));
+        let _clients = [(0, "a"), (1, "b")].map(|(n, id)| {
+            absent(&nodes[n], &format!("user-{id}"), "t", 1);
+            nodes[n].connect(id).will(&format!("wills/{id}"), "gone").open()
+        });
+        nodes.wait(1_000);
+        nodes.iter().filter(|_| crashes).for_each(Node::kill);
+        nodes.heal();
+        if crashes {
+            nodes.start_all();
+        }
+        let _returned = returns.then(|| [nodes[0].client("a"), nodes[1].client("b")]);
+        nodes.is_healthy();
+        nodes.wait(15_000);
+        let expected: &[&str] = if crashes && !returns { &["wills/a", "wills/b"] } else { &[] };
+        assert_eq!(topics(&mut resumed(&nodes[0], "monitor"), expected.len()), expected);
+    }
+}

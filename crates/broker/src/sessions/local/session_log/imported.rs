@@ -91,6 +91,7 @@ impl ImportedSession {
             is_bridge: false,
             clean_start: false,
             has_known_login: self.has_known_login,
+            grant: None,
             is_mount_granted: false,
             will_lacks_consent: false,
             version: if self.expiry_secs.is_some() { Version::V5 } else { Version::V311 },
@@ -105,8 +106,11 @@ impl ImportedSession {
         };
         let inflight = InflightState::from_parts([].into(), self.awaiting_rel.clone());
         let mut client = Client::from_stored_header(self.client_id.clone(), &header, zone);
-        client.state =
-            State::Disconnected(Box::new(DisconnectedSession { inflight, ..DisconnectedSession::default() }));
+        client.state = State::Disconnected(Box::new(DisconnectedSession {
+            inflight,
+            absent_since: now.0,
+            ..DisconnectedSession::default()
+        }));
         client
     }
 }

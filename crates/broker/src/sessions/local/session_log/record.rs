@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use mqtt::Message;
 use mqtt::session::InflightEntry;
+use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 
 use super::CurrentMessage;
+use crate::access::Grant;
 use crate::clients::client::Client;
 use crate::routing::frame::{put_bytes, put_text};
 use crate::routing::subscription::Options;
@@ -24,6 +25,7 @@ pub(super) const HEADER: u8 = 3;
 pub(super) const SUBSCRIBE: u8 = 4;
 pub(super) const UNSUBSCRIBE: u8 = 5;
 /// Record with the bytes of a message. It has no slot. Messages are numbered from 0 within the entry.
+/// Right before a [`HEADER`], its payload is the encoded [`Grant`] of that session. Release 0.4 skips it as an unused message.
 pub(super) const MESSAGE: u8 = 6;
 /// Record that appends a queued message to a session: message number, publication id, options and group.
 pub(super) const WAITING: u8 = 7;
@@ -43,6 +45,8 @@ pub(super) struct LogEntryWriter {
     bytes: Vec<u8>,
     /// The number of each message that was written to this entry, by the address of its buffer.
     messages: HashMap<usize, u32, FixedState>,
+    /// The number of grants, which count as messages.
+    grants: u32,
 }
 
 impl LogEntryWriter {
@@ -77,8 +81,23 @@ impl LogEntryWriter {
     }
 
     pub fn write_header(&mut self, slot: u32, client: &Client) {
+        if let Some(payload) = &client.grant().map(Grant::encode).filter(|bytes| !bytes.is_empty()) {
+            let login = MessageRef {
+                topic: "login",
+                payload,
+                properties: Properties::NONE,
+                qos: QoS::AtMostOnce,
+                retain: false,
+                created: Epoch(0),
+                expiry: None,
+                publisher: &[],
+            };
+            self.write_tag(MESSAGE);
+            put_bytes(&mut self.bytes, login.to_message().as_bytes());
+            self.grants += 1;
+        }
         let mut header = Vec::new();
-        super::stored::encode_header(client, &mut header);
+        super::stored::encode_header_at(client, super::absent_since(client), &mut header);
         put_bytes(self.begin_record(HEADER, slot), &header);
     }
 
@@ -125,7 +144,7 @@ impl LogEntryWriter {
 
     /// Returns the number of a message within this entry. A new message is written first.
     fn intern_message(&mut self, message: &Message) -> u32 {
-        let (next, address) = (self.messages.len() as u32, message.as_bytes().as_ptr().addr());
+        let (next, address) = (self.messages.len() as u32 + self.grants, message.as_bytes().as_ptr().addr());
         if let Some(number) = self.messages.get(&address) {
             return *number;
         }

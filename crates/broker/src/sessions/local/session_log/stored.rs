@@ -43,6 +43,8 @@ pub(crate) struct SessionHeader {
     pub clean_start: bool,
     /// True if the user name and the zone decide about the client's rights.
     pub has_known_login: bool,
+    /// A login that has more than names. It is encoded outside the header, which release 0.4 has to read.
+    pub grant: Option<Arc<Grant>>,
     pub is_mount_granted: bool,
     /// See [`crate::clients::will::Will::lacks_consent`].
     pub will_lacks_consent: bool,
@@ -61,7 +63,8 @@ impl Client {
     /// Creates the client of a stored session, without its subscriptions and messages.
     pub(in crate::sessions) fn from_stored_header(id: String, header: &SessionHeader, zone: Arc<Zone>) -> Client {
         let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
-        let grant = (header.has_known_login && zone.name == header.zone).then(Arc::default);
+        let grant = header.grant.clone().or_else(|| header.has_known_login.then(Arc::default));
+        let grant = grant.filter(|_| zone.name == header.zone);
         let names = (username.is_some() || mount.is_some() || grant.is_some()).then(|| {
             Box::new(LoginAttributes {
                 username: username.map(Into::into),
@@ -91,6 +94,10 @@ impl Client {
 }
 
 pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
+    encode_header_at(client, client.info.disconnected_at, out);
+}
+
+pub(super) fn encode_header_at(client: &Client, disconnected_at: u64, out: &mut Vec<u8>) {
     let (info, username) = (&client.info, client.username());
     let is_stored_whole = |grant: &Grant| grant.has_only_names() && grant.certificate.is_none();
     let flags = [
@@ -104,7 +111,7 @@ pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
         (client.will.as_ref().is_some_and(|will| will.lacks_consent()), WILL_LACKS_CONSENT),
     ];
     out.extend_from_slice(&client.stamp.encode());
-    for time in [info.created_at, info.connected_at, info.disconnected_at] {
+    for time in [info.created_at, info.connected_at, disconnected_at] {
         out.extend_from_slice(&time.to_be_bytes());
     }
     out.extend_from_slice(&client.expiry.to_be_bytes());
@@ -167,6 +174,7 @@ impl SessionHeader {
             is_bridge: flags & IS_BRIDGE != 0,
             clean_start: flags & CLEAN_START != 0,
             has_known_login: flags & HAS_KNOWN_LOGIN != 0,
+            grant: None,
             is_mount_granted: flags & IS_MOUNT_GRANTED != 0,
             will_lacks_consent: flags & WILL_LACKS_CONSENT != 0,
             version,
@@ -209,9 +217,9 @@ impl StoredSessions {
         if reader.byte() != Some(VERSION) {
             return false;
         }
-        let (mut messages, mut is_whole) = (Vec::new(), true);
+        let (mut messages, mut is_whole, mut last_tag) = (Vec::new(), true, 0);
         while let Some(tag) = reader.byte() {
-            match self.apply_record(tag, &mut reader, &mut messages) {
+            match self.apply_record([std::mem::replace(&mut last_tag, tag), tag], &mut reader, &mut messages) {
                 Some(is_known) => is_whole &= is_known,
                 // The record is malformed, so its length is unknown and the rest of the entry cannot be read.
                 None => return false,
@@ -221,7 +229,12 @@ impl StoredSessions {
     }
 
     /// Applies one record. Returns `None` if it is malformed, and false if it does not fit the known sessions.
-    fn apply_record(&mut self, tag: u8, reader: &mut ByteReader<'_>, messages: &mut Vec<Message>) -> Option<bool> {
+    fn apply_record(
+        &mut self,
+        [last_tag, tag]: [u8; 2],
+        reader: &mut ByteReader<'_>,
+        messages: &mut Vec<Message>,
+    ) -> Option<bool> {
         if tag == MESSAGE {
             messages.push(Message::from_bytes(reader.bytes()?).ok()?);
             return Some(true);
@@ -243,7 +256,9 @@ impl StoredSessions {
         let session = known.unwrap_or(&mut unknown);
         let is_applied = match tag {
             HEADER => {
-                session.header = Some(SessionHeader::decode(reader.bytes()?)?);
+                let login = messages.last().filter(|_| last_tag == MESSAGE);
+                let grant = login.and_then(|it| Grant::decode(it.view().payload)).map(Arc::new);
+                session.header = Some(SessionHeader { grant, ..SessionHeader::decode(reader.bytes()?)? });
                 true
             }
             SUBSCRIBE => {

@@ -147,12 +147,6 @@ impl ConnectionEffects for Driver {
         self.held_back.insert(conn, but);
     }
 
-    fn let_pings_pass(&mut self, conn: ConnId) {
-        if let Some(passing @ AllowedPackets::Messages) = self.held_back.get_mut(&conn) {
-            *passing = AllowedPackets::MessagesAndPings;
-        }
-    }
-
     /// Clients get their output only when all machines have the routes.
     fn hold_until_routed(&mut self, _: ConnId) {}
 

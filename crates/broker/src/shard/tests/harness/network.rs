@@ -38,6 +38,9 @@ impl Harness {
             self.deliver_late_forwards();
         }
         self.deliver_late();
+        for m in &mut self.machines {
+            (0..self.sides.len()).for_each(|other| m.shard.handle_peer_claims_known(peer(other)));
+        }
         self.settle();
     }
 

@@ -1,0 +1,14 @@
+//! A replicated session gets QoS 0 directly while its client is connected, and through the Raft log otherwise. Publishers learn
+//! of a change with a delay, so both paths stay open for a moment, and one side removes the duplicates (ADR 0115).
+//!
+//! | file | task |
+//! |---|---|
+//! | `state` | the state of all three |
+//! | `resume` | the Raft log goes on queuing for a new connection, until the direct path works |
+//! | `stand_in` | the shard goes on receiving for an ended connection, until the Raft log gets all messages |
+//! | `flush` | both wait until the Raft log has the messages that were on their way to it |
+
+mod flush;
+mod resume;
+mod stand_in;
+pub(in crate::sessions) mod state;

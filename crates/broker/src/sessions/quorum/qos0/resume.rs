@@ -1,0 +1,87 @@
+//! A resumed connection changes from the Raft log to the direct path. Its CONNACK does not wait for that.
+//!
+//! 1. All nodes learn its routes. From then on each message has a direct copy, which waits in the feed.
+//! 2. A flush brings the earlier messages into the queue.
+//! 3. The Raft log stops queuing. The direct copies go on, except those that the queue has had.
+//! 4. The last direct copies of queued messages arrive.
+
+use mqtt::Now;
+
+use super::state::{FlushWaiter, GroupFlush, LoggedMessages, OverlapStep, PathOverlap};
+use crate::effects::Effects;
+use crate::replica::SessionGroup;
+use crate::replica::notice::OF_RUNNING_NODES;
+use crate::replica::request::Extension;
+use crate::sessions::quorum::attachment::Attachment;
+use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
+use crate::shard::Shard;
+use crate::timing::replica::LAG_MS;
+
+/// The number of messages at the end of a resumed queue whose direct copies may still be in flight.
+const RECENT_MAX: u64 = 4_096;
+
+impl Shard {
+    /// `end` is the end of the queue.
+    pub(in crate::sessions) fn begin_overlap(&mut self, slot: u32, end: u64) {
+        if let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot) {
+            let (step, first, logged) =
+                (OverlapStep::Logged, end.saturating_sub(RECENT_MAX), LoggedMessages::default());
+            feed.overlap = Some(PathOverlap { step, first, logged });
+            self.clients[slot].mailbox.set_has_two_paths(true);
+        }
+    }
+
+    /// Takes the next step after a sync with the other nodes.
+    pub(in crate::sessions) fn advance_overlap(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        let Some(Attachment { group, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial) else {
+            return;
+        };
+        let (group, Some(overlap)) = (*group, &mut feed.overlap) else { return };
+        if overlap.step == OverlapStep::Logged {
+            self.await_flush(group, vec![FlushWaiter::Connection { slot, serial }], now);
+        } else {
+            overlap.step = OverlapStep::Arrived(feed.late.back().map_or(0, |(until, _)| *until));
+            self.feed_mailbox(slot, fx);
+        }
+    }
+
+    /// Waits until a group has applied the requests that any running shard has made so far.
+    pub(super) fn await_flush(&mut self, group: SessionGroup, mut waiters: Vec<FlushWaiter>, now: Now) {
+        let outbox = &mut self.sessions.outbox;
+        if let Some(flush) = outbox.paths.flushes.get_mut(&group) {
+            return flush.next.append(&mut waiters);
+        }
+        let (shard, round) = (self.subscriptions.destination.number(), self.clients.next_serial() | OF_RUNNING_NODES);
+        outbox
+            .paths
+            .flushes
+            .insert(group, GroupFlush { round, give_up_at: now.plus(LAG_MS), waiters, next: Vec::new() });
+        outbox.push_extension(group, &Extension::Flush { shard, round });
+    }
+
+    pub(in crate::sessions) fn request_direct_path(&mut self, slot: u32, serial: u64) {
+        let Some(Attachment { group, handle, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial) else {
+            return;
+        };
+        feed.overlap.iter_mut().for_each(|overlap| overlap.step = overlap.step.max(OverlapStep::Ending));
+        let (group, request, outbox) = (*group, Extension::DirectQos0(*handle), &mut self.sessions.outbox);
+        outbox.push_extension(group, &request);
+        let (batch, never, then) = (outbox.next_batch(), Now(u64::MAX), AfterCommit::DirectQos0);
+        outbox
+            .push_wait(group, CommitWait { batch, slot, serial, since: never, until: never, is_patient: false, then });
+    }
+
+    /// Lets the direct messages go on behind the queue position `end`.
+    pub(in crate::sessions) fn open_direct_path(&mut self, slot: u32, serial: u64, end: u64) {
+        let Some(Attachment { feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial) else { return };
+        let Some(overlap) = feed.overlap.as_mut().filter(|overlap| overlap.step == OverlapStep::Ending) else { return };
+        let end = feed.late_until.max(end);
+        (overlap.step, feed.late_until) = (OverlapStep::Direct, end);
+        feed.late.iter_mut().for_each(|(until, _)| *until = end);
+        self.sessions.outbox.schedule_mailbox_refill(slot);
+    }
+
+    fn attachment_with_serial(&mut self, slot: u32, serial: u64) -> Option<&mut Attachment> {
+        self.sessions.outbox.attachment_mut(slot).filter(|own| own.serial == serial)
+    }
+}
