@@ -30,7 +30,7 @@ impl Receiver {
         receiver
     }
 
-    /// The body `welcome` always gets 200.
+    /// A request with the word `welcome` always gets 200.
     pub fn answer_with(&self, status: u16) {
         self.status.store(status, Ordering::SeqCst);
     }
@@ -63,7 +63,7 @@ impl Receiver {
             }
             let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
             stream.by_ref().take(length.unwrap_or(0)).read_to_string(&mut request)?;
-            let status = if request.ends_with("welcome") { 200 } else { self.status.load(Ordering::SeqCst) };
+            let status = if request.contains("welcome") { 200 } else { self.status.load(Ordering::SeqCst) };
             self.requests.lock().unwrap().push(format!("{status} {request}"));
             // With this answer it passes for a ClickHouse server.
             let body = if request.ends_with("SELECT 1") { "1" } else { "" };
