@@ -1,6 +1,6 @@
 //! The mode of a replica: whether it is starting, follows the leader, or lags, and so whether clients may rely on it.
 
-use consensus::Now;
+use consensus::{CommitOutlook, Now};
 
 use crate::replica::instance::Replica;
 use crate::replica::notice::{Notice, ReplicaMode};
@@ -40,7 +40,12 @@ impl Replica {
 
     /// True while this replica may still lack sessions that the cluster has.
     pub(in crate::replica) fn is_incomplete(&self, now: Now) -> bool {
-        (self.is_starting(now) && !self.group.is_bootstrap_blocked(now)) || self.group.has_unapplied_salvage()
+        // A node that has started without a quorum learns those sessions as soon as the quorum is back.
+        let is_about_to_learn = !self.group.has_caught_up_since_start()
+            && self.outlook == Some(CommitOutlook::Reachable)
+            && !self.group.is_catching_up(now);
+        ((self.is_starting(now) || is_about_to_learn) && !self.group.is_bootstrap_blocked(now))
+            || self.group.has_unapplied_salvage()
     }
 
     pub(super) fn update_mode(&mut self, now: Now) {
