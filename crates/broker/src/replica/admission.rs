@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,8 @@ const WEIGHT_MIN_OF_SUBGROUP: u64 = 4;
 /// are slowed at `SLICES_MANY`, and refused at `SLICES_MAX`.
 const SLICES_MANY: u64 = 32;
 const SLICES_MAX: u64 = 512;
+/// The bounds of [`DiskShare::many`]. A shard seldom holds more than the upper one, whatever the disk.
+const DISK_SHARES: Range<u64> = 16 << 10..32 << 20;
 
 /// The admission cost of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
 pub(super) fn filter_weight(filter: &str, subscriptions: u64, group: SessionGroup) -> u32 {
@@ -104,6 +107,51 @@ impl WeightLimits {
 
     pub fn admits(self, weight: u64, unconfirmed: u64) -> bool {
         if unconfirmed == 0 { weight <= self.alone } else { weight == 0 || unconfirmed + weight <= self.together }
+    }
+}
+
+/// The part of the free disk space that the uncommitted requests of one shard may take, in all groups together (ADR 0121).
+#[derive(Clone, Debug)]
+pub(crate) struct DiskShare {
+    /// Publishers get back-pressure above this number of bytes.
+    pub many: usize,
+    /// Messages for the large `backlogs` are refused from this number of bytes on.
+    max: usize,
+    backlogs: Option<Arc<StalledBacklogs>>,
+}
+
+impl DiskShare {
+    /// Divides the `room` above the reserve among the shards of the cluster. Returns `None` if their other limits suffice.
+    pub(super) fn new(
+        room: u64,
+        reserve: u64,
+        shards: u64,
+        backlogs: Option<&Arc<StalledBacklogs>>,
+    ) -> Option<DiskShare> {
+        // A part of the reserve keeps other traffic fast during a shortage. A power of two seldom changes.
+        let many = 1 << (room.saturating_add(reserve / 8) / (4 * shards)).max(DISK_SHARES.start).ilog2();
+        let max = if room == 0 { 0 } else { 2 * many };
+        (many < DISK_SHARES.end).then(|| DiskShare {
+            many: many as usize,
+            max: max as usize,
+            backlogs: backlogs.cloned(),
+        })
+    }
+
+    pub fn refuses_topic(&self, topic: &str, uncommitted: impl FnOnce() -> usize) -> bool {
+        self.backlogs.as_ref().is_some_and(|it| uncommitted() >= self.max && it.filters.sum_for_topic(topic) > 0)
+    }
+
+    #[inline]
+    pub fn may_refuse(&self) -> bool {
+        self.backlogs.is_some()
+    }
+}
+
+impl PartialEq for DiskShare {
+    fn eq(&self, other: &DiskShare) -> bool {
+        let key = |it: &DiskShare| (it.many, it.max, it.backlogs.as_ref().map(Arc::as_ptr));
+        key(self) == key(other)
     }
 }
 

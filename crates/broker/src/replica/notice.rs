@@ -8,7 +8,7 @@ use consensus::{BlobContents, CommitOutlook, NodeKey};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
-use super::admission::{FilterSums, ShortageRefusal, WeightLimits};
+use super::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
 use super::id_filter::IdFilter;
 use super::item::{Delivery, QueueItem};
 use super::relay::{RelayEnds, RelayLimit, RelayNotice};
@@ -75,6 +75,8 @@ pub(crate) enum Notice {
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),
     Allowance(WeightLimits),
+    /// `None` while the disks have ample room.
+    DiskShare(Option<DiskShare>),
     /// True while another voter of a subgroup lags, so that broadcasts have to wait for all nodes.
     LaggingVoter(bool),
     /// The shard has missed updates of the replica, or can get none. It must close its replicated sessions' connections.

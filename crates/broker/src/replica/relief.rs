@@ -52,6 +52,8 @@ pub(super) struct ReliefConditions {
 pub(super) struct ShortageRelief {
     round: Option<ReliefRound>,
     next_at: u64,
+    /// The size of all blobs from which another backlog may be large, so that the next round does not wait for its pause.
+    outdated_from: Option<u64>,
     /// The time of the last cut, and the size of all backlogs before it.
     last_cut: Option<(u64, u64)>,
     /// The lowest value of [`ReliefConditions::node_usage`] at which a cut of the current series has begun.
@@ -133,7 +135,8 @@ impl ShortageRelief {
         out: &mut Vec<u8>,
     ) -> Option<StalledBacklogs> {
         let new = || {
-            (now.at >= self.next_at).then(|| ReliefRound {
+            let is_outdated = self.outdated_from.is_some_and(|bytes| sessions.size().blobs > bytes);
+            (now.at + if is_outdated { RELIEF_PAUSE_MS } else { 0 } >= self.next_at).then(|| ReliefRound {
                 need,
                 last: None,
                 sizes: BacklogHistogram::default(),
@@ -146,7 +149,7 @@ impl ShortageRelief {
             round.last = sessions.next_queue_owner(round.last.as_ref());
             if round.last.is_some() {
                 round.visit_current_queue(sessions, out);
-            } else if let Some(SecondPassResults { mut filters, mut buffers, kept, .. }) = round.findings {
+            } else if let Some(SecondPassResults { mut filters, mut buffers, kept, large, .. }) = round.findings {
                 self.next_at = now.at + RELIEF_PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
@@ -155,6 +158,7 @@ impl ShortageRelief {
                 // another one.
                 let is_small_on_node = need.node_delayed_usage < need.node_usage / FREED_SHARE;
                 let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
+                self.outdated_from = (!is_memory).then(|| all.saturating_add(large));
                 self.kept_items = if is_memory { kept } else { 0 };
                 if need.can_spare(self.kept_items, all) {
                     (filters, buffers) = Default::default();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::{Capacity, DiskUse, Machine, Now, Shortage, StateSize};
 
-use super::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
+use super::admission::{DiskShare, FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use super::notice::Notice;
 use super::relief::{ReliefConditions, ShortageRelief, after_cut, resource_usage};
 use crate::base::session_group::SessionGroup;
@@ -19,6 +19,7 @@ pub(super) struct ShortageState {
     weights: Option<Arc<FilterSums>>,
     allowance: Option<WeightLimits>,
     weights_at: u64,
+    disk_share: Option<DiskShare>,
     pub relief: ShortageRelief,
     /// A lower bound for the index of the entry with this node's last request to shorten queues.
     cut_index: u64,
@@ -74,7 +75,8 @@ impl ShortageState {
 
     /// Makes the next turn tell the shards everything again.
     pub fn forget_told(&mut self) {
-        *self = ShortageState { node_load: self.node_load, ..ShortageState::default() };
+        *self =
+            ShortageState { node_load: self.node_load, disk_share: self.disk_share.take(), ..ShortageState::default() };
     }
 }
 
@@ -114,7 +116,11 @@ impl Replica {
         // Limit `cut_index` to the applied index, as a new generation of the Raft log may have fewer entries.
         let overflow =
             excess.and_then(|_| self.group.overflow(self.shortages.cut_index.min(self.group.applied_index()), now));
-        let Some(shortage) = overflow.or(excess).or_else(|| self.group.shortage(now)).filter(|_| !self.is_guest())
+        let Some(shortage) = overflow
+            .or(excess)
+            .or_else(|| self.group.shortage(now))
+            .or_else(|| self.group.coming_shortage())
+            .filter(|_| !self.is_guest())
         else {
             self.shortages.backlogs = None;
             return self.shortages.relief.cancel_round();
@@ -146,7 +152,7 @@ impl Replica {
     fn room_for_backlogs(&mut self, shortage: Shortage, now: Now) -> Option<u64> {
         match shortage {
             Shortage::Disk(_) if matches!(self.group.shortage(now), Some(Shortage::Memory(_))) => None,
-            // The shards refuse only at the reserve, and cuts begin two reserves earlier.
+            // The shards refuse only at the reserve or beyond their share of the room, and cuts begin two reserves earlier.
             Shortage::Disk(_) => Some(self.group.disk_room().unwrap_or(0)),
             Shortage::Memory(_) => {
                 let overflows = self.group.overflow(0, now).is_some();
@@ -157,6 +163,7 @@ impl Replica {
     }
 
     pub(super) fn notify_shortages(&mut self, now: Now) {
+        self.notify_disk_share(now);
         if self.is_guest() {
             return;
         }
@@ -180,6 +187,25 @@ impl Replica {
         self.notify_weights(now);
     }
 
+    /// A guest does this too, by the statuses of the replicas.
+    fn notify_disk_share(&mut self, now: Now) {
+        let backlogs = self.shortages.backlogs.as_ref();
+        let share = DiskShare::new(
+            self.group.disk_above_reserve(now),
+            self.group.disk_reserve(),
+            self.shards_in_cluster(),
+            backlogs,
+        );
+        if self.shortages.disk_share != share {
+            self.group.machine_mut().notify_all_shards(|| Notice::DiskShare(share.clone()));
+            self.shortages.disk_share = share;
+        }
+    }
+
+    fn shards_in_cluster(&self) -> u64 {
+        ((1 + self.running.len()) * self.sessions().notices.len()) as u64
+    }
+
     fn notify_weights(&mut self, now: Now) {
         let filters = &mut self.group.machine_mut().filters;
         let has_weights = !filters.weights.is_empty();
@@ -192,11 +218,10 @@ impl Replica {
         if !has_weights {
             return;
         }
-        let shards = (1 + self.running.len()) * self.sessions().notices.len();
         // A broadcast fills all replicas of a node at once.
         let replicas = if self.session_group.is_subgroup() { self.subgroups_per_node() } else { 1 };
         let items = self.sessions().items_fitting_in(self.group.memory_free(now) / replicas);
-        let allowance = WeightLimits::new(items, shards as u64, self.group.work_per_turn(), replicas);
+        let allowance = WeightLimits::new(items, self.shards_in_cluster(), self.group.work_per_turn(), replicas);
         if self.shortages.allowance.replace(allowance) != Some(allowance) {
             self.group.machine_mut().notify_everyone(|| Notice::Allowance(allowance));
         }

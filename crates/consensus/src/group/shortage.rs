@@ -60,6 +60,11 @@ impl<M: Machine, T> Group<M, T> {
         self.find_node(self.lacks_memory(), Status::lacks_memory, now).map(Shortage::Memory).or_else(disk)
     }
 
+    /// A [`Group::backlog_shortage`] of this node's disk that no checkpoint has confirmed yet.
+    pub fn coming_shortage(&self) -> Option<Shortage> {
+        self.may_have_too_many_blobs().then_some(Shortage::Disk(self.setup.node))
+    }
+
     /// Returns a [`Group::backlog_shortage`] in which new messages need the room of old ones (ADR 0096). Another node counts
     /// only if it has applied the entry `last_cut`.
     pub fn overflow(&self, last_cut: u64, now: Now) -> Option<Shortage> {
@@ -115,6 +120,35 @@ impl<M: Machine, T> Group<M, T> {
     pub fn disk_room(&self) -> Option<u64> {
         let Capacity { disk_free, disk_reserve, .. } = self.capacity;
         disk_free.checked_sub(disk_reserve - disk_reserve / 4 + self.checkpoints_bytes())
+    }
+
+    /// The bytes that the replicas can store before one of their disks is short. The nearly full disk of a peer does not count
+    /// while a quorum has room, as that peer can give up its replica.
+    pub fn disk_above_reserve(&self, now: Now) -> u64 {
+        let statuses = || self.peers.recent_statuses(now.at);
+        let has_room = |status: &Status| !status.tail.room.is_disk_nearly_full;
+        let has_quorum_room = || {
+            self.known_replicas().is_some_and(|replicas| {
+                let others = statuses().filter(|it| has_room(it) && replicas.voters.contains(&it.replica)).count();
+                let own = !self.is_disk_nearly_full() && replicas.voters.contains(&self.replica);
+                2 * (others + usize::from(own)) > replicas.voters.len()
+            })
+        };
+        let others = statuses().filter(|it| has_room(it) || !has_quorum_room());
+        others
+            .filter_map(|it| it.tail.disk_above_reserve)
+            .chain(self.own_disk_above_reserve())
+            .min()
+            .unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn own_disk_above_reserve(&self) -> Option<u64> {
+        let Capacity { disk_free, disk_reserve, .. } = self.capacity;
+        (!self.is_guest()).then(|| disk_free.saturating_sub(disk_reserve + self.checkpoints_bytes()))
+    }
+
+    pub fn disk_reserve(&self) -> u64 {
+        self.capacity.disk_reserve
     }
 
     pub fn disk_use(&self) -> DiskUse {

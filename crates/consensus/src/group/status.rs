@@ -171,6 +171,7 @@ impl<M: Machine, T> Group<M, T> {
                 lacks_memory: self.lacks_memory(),
                 room: self.room_status(),
                 is_replicant: self.setup.is_replicant,
+                disk_above_reserve: self.own_disk_above_reserve(),
             },
         }
     }

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
@@ -24,6 +25,7 @@ pub struct Catalog {
     links: Mutex<BTreeMap<u64, u64>>,
     /// Readers hold this lock, so that no file is removed while they use it.
     pub(super) reading: RwLock<()>,
+    pub(super) copied_bytes: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +40,9 @@ pub(super) struct JournalFile {
 impl Catalog {
     /// Lists the files, and removes those that a crash has left over. Nothing is created.
     pub fn open(dir: &Path) -> io::Result<Catalog> {
-        let (files, spare, links, reading) = Default::default();
-        let (catalog, mut found) = (Catalog { dir: dir.to_owned(), files, spare, links, reading }, Vec::new());
+        let (files, spare, links, reading, copied_bytes) = Default::default();
+        let (catalog, mut found) =
+            (Catalog { dir: dir.to_owned(), files, spare, links, reading, copied_bytes }, Vec::new());
         for name in file_names(dir)? {
             let (path, mut parts) = (dir.join(&name), name.split('-'));
             let (kind, bytes) = (parts.next(), fs::metadata(&path)?.len());
@@ -133,6 +136,11 @@ impl Catalog {
         let checkpoints = super::checkpoint::COPIES.iter().flat_map(|name| fs::metadata(self.dir.join(name)));
         let others = checkpoints.map(|file| file.len()).sum::<u64>() + self.spare.lock().len() as u64 * SEGMENT_BYTES;
         others + self.files.lock().values().map(|entry| self.share_of(entry)).sum::<u64>()
+    }
+
+    /// The bytes that are on the disk twice, until a running compaction has removed their old files.
+    pub fn copied_bytes(&self) -> u64 {
+        self.copied_bytes.load(Ordering::Relaxed)
     }
 
     /// Opens the next segment, in a spare file if there is one.

@@ -5,6 +5,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use super::catalog::{Catalog, JournalFile, create_new, remove};
 use super::reader::{intersection, read_until_full_or_eof, record_at};
@@ -79,15 +80,20 @@ impl Catalog {
         }
         let pays = |run: &FilesToMerge| run.files.len() > 1 || run.files.iter().any(|file| file.bytes >= SMALL_BYTES);
         let runs = runs.into_iter().chain([open]).filter(pays).enumerate();
-        runs.take_while(|(done, _)| *done < FILES_MIN || !must_yield())
-            .try_for_each(|(_, run)| self.write_packed_file(&run))
+        runs.take_while(|(done, _)| *done < FILES_MIN || !must_yield()).try_for_each(|(_, run)| {
+            let result = self.write_packed_file(&run);
+            self.copied_bytes.store(0, Ordering::Relaxed);
+            result
+        })
     }
 
     fn write_packed_file(&self, FilesToMerge { files, extents, .. }: &FilesToMerge) -> io::Result<()> {
         let path = self.dir.join("new-packed");
-        let write = |file| {
-            write_extents(&file, extents, |some| self.read(some)).and_then(|bytes| file.sync_data().map(|()| bytes))
+        let read = |some: &[Range<u64>]| {
+            let bytes = some.iter().map(|extent| extent.end - extent.start).sum();
+            self.read(some).inspect(|_| _ = self.copied_bytes.fetch_add(bytes, Ordering::Relaxed))
         };
+        let write = |file| write_extents(&file, extents, read).and_then(|bytes| file.sync_data().map(|()| bytes));
         let bytes = create_new(&path).and_then(write).inspect_err(|_| drop(remove(&path)))?;
         let entry = JournalFile { start: files[0].start, end: files[files.len() - 1].end, salt: None, bytes };
         fs::rename(&path, self.path(entry))?;

@@ -11,7 +11,7 @@ use super::wait::CommitWait;
 use crate::collections::shrink::Shrink;
 use crate::drops::DropReason;
 use crate::replica::SessionGroup;
-use crate::replica::admission::{FilterSums, ShortageRefusal, WeightLimits};
+use crate::replica::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
 use crate::replica::division::DivisionAck;
 use crate::replica::id_filter::IdFilter;
 use crate::replica::log_position::LogPosition;
@@ -64,6 +64,7 @@ pub(crate) struct GroupOutbox {
     pub scarcity: ShortageRefusal,
     pub weights: Option<Arc<FilterSums>>,
     pub allowance: WeightLimits,
+    pub disk_share: Option<DiskShare>,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
     /// True until the first notices of a subgroup. Meanwhile the outbox uses the last state of the undivided group.
@@ -211,10 +212,14 @@ impl GroupOutbox {
         self.is_unavailable() || self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
     }
 
-    /// False if [`GroupOutbox::refusal_reason`] is `None` for every topic.
+    /// False if the group refuses no topic.
     #[inline]
     pub(super) fn may_refuse(&self) -> bool {
-        self.scarcity.is_active() || self.refusing.is_some() || self.weights.is_some() || self.is_unavailable()
+        self.scarcity.is_active()
+            || self.refusing.is_some()
+            || self.weights.is_some()
+            || self.is_unavailable()
+            || self.disk_share.as_ref().is_some_and(DiskShare::may_refuse)
     }
 
     /// Returns the reason why the group now refuses messages to this topic, if it does.

@@ -136,6 +136,7 @@ impl Shard {
             Notice::Scarcity(scarcity) => outbox[group].scarcity = scarcity,
             Notice::Weights(weights) => outbox[group].weights = weights,
             Notice::Allowance(allowance) => outbox[group].allowance = allowance,
+            Notice::DiskShare(share) => outbox[group].disk_share = share,
             Notice::LaggingVoter(lags) => outbox[group].set_lagging_voter(lags),
             Notice::Refusing(filter, refuses) => outbox[group].set_filter_refused(filter, refuses, self.rng.next()),
             Notice::FullBuffers(ids) => outbox.full_buffers = ids,

@@ -158,7 +158,10 @@ impl Shard {
     fn pause_if_much_waits(&mut self, slot: u32, groups: SessionGroups, fx: &mut impl Effects) {
         let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
         let State::Connected { conn, session } = &client.state else { return };
-        let crowded: SessionGroups = groups.iter().filter(|group| outbox[*group].needs_backpressure()).collect();
+        let crowded: SessionGroups = groups
+            .iter()
+            .filter(|group| outbox[*group].needs_backpressure() || outbox.exceeds_disk_share(*group))
+            .collect();
         // Record which subgroup slows the client down, so that a commit in another one does not resume it.
         crowded
             .iter()

@@ -43,12 +43,37 @@ impl RaftOutbox {
 
     /// Returns the reason why one of these groups now refuses messages to this topic, if one does.
     pub fn refusal_reason(&self, groups: SessionGroups, topic: &str) -> Option<DropReason> {
-        self.resolve(groups).iter().find_map(|group| self[group].refusal_reason(topic))
+        self.resolve(groups).iter().find_map(|group| self.refusal_in(group, topic))
+    }
+
+    fn refusal_in(&self, group: SessionGroup, topic: &str) -> Option<DropReason> {
+        self[group]
+            .refusal_reason(topic)
+            .or_else(|| self.lacks_disk_for(group, topic).then_some(DropReason::NoCapacity))
+    }
+
+    /// True if a topic feeds a large backlog, and the uncommitted requests need the room that is left.
+    fn lacks_disk_for(&self, group: SessionGroup, topic: &str) -> bool {
+        self[group].disk_share.as_ref().is_some_and(|share| share.refuses_topic(topic, || self.bytes_for_disk(group)))
+    }
+
+    /// True if the publishers of a group have to wait until the disks have taken the uncommitted requests.
+    #[inline]
+    pub fn exceeds_disk_share(&self, group: SessionGroup) -> bool {
+        self[group].disk_share.as_ref().is_some_and(|share| self.bytes_for_disk(group) > share.many)
+    }
+
+    /// The uncommitted bytes that count for a group. Groups without a leader hold up no group that has one.
+    fn bytes_for_disk(&self, group: SessionGroup) -> usize {
+        let all = self.groups().iter().map(|other| &self[other]);
+        all.filter(|other| other.is_ready() || !self[group].is_ready()).map(|other| other.held_bytes()).sum()
     }
 
     /// True if disk or memory of one of these groups do not allow a message to this topic now.
     pub fn lacks_capacity_for(&self, groups: SessionGroups, topic: &str) -> bool {
-        self.resolve(groups).iter().any(|group| self[group].lacks_capacity_for(topic))
+        self.resolve(groups)
+            .iter()
+            .any(|group| self[group].lacks_capacity_for(topic) || self.lacks_disk_for(group, topic))
     }
 
     /// Number of further messages to this topic that all these groups accept before publishers get back-pressure.
@@ -70,7 +95,7 @@ impl RaftOutbox {
 
     #[inline]
     fn refusal_of_staged_in(&self, group: SessionGroup) -> Option<DropReason> {
-        self[group].may_refuse().then(|| self[group].refusal_reason(self.staged.message()?.topic))?
+        self[group].may_refuse().then(|| self.refusal_in(group, self.staged.message()?.topic))?
     }
 
     pub fn admits_weight_of_staged(&self) -> bool {

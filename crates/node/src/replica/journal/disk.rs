@@ -90,14 +90,19 @@ impl Disk {
     }
 
     /// Measures the disk capacity. The ballast file counts as free space, because it is deleted when a write needs the
-    /// space.
+    /// space. So does the copy that a compaction makes, which would otherwise cause refusals on a small disk.
     pub fn measure(&self) -> Capacity {
         self.unseen_bytes.store(0, Ordering::Relaxed);
         let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
-        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| {
-            disk_capacity(disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize + ballast)
-        });
         let catalogs = self.catalogs.lock().clone();
+        let copied = || catalogs.iter().flatten().map(|catalog| catalog.copied_bytes()).sum::<u64>();
+        let copied_before = copied();
+        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| {
+            disk_capacity(
+                disk.f_blocks * disk.f_frsize,
+                disk.f_bavail * disk.f_frsize + ballast + copied().max(copied_before),
+            )
+        });
         let sizes = catalogs.map(|catalog| catalog.map_or(0, |catalog| catalog.bytes()));
         let (disk, journals) = &mut *self.state.lock();
         journals.iter_mut().zip(sizes).for_each(|(journal, bytes)| journal.bytes = bytes);

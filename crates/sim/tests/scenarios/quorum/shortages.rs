@@ -325,3 +325,34 @@ fn a_queue_that_grows_again_before_its_cut_has_freed_memory_refuses_only_its_own
     nodes.wait(5_500);
     assert!(is_taken());
 }
+
+#[test]
+fn a_burst_of_twice_the_size_of_the_disks_causes_no_refusal_for_others() {
+    // In the second case the queues of the later publishers begin during the shortage.
+    for at_once in [24, 6] {
+        let (nodes, live) = with_good_neighbours(OverflowPolicy::DropOldest);
+        let ids = Vec::from_iter((0..24).map(|n| format!("away{n}")));
+        ids.iter().for_each(|id| absent(&nodes[0], id, id, 1));
+        let mut neighbours = [0, 1, 2].map(|n| nodes[n].client(&format!("neighbour{n}")));
+        absent(&nodes[0], "reader", "news", 1);
+        for (node, size) in nodes.iter().zip([30_000_000, 30_000_000, 29_000_000]) {
+            node.limit_disk(size);
+            node.slow_syncs(5);
+        }
+        nodes.wait(500);
+        let payload = "x".repeat(40_000);
+        for ids in ids.chunks(at_once) {
+            let mut cameras = Vec::from_iter((0..at_once).map(|n| nodes[n % 3].client(&format!("for-{}", ids[n]))));
+            let send = |(camera, id): (&mut Client, &String)| [(); 60].map(|()| camera.send_publish(id, &payload, 1));
+            let sent = Vec::from_iter(cameras.iter_mut().zip(ids).map(send));
+            for number in 0..60 {
+                neighbours[number % 3].publish("news", "arrives", 1);
+                cameras.iter_mut().zip(&sent).for_each(|(camera, sent)| _ = camera.answer(sent[number]));
+            }
+        }
+        are_served(&nodes, live);
+        nodes.wait(11_000);
+        assert!(shortened(&nodes) > 0);
+        neighbours[2].publish(&ids[0], &payload, 1);
+    }
+}
