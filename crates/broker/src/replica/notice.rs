@@ -97,6 +97,8 @@ pub(crate) enum Notice {
     Moved(ConnAddress, u64),
     /// The Raft log has stopped queuing QoS 0 messages for the connection. The queued ones are before this position.
     DirectQos0(ConnAddress, u64),
+    /// A message for the retained store, which may have it already.
+    Retain(Message, cluster::Stamp),
     /// The answer to the read with this number.
     Fetched(u64, BlobContents),
     /// Says whether messages that match this filter are refused because a subscriber's queue is full.

@@ -177,6 +177,8 @@ pub(crate) enum Extension<'a> {
     /// Clears [`ConnectionFacts::qos0_since`]. This variant and the next need state machine version 4.
     DirectQos0(AttachmentToken),
     MissedQos0(#[serde(borrow)] MissedMessages<'a>),
+    /// A retained QoS 2 message with its encoded stamp, for the store of each replica's node. It changes no replicated state.
+    Retain([u8; 16], CheckedMessage),
 }
 
 /// The direct QoS 0 messages that a connection had not sent at its end, and those that came later.

@@ -198,7 +198,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let mut cache = self.take_encode_cache();
-        let (ticket, retained) = if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) =
+            if message.retain { self.retain_published(slot, message, &mut cache, fx) } else { (None, None) };
         let burst = self.detect_burst(slot, published, message, input, routes, fx);
         let mark = self.sessions.publish_mark();
         let recipients = match &burst {
@@ -327,6 +328,22 @@ impl Shard {
             self.tickets.cancel(ticket);
         }
         ((wait == Completion::Later).then_some(ticket), stamp)
+    }
+
+    /// [`Shard::retain`] for the PUBLISH of a client.
+    #[inline(never)]
+    pub(super) fn retain_published(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+        fx: &mut impl Effects,
+    ) -> (Option<Ticket>, Option<Stamp>) {
+        let (ticket, stamp) = self.retain(message, None, cache, fx);
+        if let (QoS::ExactlyOnce, Some(stamp)) = (self.source.qos, stamp) {
+            self.keep_retained_with_packet_id(slot, cache.shared_message(message), stamp);
+        }
+        (ticket, stamp)
     }
 
     /// Stores the delayed message of a client, and answers its PUBLISH.

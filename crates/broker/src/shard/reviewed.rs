@@ -135,7 +135,8 @@ impl Shard {
         let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
         let mut cache = self.take_encode_cache();
-        let (ticket, retained) = if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) =
+            if message.retain { self.retain_published(slot, message, &mut cache, fx) } else { (None, None) };
         let mark = self.sessions.publish_mark();
         let recipients =
             self.dispatch(message, &mut cache, Some(slot), DispatchMetadata { retained, is_will: false }, routes, fx);

@@ -153,6 +153,9 @@ impl Sessions {
                 .for_each(|it| self.forget_reader(it)),
             Extension::DirectQos0(handle) => self.end_logged_qos0(from, handle),
             Extension::MissedQos0(missed) if self.has_version_4() => self.insert_missed(from, missed, others.proposal),
+            Extension::Retain(stamp, message) => {
+                cluster::Stamp::decode(&stamp).inspect(|stamp| self.notify_shard(0, Notice::Retain(message.0, *stamp)));
+            }
             Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
             Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
             Extension::Release { id, attachment, received } if self.has_version_3() => {

@@ -8,6 +8,7 @@ use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::effects::{Effects, Ticket};
 use crate::replica::records::PublishOrigin;
+use crate::replica::request::{CheckedMessage, Extension};
 use crate::replica::trail::RecentPublishes;
 use crate::replica::unreleased::Fingerprint;
 use crate::replica::{SessionGroup, SessionGroups};
@@ -198,6 +199,17 @@ impl Shard {
         let recording = &self.source.recording;
         if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
             self.relay_follow_up(slot, qos, mark.0);
+        }
+    }
+
+    /// Sends a retained QoS 2 message in one proposal with its packet identifier. A crash could otherwise keep the identifier and
+    /// lose the write to the store, and the repeated message would not be retained.
+    #[cold]
+    pub(crate) fn keep_retained_with_packet_id(&mut self, slot: u32, message: &Message, stamp: cluster::Stamp) {
+        let outbox = &mut self.sessions.outbox;
+        let group = outbox.attachment_mut(slot).map(|own| own.group);
+        if let Some(group) = group.filter(|group| !outbox.is_full((*group).into())) {
+            outbox.push_extension(group, &Extension::Retain(stamp.encode(), CheckedMessage(message.clone())));
         }
     }
 

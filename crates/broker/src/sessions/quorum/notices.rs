@@ -81,6 +81,12 @@ impl Shard {
                 self.deliver_will(*will, now, fx);
                 self.source.will_of = None;
             }
+            // A start replays old entries, and the tombstone of such a message may be gone.
+            Notice::Retain(message, stamp) => {
+                if self.settings.retains && fx.epoch().0 < stamp.unix_millis() + cluster::replica::TOMBSTONE_KEEP {
+                    fx.retained_by_peer(&message, stamp);
+                }
+            }
             Notice::QueuedWill(to, client, end) => self.record_queued_will(to, client, end),
             Notice::Event(client, event) => report_replicated_event(OwnedProfile::from(*client).view(), &event, fx),
             Notice::Backlog(to, backlog) => self.update_backlog(to.slot, to.serial, backlog),

@@ -256,6 +256,12 @@ impl Client {
         self.publish_packet(packet::Publish { retain: true, ..publish });
     }
 
+    /// Sends a retained QoS 2 message without waiting.
+    pub fn send_retained_once(&mut self, id: u16, dup: bool, topic: &str, payload: &str) {
+        let publish = packet::Publish { packet_id: id, dup, retain: true, ..self.new_publish(topic, payload, 2) };
+        self.send(|version, bytes| packet::Packet::Publish(publish).encode(version, bytes));
+    }
+
     pub fn retain_at_most_once(&mut self, topic: &str, payload: &str) {
         let publish = packet::Publish { retain: true, ..self.new_publish(topic, payload, 0) };
         self.send(|version, bytes| packet::Packet::Publish(publish).encode(version, bytes));

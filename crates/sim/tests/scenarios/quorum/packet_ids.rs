@@ -106,3 +106,23 @@ fn a_message_that_is_repeated_after_a_merge_comes_once() {
         gets(&nodes[0], &mut resumed(&nodes[0], "to"), 1..=1);
     }
 }
+
+#[test]
+fn a_repeated_retained_message_is_stored_although_no_node_has_written_the_first() {
+    let nodes = quorum(3);
+    let mut old = device(&nodes[2], "publisher");
+    // A slow write holds up the later ones of each store, but not the journal.
+    nodes.iter().for_each(|node| node.slow_syncs(400));
+    nodes[2].client("other").retain_at_most_once("other", "slow");
+    nodes.wait(50);
+    nodes.iter().for_each(|node| node.slow_syncs(1));
+    old.send_retained_once(7, false, "t", "1");
+    assert_eq!(old.packet_within(100), None);
+    nodes.iter().for_each(Node::kill);
+    nodes.start_together(&[0, 1]);
+    nodes[0].is_ready();
+    let mut new = resumed(&nodes[0], "publisher");
+    new.send_retained_once(7, true, "t", "1");
+    assert_eq!(new.answer(7), Reason::Success);
+    assert_eq!(watcher(&nodes[0], "t").message_within(1_000).map(|it| it.text).as_deref(), Some("1"));
+}
