@@ -124,6 +124,20 @@ impl World {
         let Some(input) = io.sockets[conn.0 as usize].as_ref().map(|socket| socket.input.clone()) else { return };
         let others =
             process.shard_input(shard, now, |shard, now, fx| shard.answer_waiting_pings(conn, &input, now, fx));
+        let mut pingresps = Vec::new();
+        if process.shard_input(shard, now, |shard, _, _| shard.lets_pings_overtake(conn))
+            && let io = &mut process.workers[shard].io
+            && io.output_holds.iter().any(|hold| hold.attempt == attempt && hold.is_for_disk)
+            && let Some(socket) = io.sockets[conn.0 as usize].as_mut().filter(|it| !it.flow.is_write_blocked)
+        {
+            socket.out.send_pingresps_first(|bytes| {
+                pingresps = bytes.to_vec();
+                bytes.len()
+            });
+        }
+        if !pingresps.is_empty() {
+            self.node_sends(attempt, pingresps, None);
+        }
         self.keep_input(host, shard, conn, &others);
         self.notice_eof(host, shard, conn);
     }

@@ -1,7 +1,9 @@
 //! Writes session changes to the local disk at the end of each turn (event loop iteration). All responses that depend on
 //! these changes share one ticket (wait id), which is released when every involved shard has written. The whole output of a
 //! connection waits, as CONNACK, SUBACK and QoS 2 deliveries also promise durability. A waiting connection is not read, so
-//! its responses stay in order.
+//! its responses stay in order. Only a PINGRESP overtakes, see `pings.rs`.
+
+use std::collections::BTreeSet;
 
 use broker::Ticket;
 use broker::replica::{long_wait_ms, short_wait_ms};
@@ -36,6 +38,12 @@ struct ConnectionsAwaitingDisk {
 impl SessionWriteWaits {
     pub fn is_waiting(&self) -> bool {
         !self.turns.is_empty()
+    }
+
+    /// The connections of the turns that have waited this long. The slots of closed connections may be reused.
+    pub fn connections_waiting(&self, ms: u64, now: Now) -> BTreeSet<u32> {
+        let turns = self.turns.iter().take_while(|turn| now.since(turn.began) >= ms);
+        turns.flat_map(|turn| turn.connections.iter().copied()).collect()
     }
 
     pub fn new(is_on: bool) -> SessionWriteWaits {
