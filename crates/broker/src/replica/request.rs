@@ -462,10 +462,10 @@ pub(crate) struct ConnectionFacts<'a> {
     /// The encoded [`crate::access::ReadRules`] of an absent client, or nothing. Used from state machine version 3 on.
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub read_rules: Raw<'a>,
-    /// Set while no connection has sent direct messages since this entry. The session then queues the QoS 0 messages of all nodes
-    /// that have seen the entry, even while it is attached. Only state machine version 4 sets it.
+    /// Set while no connection has sent direct messages since the entry with this index and time. The session then queues
+    /// the QoS 0 messages of all nodes that have seen the entry, even while it is attached. Only state machine version 4 sets it.
     #[serde(deserialize_with = "codec::or_default")]
-    pub qos0_since: Option<u64>,
+    pub qos0_since: Option<(u64, u64)>,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So

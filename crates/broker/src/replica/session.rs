@@ -173,11 +173,11 @@ impl Session {
     }
 
     /// See [`ConnectionFacts::qos0_since`].
-    pub fn qos0_since(&self) -> Option<u64> {
+    pub fn qos0_since(&self) -> Option<(u64, u64)> {
         codec::take::<ConnectionFacts<'_>>(&mut &*self.facts)?.qos0_since
     }
 
-    pub fn set_qos0_since(&mut self, qos0_since: Option<u64>) {
+    pub fn set_qos0_since(&mut self, qos0_since: Option<(u64, u64)>) {
         if let Some(facts) = codec::take(&mut &*self.facts) {
             let mut bytes = Vec::new();
             codec::put(&mut bytes, &ConnectionFacts { qos0_since, ..facts });

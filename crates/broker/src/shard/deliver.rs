@@ -141,7 +141,7 @@ impl Shard {
     ) {
         let DeliveryPath { publication, group, is_observed, is_ordered } = via;
         let Some(client) = self.clients.get(target.session()) else {
-            if self.sessions.deliver_to_stand_in(target, (publication, is_ordered), message, cache) {
+            if self.sessions.deliver_to_stand_in(target, is_ordered, message, cache) {
                 return;
             }
             let publication = if group == 0 { publication } else { PublicationId::default() };

@@ -335,12 +335,11 @@ impl Sessions {
         let session = &self.table[target.session()];
         let options = delivery_options(target, session, &messages[0].stored);
         let is_logged = options.qos > 0 || (is_ordered && target.options().qos > 0);
-        let has_no_direct_path = || match age {
-            MessageAge::Seen(seen) | MessageAge::Relayed(seen) => {
-                session.qos0_since().is_some_and(|since| since <= seen & !OUT_OF_TOUCH)
-            }
-            MessageAge::RelayedWill => false,
+        let follows = |(index, unix): (u64, u64)| match age {
+            MessageAge::Seen(seen) | MessageAge::Relayed(seen) => index <= seen & !OUT_OF_TOUCH,
+            MessageAge::RelayedWill => unix <= view.created.0,
         };
+        let has_no_direct_path = || session.qos0_since().is_some_and(follows);
         // Queue the message only if no shard delivers it directly. A shard does that for QoS 0 to a connected client, and
         // may have done it while it still had the session.
         let is_wanted = match session.presence {
@@ -349,12 +348,7 @@ impl Sessions {
             SessionPresence::Attached { .. } => is_logged || has_no_direct_path(),
             SessionPresence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
             SessionPresence::Detached { how, index, unix, .. } => {
-                let was_offline = match age {
-                    MessageAge::Seen(seen) => index <= seen,
-                    MessageAge::Relayed(seen) => index <= seen & !OUT_OF_TOUCH,
-                    MessageAge::RelayedWill => unix <= view.created.0,
-                };
-                was_offline || (is_logged && how != DetachReason::Prepared) || has_no_direct_path()
+                follows((index, unix)) || (is_logged && how != DetachReason::Prepared) || has_no_direct_path()
             }
         };
         if is_wanted && self.denies_absent_reader(target.session(), view.topic, options.qos) {

@@ -122,12 +122,12 @@ impl Sessions {
     }
 
     /// The `qos0_since` for a session that is about to be attached with these rules.
-    fn qos0_since_for_attach(&self, slot: u32, rules: SessionRules) -> Option<u64> {
+    fn qos0_since_for_attach(&self, slot: u32, rules: SessionRules) -> Option<(u64, u64)> {
         let session = &self.table[slot];
-        let SessionPresence::Detached { index, .. } = session.presence else { return None };
+        let SessionPresence::Detached { index, unix, .. } = session.presence else { return None };
         let has_plain = session.subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_none());
         (self.has_version_4() && rules.keeps_qos0 && has_plain)
-            .then(|| session.qos0_since().unwrap_or(index).min(index))
+            .then(|| session.qos0_since().unwrap_or((index, unix)).min((index, unix)))
     }
 
     /// Frees a session for a new connection, which is on this node and shard. Returns false if the session has ended.

@@ -10,13 +10,12 @@ use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile, SubscribeDetails};
 use crate::observers::profile::OwnedProfile;
-use crate::replica::Notices;
-use crate::replica::SessionGroup;
 use crate::replica::notice::{
     AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent,
 };
 use crate::replica::queue::packet_id;
 use crate::replica::request::{self, ConnAddress, SessionUpdate};
+use crate::replica::{Notices, SessionGroup, SessionGroups};
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::shard::Shard;
@@ -77,6 +76,9 @@ impl Shard {
             Notice::Deliver(to, item) => self.deliver_from_raft_log(to.slot, to.serial, item, fx),
             Notice::Displaced(to, cause) => self.close_displaced(to, cause, now, fx),
             Notice::Will(mut will) => {
+                if will.is_in_charge && group.is_subgroup() {
+                    self.sessions.outbox.paths.record_relays(group, SessionGroups::SUBGROUPS);
+                }
                 self.source.will_of = will.owner.take().map(|client| (*client).into());
                 self.deliver_will(*will, now, fx);
                 self.source.will_of = None;
@@ -109,7 +111,10 @@ impl Shard {
             Notice::Offer { .. } if !self.session_groups().contains(group) => {}
             Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
             Notice::Relay(notice) => self.on_relay_notice(group, *notice, fx),
-            Notice::RelaysDrained(number) => self.on_relays_drained(number, now, fx),
+            Notice::RelaysDrained(number) => {
+                self.confirm_relayed_flush(number);
+                self.on_relays_drained(number, now, fx)
+            }
             Notice::DirectQos0(to, end) => self.open_direct_path(to.slot, to.serial, end),
             Notice::Flush { index, shards } => self.confirm_flush(group, index, shards),
             Notice::Flushed(round @ OF_RUNNING_NODES.., _) => self.on_paths_flushed(group, round, now, fx),

@@ -210,6 +210,7 @@ impl RaftOutbox {
         }
         let weight = if self.staged.groups().contains(group) { self.weight_of_staged(group) } else { 0 };
         self.count_awaited(group);
+        self.paths.record_relays(group, self.staged.groups());
         let is_saturated = self.begin_messages(group, weight, 1);
         self.saturated = if is_saturated { group.into() } else { SessionGroups::NONE };
         let (outbox, staged) = self.outbox_and_staged(group);

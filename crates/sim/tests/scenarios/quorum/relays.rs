@@ -516,3 +516,25 @@ fn a_message_for_members_in_an_unknown_group_holds_up_no_other_shared_group() {
     gets_each_once(&mut heir, 1..=3);
     assert_eq!(heir.message_within(4_000), None);
 }
+
+#[test]
+fn a_subscriber_with_qos_0_that_comes_or_goes_misses_no_relayed_message() {
+    let (nodes, source, target) = apart();
+    let (to, near) = (id_in(target, "to"), &nodes[nodes.leader_of(target)]);
+    let slow = |group, ms| nodes.voters_of(group).into_iter().for_each(|node| nodes[node].slow_syncs(ms));
+    let connect = || near.connect(&id_in(source, "from")).expiry(600).will("t", "will").open();
+    let (mut subscriber, mut publisher) = (device(near, &to), connect());
+    subscriber.subscribe("t", 0);
+    slow(target, 100);
+    subscriber.close();
+    publisher.publish("t", "1", 2);
+    drop(publisher);
+    nodes.wait(2_000);
+    slow(target, 1);
+    assert_eq!(drain(&mut [resumed(near, &to)]), ["1", "will"]);
+    let mut publisher = connect();
+    nodes.wait(500);
+    slow(source, 300);
+    publisher.send_publish("t", "2", 2);
+    assert_eq!(drain(&mut [resumed(near, &to)]), ["2"]);
+}

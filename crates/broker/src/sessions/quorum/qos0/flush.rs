@@ -4,9 +4,10 @@ use std::collections::btree_map::Entry;
 
 use mqtt::Now;
 
-use super::state::FlushWaiter;
+use super::state::{FlushWaiter, RelayedFlush};
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
+use crate::replica::relay::RelayRequest;
 use crate::replica::request::Extension;
 use crate::shard::Shard;
 
@@ -39,12 +40,38 @@ impl Shard {
         }
     }
 
-    /// Confirms a flush at once, unless this shard has just confirmed one. One answer then serves all flushes until the next
-    /// sweep, so that many CONNECTs do not cost a request of each shard.
+    /// Confirms a flush behind the messages of this shard, also the relayed ones. One answer serves all further flushes until the
+    /// next sweep, so that many CONNECTs do not cost a request of each shard.
     pub(in crate::sessions) fn confirm_flush(&mut self, group: SessionGroup, index: u64, shards: u16) {
         let (outbox, shard) = (&mut self.sessions.outbox, self.subscriptions.destination.number());
-        if outbox.paths.confirmed.entry(group).and_modify(|next| *next = Some((index, shards))).or_default().is_none() {
+        if outbox.paths.confirmed.entry(group).and_modify(|next| *next = Some((index, shards))).or_default().is_some() {
+            return;
+        }
+        let mut waits = false;
+        for source in outbox.groups().iter() {
+            let is_open = outbox.paths.relayed[source.index()].contains(group)
+                || outbox.paths.relay_waits.values().any(|it| (it.source, it.target) == (source, group));
+            if is_open && outbox[source].is_ready() {
+                let (targets, number) = (group.into(), self.clients.next_serial());
+                outbox.push_extension(source, &Extension::Relay(RelayRequest::Await { targets, shard, number }));
+                outbox.paths.relayed[source.index()].remove(group);
+                outbox.paths.relay_waits.insert(number, RelayedFlush { source, target: group, index, shards });
+                waits = true;
+            }
+        }
+        if !waits {
             outbox.push_extension(group, &Extension::Flushed { index, shard, shards });
+        }
+    }
+
+    /// Ends a wait for a relay queue, and the earlier ones whose notices are lost.
+    pub(in crate::sessions) fn confirm_relayed_flush(&mut self, number: u64) {
+        let (outbox, shard) = (&mut self.sessions.outbox, self.subscriptions.destination.number());
+        let waits = &mut outbox.paths.relay_waits;
+        let Some(&RelayedFlush { source, target, index, shards }) = waits.get(&number) else { return };
+        waits.retain(|other, it| *other > number || (it.source, it.target) != (source, target));
+        if waits.values().all(|it| (it.target, it.index) != (target, index)) {
+            outbox.push_extension(target, &Extension::Flushed { index, shard, shards });
         }
     }
 

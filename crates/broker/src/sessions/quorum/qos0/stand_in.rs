@@ -8,12 +8,13 @@
 use std::sync::Arc;
 
 use mqtt::session::EncodeCache;
-use mqtt::{MessageRef, Now, QoS};
+use mqtt::{MessageRef, Now};
 
 use super::state::{FlushWaiter, OverlapStep, STAND_IN_SLOTS, StandIn};
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::replica::SessionGroup;
 use crate::replica::request::{CheckedMessageBytes, Extension, MissedMessages};
 use crate::routing::frame::PublicationId;
 use crate::routing::linked;
@@ -103,7 +104,11 @@ impl Shard {
         let is_crowded = outbox[group].needs_backpressure().then_some(DropReason::NoCapacity);
         for (position, queued) in &all {
             outbox.paths.bytes -= queued_message_bytes(queued);
-            match outbox[group].refusal_reason(queued.message.view().topic).or(is_crowded) {
+            // The flush has not waited for the relay queue of a group without a leader.
+            let MessageRef { topic, publisher, .. } = queued.message.view();
+            let may_come_again = !outbox[SessionGroup::for_key(publisher, outbox.is_divided())].is_ready();
+            match outbox[group].refusal_reason(topic).or(is_crowded).or(may_come_again.then_some(DropReason::NoQuorum))
+            {
                 Some(reason) => outbox.count_missed(&id, reason),
                 None => messages.push((*position, queued.options, CheckedMessageBytes(queued.message.as_bytes()))),
             }
@@ -143,18 +148,15 @@ impl ShardSessions {
     pub(crate) fn deliver_to_stand_in(
         &mut self,
         target: Target,
-        (publication, is_ordered): (PublicationId, bool),
+        is_ordered: bool,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
     ) -> bool {
         let (outbox, options) = (&mut self.outbox, target.options());
-        // A flush does not wait for relay queues, which could bring a will or a QoS 2 message again.
-        let may_be_relayed =
-            outbox.is_divided() && (message.qos == QoS::ExactlyOnce || publication == PublicationId::default());
         let Some(own) = outbox.paths.stand_ins.get_mut(&target.session()) else { return false };
         let qos =
             if own.upgrades_qos { options.qos.max(message.qos as u8) } else { options.qos.min(message.qos as u8) };
-        let is_logged = qos > 0 || (is_ordered && options.qos > 0) || may_be_relayed;
+        let is_logged = qos > 0 || (is_ordered && options.qos > 0);
         let is_unwanted = options.no_local && linked::is_own_message(message, &own.id);
         if !is_logged && !is_unwanted && own.logged.admits_direct(cache.shared_message(message)) {
             let options =

@@ -8,7 +8,7 @@ use mqtt::{Message, Now};
 
 use crate::clients::mailbox::QueuedMessage;
 use crate::collections::stable_hash::stable_hash;
-use crate::replica::SessionGroup;
+use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::subscription::Subscription;
 
 /// The first slot of the stand-ins in the subscription index, and their number. Clients have lower slots, features higher ones.
@@ -25,12 +25,29 @@ pub(crate) struct PathChanges {
     /// The groups in which this shard has confirmed a flush since the last sweep, each with a later flush that waits: its
     /// index, and the number of shards.
     pub(super) confirmed: BTreeMap<SessionGroup, Option<(u64, u16)>>,
+    /// By source: the targets for which this shard has added to a relay queue since their last flush.
+    pub(super) relayed: [SessionGroups; SessionGroup::SUBGROUPS + 1],
+    /// The flushes that this shard confirms when a relay queue has drained, by the number of that wait.
+    pub(super) relay_waits: BTreeMap<u64, RelayedFlush>,
+}
+
+pub(super) struct RelayedFlush {
+    pub source: SessionGroup,
+    pub target: SessionGroup,
+    pub index: u64,
+    pub shards: u16,
 }
 
 impl PathChanges {
     #[inline]
     pub fn needs_sweep(&self) -> bool {
         !self.stand_ins.is_empty() || !self.flushes.is_empty() || !self.confirmed.is_empty()
+    }
+
+    /// Makes the next flush of each target wait for the relay queue of `source`.
+    pub fn record_relays(&mut self, source: SessionGroup, targets: SessionGroups) {
+        let known = &mut self.relayed[source.index()];
+        *known = known.union(targets.without(source.into()));
     }
 
     pub fn has_stand_in(&self, id: &str) -> bool {
