@@ -95,6 +95,10 @@ pub(super) struct AdoptingSession {
     pub(super) serial: u64,
     pub(super) kept: DisconnectedSession,
     pub(super) done_at: Option<Now>,
+    /// Steps that end before this time have not given up on a node.
+    pub(super) sure_until: Now,
+    /// The direct messages since the flush has begun. The Raft log gets them from their publishers.
+    pub(super) late: Option<VecDeque<QueuedMessage>>,
     /// A new connection that waits for the session. The field `asked` holds another node's waiting request for the session.
     pub(super) waiting: Option<WaitingConn>,
     pub(super) asked: Option<SessionRequest>,

@@ -14,7 +14,7 @@ use crate::routing::subscription::{Options, Target};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::sessions::state::ShardSessions;
-use crate::sessions::transit::Transit;
+use crate::sessions::transit::{AdoptingSession, Transit};
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
 
@@ -179,6 +179,12 @@ impl Shard {
         }
         let queue = match (client.state.transit_mut(), &mut client.arriving) {
             (Some(Transit::Leaving(leaving)), _) => &mut leaving.late,
+            // A will of the Raft log has no publication id. Clocks decide whether a prepared session queues it.
+            (Some(Transit::Adopting(AdoptingSession { late: Some(late), .. })), _)
+                if queued.group == 0 && queued.publication != PublicationId::default() =>
+            {
+                late
+            }
             (_, Some(arriving)) => &mut arriving.held,
             _ if matches!(client.durability.0, Durability::Quorum { .. }) => {
                 return self.enqueue_live_qos0(slot, queued.clear_id_if_shared(), fx);

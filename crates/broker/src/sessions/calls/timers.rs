@@ -85,7 +85,7 @@ impl Shard {
                 LeavingStep::Given { .. } => self.handle_settle_timeout(slot, now, fx),
                 LeavingStep::Settled { .. } => self.finish_outgoing_handoff(slot, now, fx),
             },
-            Some(Transit::Adopting(_)) => self.finish_adoption(slot, now, fx),
+            Some(Transit::Adopting(_)) => self.flush_for_adoption(slot, now, fx),
             Some(Transit::Attaching(_)) | None => {}
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! 1. The Raft log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
 //! 2. When all nodes send its messages to the Raft log, and the earlier ones are here, the Raft log gets the rest of the session.
+//!    It removes the copies that it has queued meanwhile. In a divided cluster a flush first brings in the relayed ones.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +16,11 @@ use crate::effects::Effects;
 use crate::replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::qos0::state::FlushWaiter;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AdoptingSession, Transit};
 use crate::shard::Shard;
+use crate::timing::replica::LAG_MS;
 
 /// Number of client slots that one periodic sweep examines for sessions to move into the Raft log: 10,000 per second.
 const SLOTS_A_SWEEP: u32 = 500;
@@ -83,7 +86,8 @@ impl Shard {
         let State::Disconnected(kept) = &mut client.state else { return };
         let kept = std::mem::take(&mut **kept);
         client.state =
-            Transit::Adopting(AdoptingSession { serial, kept, done_at: None, waiting: None, asked: None }).into_state();
+            Transit::Adopting(AdoptingSession { serial, kept, sure_until: now.plus(LAG_MS), ..Default::default() })
+                .into_state();
         let group = self.sessions.outbox.group_of(&client.id);
         self.sessions
             .outbox
@@ -102,9 +106,30 @@ impl Shard {
         }
     }
 
+    /// The mailbox has all messages that have bypassed the Raft log.
+    pub(in crate::sessions) fn flush_for_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
+        let Some(Transit::Adopting(adopting)) = self.clients[slot].state.transit_mut() else { return };
+        if !group.is_subgroup() || self.sessions.registry.has_unreachable_peer() {
+            return self.finish_adoption(slot, now, fx);
+        }
+        (adopting.done_at, adopting.late) = (None, Some(Default::default()));
+        let waiter = FlushWaiter::Adoption { slot, serial: adopting.serial };
+        self.await_flush(group, vec![waiter], now);
+    }
+
+    pub(super) fn on_adoption_flushed(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        let has_all_peers = !self.sessions.registry.has_unreachable_peer();
+        let Some(adopting) = self.adopting_state(slot, serial) else { return };
+        // A node that lags may not have sent its messages to the Raft log.
+        let is_sure = has_all_peers && now < adopting.sure_until;
+        adopting.late.take_if(|_| !is_sure).into_iter().flatten().for_each(|queued| self.enqueue(slot, queued, fx));
+        self.finish_adoption(slot, now, fx);
+    }
+
     /// Completes the move of a session into the Raft log (step 2), by sending its will, its inflight window and its
     /// messages.
-    pub(in crate::sessions) fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let (will, subscriptions) = (self.will_for_log(slot, now, fx), self.subscriptions_for_log(slot));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let Some(Transit::Adopting(adopting)) = client.state.transit() else { return };
@@ -144,11 +169,13 @@ impl Shard {
 
     /// Cancels the move of a session into the Raft log. The session stays in memory for now.
     pub(super) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
-        let Some(AdoptingSession { kept, waiting, asked, .. }) = self.adopting_state(slot, serial).map(std::mem::take)
+        let Some(AdoptingSession { kept, waiting, asked, late, .. }) =
+            self.adopting_state(slot, serial).map(std::mem::take)
         else {
             return;
         };
         self.clients[slot].state = State::Disconnected(Box::new(kept));
+        late.into_iter().flatten().for_each(|queued| self.enqueue(slot, queued, fx));
         self.clients.arm_timer(slot);
         let id = self.clients[slot].id.clone();
         self.sessions.outbox.push_request(self.sessions.outbox.group_of(&id), &Request::Unprepare(&id));

@@ -538,3 +538,21 @@ fn a_subscriber_with_qos_0_that_comes_or_goes_misses_no_relayed_message() {
     publisher.send_publish("t", "2", 2);
     assert_eq!(drain(&mut [resumed(near, &to)]), ["2"]);
 }
+
+#[test]
+fn a_session_that_moves_into_the_log_gets_a_late_relayed_message_once() {
+    let (nodes, source, target) = apart();
+    let (to, near) = (id_in(target, "to"), &nodes[nodes.leader_of(target)]);
+    absent(near, &id_in(target, "other"), "t", 2);
+    let mut publisher = device(near, &id_in(source, "from"));
+    let in_memory = |zone: &mut config::Zone| zone.session_durability = config::SessionDurability::Memory;
+    near.connect(&to).zone(in_memory).expiry(600).open().subscribe("t", 2);
+    nodes.voters_of(source).into_iter().for_each(|node| nodes[node].slow_syncs(200));
+    for number in 1..=15 {
+        publisher.send_publish("t", &number.to_string(), 2);
+        near.adopt_all();
+        nodes.wait(60);
+    }
+    nodes.until("the session is replicated", || near.adopt_all() == 0);
+    assert_eq!(drain(&mut [resumed(near, &to)]), numbers(1..=15));
+}

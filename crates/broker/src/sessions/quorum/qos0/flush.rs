@@ -26,6 +26,7 @@ impl Shard {
         let flush = entry.remove();
         for waiter in flush.waiters {
             match waiter {
+                FlushWaiter::Adoption { slot, serial } => self.on_adoption_flushed(slot, serial, now, fx),
                 FlushWaiter::Connection { slot, serial } => self.request_direct_path(slot, serial),
                 FlushWaiter::StandIn(slot) => {
                     if now < flush.give_up_at {

@@ -46,7 +46,7 @@ impl Shard {
     }
 
     /// Waits until a group has applied the requests that any running shard has made so far.
-    pub(super) fn await_flush(&mut self, group: SessionGroup, mut waiters: Vec<FlushWaiter>, now: Now) {
+    pub(in crate::sessions) fn await_flush(&mut self, group: SessionGroup, mut waiters: Vec<FlushWaiter>, now: Now) {
         let outbox = &mut self.sessions.outbox;
         if let Some(flush) = outbox.paths.flushes.get_mut(&group) {
             return flush.next.append(&mut waiters);

@@ -81,7 +81,8 @@ pub(super) struct GroupFlush {
     pub next: Vec<FlushWaiter>,
 }
 
-pub(super) enum FlushWaiter {
+pub(in crate::sessions) enum FlushWaiter {
+    Adoption { slot: u32, serial: u64 },
     Connection { slot: u32, serial: u64 },
     StandIn(u32),
 }
