@@ -179,6 +179,9 @@ pub(crate) enum Extension<'a> {
     MissedQos0(#[serde(borrow)] MissedMessages<'a>),
     /// A retained QoS 2 message with its encoded stamp, for the store of each replica's node. It changes no replicated state.
     Retain([u8; 16], CheckedMessage),
+    /// Removes the plain QoS 0 messages from this queue position on, as the connection has sent their direct copies. Needs state
+    /// machine version 4.
+    DropQos0(AttachmentToken, u64),
 }
 
 /// The direct QoS 0 messages that a connection had not sent at its end, and those that came later.

@@ -130,6 +130,11 @@ impl Sessions {
             .then(|| session.qos0_since().unwrap_or((index, unix)).min((index, unix)))
     }
 
+    pub(super) fn forget_qos0_since(&mut self, slot: u32) {
+        self.work.needs_new_version = true;
+        self.update_session(slot, |session| session.set_qos0_since(None));
+    }
+
     /// Frees a session for a new connection, which is on this node and shard. Returns false if the session has ended.
     fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: (NodeKey, u16)) -> bool {
         if self.table[slot].is_attached() {
@@ -163,6 +168,10 @@ impl Sessions {
     /// Detaches a session from its connection, and tells the connection's shard to close it.
     pub(super) fn evict_connection(&mut self, slot: u32, cause: ConnectionEndCause, how: DetachReason) {
         self.notify_connection(slot, |_, address| Notice::Displaced(address, cause));
+        // The connection may have opened its direct path without the Raft log.
+        if self.has_version_4() && self.table[slot].qos0_since().is_some() {
+            self.forget_qos0_since(slot);
+        }
         self.detach(slot, how, u64::MAX, |_| {});
     }
 

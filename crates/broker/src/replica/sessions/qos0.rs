@@ -28,15 +28,19 @@ impl Sessions {
         });
     }
 
+    pub(super) fn drop_logged_qos0(&mut self, from: NodeKey, handle: AttachmentToken, first: u64) {
+        let Some(slot) = self.attached_slot(from, handle).filter(|_| self.has_version_4()) else { return };
+        self.work.needs_new_version = true;
+        self.spend_budget(self.table[slot].queue().len());
+        self.change_queue(slot, |editor| {
+            editor.queue.retain(|item| item.position < first || item.qos() > 0 || item.group != 0)
+        });
+    }
+
     /// Earlier releases keep or lose the field by chance, so each change of the version clears it.
     pub(super) fn forget_all_qos0_since(&mut self) {
         let all = self.table.iter().filter(|(_, session)| !session.is_buffer() && session.qos0_since().is_some());
         Vec::from_iter(all.map(|(slot, _)| slot)).into_iter().for_each(|slot| self.forget_qos0_since(slot));
-    }
-
-    fn forget_qos0_since(&mut self, slot: u32) {
-        self.work.needs_new_version = true;
-        self.update_session(slot, |session| session.set_qos0_since(None));
     }
 
     /// Inserts the messages that the queue lacks. Later items get new positions, which no client has seen yet.

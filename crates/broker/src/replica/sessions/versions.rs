@@ -152,6 +152,7 @@ impl Sessions {
                 .into_iter()
                 .for_each(|it| self.forget_reader(it)),
             Extension::DirectQos0(handle) => self.end_logged_qos0(from, handle),
+            Extension::DropQos0(handle, first) => self.drop_logged_qos0(from, handle, first),
             Extension::MissedQos0(missed) if self.has_version_4() => self.insert_missed(from, missed, others.proposal),
             Extension::Retain(stamp, message) => {
                 cluster::Stamp::decode(&stamp).inspect(|stamp| self.notify_shard(0, Notice::Retain(message.0, *stamp)));

@@ -47,8 +47,7 @@ impl Shard {
                 return self.send_held_unsuback(slot, serial, id, &codes, now, fx);
             }
             (AfterCommit::DirectQos0, _) => {
-                // A snapshot may have replaced the notice.
-                self.open_direct_path(slot, serial, 0);
+                self.on_direct_path_committed(slot, serial);
                 self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Overlap { slot, serial }, now, fx)
             }
             (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
@@ -171,7 +170,7 @@ impl Shard {
     fn refuse_overdue(
         &mut self,
         group: SessionGroup,
-        CommitWait { slot, serial, then, .. }: CommitWait,
+        CommitWait { slot, serial, until, then, .. }: CommitWait,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -186,7 +185,12 @@ impl Shard {
             AfterCommit::MissedGroups(key) => return drop(self.sessions.outbox.missed.end_wait(*key, group.into())),
             AfterCommit::Refused => return self.resume_if_connected(slot, serial, now, fx),
             AfterCommit::StandIn => return self.end_stand_in(slot, now, fx),
-            AfterCommit::DirectQos0 => return self.request_direct_path(slot, serial),
+            AfterCommit::DirectQos0 => {
+                if until <= now {
+                    self.force_direct_path(slot, serial, fx);
+                }
+                return self.request_direct_path(slot, serial, now);
+            }
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)

@@ -58,6 +58,10 @@ impl Shard {
         }
         if let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot) {
             if next.item.qos() == 0 && next.item.group == 0 {
+                if feed.overlap.as_ref().and_then(|it| it.skips_from).is_some_and(|first| first <= next.item.position) {
+                    self.sessions.outbox.mark_item_skipped(slot, &next.item);
+                    return self.sessions.outbox.schedule_mailbox_refill(slot);
+                }
                 feed.late_until = feed.late_until.max(next.item.position + 1);
             }
             feed.unread.push_back(next);

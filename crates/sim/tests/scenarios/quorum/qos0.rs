@@ -124,3 +124,24 @@ fn a_connect_on_another_node_waits_for_the_missed_messages_at_each_step() {
         assert_eq!(client.message().text, round.to_string());
     }
 }
+
+#[test]
+fn a_quorum_that_is_lost_just_after_a_resume_holds_up_no_message_for_long() {
+    for reconnects in [false, true] {
+        let nodes = quorum(3);
+        absent(&nodes[0], "device", "t", 1);
+        let mut publisher = nodes[0].client("publisher");
+        nodes.iter().for_each(|node| node.slow_syncs(20));
+        let mut client = resumed(&nodes[0], "device");
+        nodes[1..].iter().for_each(Node::kill);
+        for (text, ms) in [("1", 7_000), ("2", 10)] {
+            publisher.publish("t", text, 0);
+            assert_eq!(client.message_within(ms).map(|it| it.text).as_deref(), Some(text));
+        }
+        let client = Some(client).filter(|_| !reconnects);
+        nodes.start_together(&[1, 2]);
+        nodes.is_healthy();
+        publish(&nodes[0], 3..=3);
+        gets(&nodes[0], &mut client.unwrap_or_else(|| resumed(&nodes[0], "device")), 3..=3);
+    }
+}

@@ -27,7 +27,7 @@ impl Shard {
         for waiter in flush.waiters {
             match waiter {
                 FlushWaiter::Adoption { slot, serial } => self.on_adoption_flushed(slot, serial, now, fx),
-                FlushWaiter::Connection { slot, serial } => self.request_direct_path(slot, serial),
+                FlushWaiter::Connection { slot, serial } => self.request_direct_path(slot, serial, now),
                 FlushWaiter::StandIn(slot) => {
                     if now < flush.give_up_at {
                         self.queue_missed_messages(slot, now);

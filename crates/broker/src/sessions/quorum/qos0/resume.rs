@@ -4,6 +4,8 @@
 //! 2. A flush brings the earlier messages into the queue.
 //! 3. The Raft log stops queuing. The direct copies go on, except those that the queue has had.
 //! 4. The last direct copies of queued messages arrive.
+//!
+//! If step 3 finds no quorum, the direct copies go on anyway, and the queue loses its new QoS 0 messages.
 
 use mqtt::Now;
 
@@ -26,7 +28,7 @@ impl Shard {
         if let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot) {
             let (step, first, logged) =
                 (OverlapStep::Logged, end.saturating_sub(RECENT_MAX), LoggedMessages::default());
-            feed.overlap = Some(PathOverlap { step, first, logged });
+            feed.overlap = Some(PathOverlap { step, first, skips_from: None, logged });
             self.clients[slot].mailbox.set_has_two_paths(true);
         }
     }
@@ -59,16 +61,41 @@ impl Shard {
         outbox.push_extension(group, &Extension::Flush { shard, round });
     }
 
-    pub(in crate::sessions) fn request_direct_path(&mut self, slot: u32, serial: u64) {
+    pub(in crate::sessions) fn request_direct_path(&mut self, slot: u32, serial: u64, now: Now) {
         let Some(Attachment { group, handle, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial) else {
             return;
         };
         feed.overlap.iter_mut().for_each(|overlap| overlap.step = overlap.step.max(OverlapStep::Ending));
-        let (group, request, outbox) = (*group, Extension::DirectQos0(*handle), &mut self.sessions.outbox);
-        outbox.push_extension(group, &request);
-        let (batch, never, then) = (outbox.next_batch(), Now(u64::MAX), AfterCommit::DirectQos0);
-        outbox
-            .push_wait(group, CommitWait { batch, slot, serial, since: never, until: never, is_patient: false, then });
+        let (group, handle, skips_from) = (*group, *handle, feed.overlap.as_ref().and_then(|it| it.skips_from));
+        let outbox = &mut self.sessions.outbox;
+        skips_from.inspect(|first| outbox.push_extension(group, &Extension::DropQos0(handle, *first)));
+        outbox.push_extension(group, &Extension::DirectQos0(handle));
+        let until = match skips_from {
+            Some(_) => Now(u64::MAX),
+            None if outbox[group].patience.reaches_quorum() || outbox[group].is_ready() => now.plus(LAG_MS),
+            None => now,
+        };
+        let (batch, then) = (outbox.next_batch(), AfterCommit::DirectQos0);
+        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
+    }
+
+    /// Opens the direct path although the Raft log has not confirmed that it has stopped.
+    pub(in crate::sessions) fn force_direct_path(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
+        let Some(Attachment { received, backlog, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial)
+        else {
+            return;
+        };
+        feed.overlap.iter_mut().for_each(|overlap| overlap.skips_from = Some(backlog.end.max(*received)));
+        self.open_direct_path(slot, serial, 0);
+        self.feed_touched_mailboxes(fx);
+    }
+
+    pub(in crate::sessions) fn on_direct_path_committed(&mut self, slot: u32, serial: u64) {
+        if let Some(Attachment { feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial) {
+            feed.overlap.iter_mut().for_each(|overlap| overlap.skips_from = None);
+        }
+        // A snapshot may have replaced the notice.
+        self.open_direct_path(slot, serial, 0);
     }
 
     /// Lets the direct messages go on behind the queue position `end`.

@@ -92,6 +92,8 @@ pub(crate) struct PathOverlap {
     pub step: OverlapStep,
     /// Messages before this queue position are too old to have a direct copy.
     pub first: u64,
+    /// The direct path has opened without a commit. Until that comes, queued QoS 0 messages from this position on are skipped.
+    pub skips_from: Option<u64>,
     pub logged: LoggedMessages,
 }
 
