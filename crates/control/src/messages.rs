@@ -51,7 +51,7 @@ impl ShardInput {
             Self::Claim { peer, ref client, stamp: None } => shard.handle_peer_release(peer, client, now),
             Self::Handoff { from, ref bytes } => shard.receive_handoff(from, bytes, now, fx),
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),
-            Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, fx),
+            Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, now, fx),
             Self::Unmasked(peer, _) => shard.handle_peer_back(peer, now, fx),
             Self::ClaimsKnown(peer) => shard.handle_peer_claims_known(peer),
             Self::Forgotten(peer) => shard.handle_peer_left(peer, now, fx),

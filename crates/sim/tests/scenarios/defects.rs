@@ -103,26 +103,6 @@ fn a_clean_session_gets_a_repeated_qos_2_message_once() {
 }
 
 #[test]
-fn a_message_with_qos_0_is_not_both_delivered_and_queued() {
-    fails(defects::QOS_0_TWICE.sentence, "the message comes once", || {
-        let nodes = undivided(3);
-        let mut client = device(&nodes[2], "device");
-        client.subscribe("t", 0);
-        nodes.cut(&[2]);
-        nodes.wait(5_000);
-        nodes.delay_frames(0, 2);
-        nodes.heal();
-        nodes.until("the node is back", || nodes[0].running_members() == 3);
-        nodes.wait(300);
-        nodes[0].client("publisher").send_publish("t", "1", 0);
-        let mut texts = client.texts(1);
-        nodes.release_frames();
-        texts.extend(all_texts(&mut resumed(&nodes[0], "device")));
-        assert_eq!(texts, ["1"], "the message comes once");
-    });
-}
-
-#[test]
 fn a_publisher_that_changes_its_node_keeps_its_order() {
     fails(defects::OVERTAKING.sentence, "the order holds", || {
         let nodes = in_memory(2);

@@ -126,7 +126,8 @@ impl Shard {
 
     /// Repeats the unanswered requests to a peer that had wrongly counted this node as down, so that messages to it were
     /// lost. Duplicate requests do no harm.
-    pub fn resend_requests_to_peer(&mut self, peer: Destination, fx: &mut impl Effects) {
+    pub fn resend_requests_to_peer(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
+        self.hold_direct_messages(self.session_groups(), now);
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));
         self.resend_owner_checks(peer, fx);
@@ -198,6 +199,7 @@ impl Shard {
 
     /// Handles a peer that is reachable again: its claims are valid again, and local sessions yield to its newer sessions.
     pub fn handle_peer_back(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
+        self.hold_direct_messages(self.groups_out_of_touch(now), now);
         for (client, stamp) in self.sessions.registry.mark_reachable(peer, fx.next_stamp()) {
             if let Some((ended, claimant)) = self.sessions.registry.take_ended_since(&client, stamp) {
                 // The client's newest session has ended here, so the older session on the peer has to end too.

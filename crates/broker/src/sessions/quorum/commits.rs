@@ -50,6 +50,7 @@ impl Shard {
                 self.on_direct_path_committed(slot, serial);
                 self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Overlap { slot, serial }, now, fx)
             }
+            (AfterCommit::HeldQos0(slots), _) => self.release_direct_messages(&slots, serial, fx),
             (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
             _ => {}
         }
@@ -191,6 +192,7 @@ impl Shard {
                 }
                 return self.request_direct_path(slot, serial, now);
             }
+            AfterCommit::HeldQos0(slots) => return self.release_direct_messages(slots, serial, fx),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)

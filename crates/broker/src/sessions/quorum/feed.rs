@@ -41,12 +41,14 @@ pub(crate) struct DeliveryFeed {
     pub late: VecDeque<(u64, QueuedMessage)>,
     pub late_bytes: usize,
     pub overlap: Option<PathOverlap>,
+    /// The serial number of a wait for the Raft log, until which all messages stay in `late`.
+    pub held_by: Option<u64>,
 }
 
 impl DeliveryFeed {
     /// True if new QoS 0 messages go through `late`.
     pub fn delays_direct(&self) -> bool {
-        self.late_until > 0 || self.overlap.is_some()
+        self.late_until > 0 || self.overlap.is_some() || self.held_by.is_some()
     }
 }
 

@@ -148,7 +148,7 @@ impl Shard {
 
     /// Delivers the direct messages that have waited for the queue position `next`.
     fn release_late_messages(&mut self, slot: u32, feed: &mut DeliveryFeed, next: u64, fx: &mut impl Effects) {
-        if feed.overlap.as_ref().is_some_and(|overlap| overlap.step < OverlapStep::Direct) {
+        if feed.held_by.is_some() || feed.overlap.as_ref().is_some_and(|overlap| overlap.step < OverlapStep::Direct) {
             return;
         }
         while let Some((_, queued)) = feed.late.pop_front_if(|(until, _)| *until <= next) {

@@ -75,6 +75,7 @@ impl Shard {
                     | AfterCommit::Retained
                     | AfterCommit::StandIn
                     | AfterCommit::DirectQos0
+                    | AfterCommit::HeldQos0(_)
                     | AfterCommit::MissedGroups(_)
                     | AfterCommit::Refused
             )

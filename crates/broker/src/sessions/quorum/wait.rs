@@ -66,6 +66,8 @@ pub(crate) enum AfterCommit {
     StandIn,
     /// Let a resumed connection get its QoS 0 messages directly.
     DirectQos0,
+    /// Let the connections in these slots get their direct messages again.
+    HeldQos0(Vec<u32>),
     /// Continue to move a session into the Raft log.
     Adopt,
 }

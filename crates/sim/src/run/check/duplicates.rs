@@ -42,7 +42,6 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
 fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quote> {
     let (troubles, from, now, device) = (&run.troubles, message.sent_at, run.world.now, &run.devices[n]);
     let is_repeated = message.hosts.len() > 1;
-    let is_resumed = run.is_replicated(n) && run.connection_of(n).sent_at >= from;
     let has_failed = is_repeated
         && message
             .hosts
@@ -64,7 +63,6 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
             is_repeated && run.plan.is_quorum() && (!run.is_replicated(n) || qos == QoS::AtMostOnce),
             defects::UNCOMMITTED_TWICE,
         ),
-        (qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from), defects::QOS_0_TWICE),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
     .or(super::matching::explain_old_filters(run, n).filter(|_| {

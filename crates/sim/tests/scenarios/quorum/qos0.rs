@@ -145,3 +145,23 @@ fn a_quorum_that_is_lost_just_after_a_resume_holds_up_no_message_for_long() {
         gets(&nodes[0], &mut client.unwrap_or_else(|| resumed(&nodes[0], "device")), 3..=3);
     }
 }
+
+#[test]
+fn a_connection_that_has_lost_its_session_in_a_split_gets_no_queued_message() {
+    for lag_ms in [500, 12_000] {
+        let nodes = quorum_with(3, Config::undivided);
+        let (mut client, mut publisher) = (device(&nodes[2], "device"), nodes[0].client("publisher"));
+        client.subscribe("t", 0);
+        nodes.cut(&[2]);
+        nodes.wait(5_000);
+        publisher.publish("t", "1", 0);
+        nodes.delay_frames(0, 2);
+        nodes.heal();
+        nodes.until("the node is back", || nodes[0].running_members() == 3);
+        nodes.wait(300);
+        publisher.publish("t", "2", 0);
+        assert!(client.message_within(lag_ms).is_none());
+        nodes.release_frames();
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=2);
+    }
+}
