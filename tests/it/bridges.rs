@@ -341,6 +341,49 @@ fn with_late_echoes_one_copy_is_dropped_that_comes_long_after_its_acknowledgemen
 }
 
 #[test]
+fn with_mqtt_5_an_equal_message_arrives_although_the_echo_has_not_come() {
+    let mut node = new_node();
+    let (_broker, port) = (mosquitto(&node, ""), node.port(6));
+    let settings = "proto_ver = mqttv5; forwards = both/#; subscription.1.topic = $share/g/both/#";
+    // The first member of the group gets the echo.
+    let mut member = subscribed(far(&node, "member"), "$share/g/both/#");
+    reload(node.start(), &lines("b", port, settings));
+    node.client("writer").publish("both/lamp", "ON", 1);
+    assert_eq!(next(&mut member).text(), "ON");
+    member.unsubscribe("$share/g/both/#");
+
+    let mut reader = subscribed(node.connect("reader"), "both/#");
+    ["ON", "OFF"].into_iter().for_each(|word| member.publish("both/lamp", word, 1));
+    assert_eq!(next(&mut reader).text(), "ON");
+}
+
+#[test]
+fn after_an_outage_both_sides_keep_the_retained_messages_that_have_changed() {
+    for mode in ["proto_ver = mqttv4", "proto_ver = mqttv5; bridge_mode = true"] {
+        let mut node = new_node();
+        let (_broker, port) = (mosquitto(&node, ""), node.port(6));
+        reload(node.start(), &lines("b", port, &format!("{BOTH_WAYS}; {mode}")));
+        let mut here = node.client("here");
+        ["both/ours", "both/theirs", "both/gone"].into_iter().for_each(|topic| here.retain(topic, "old"));
+        reaches(&node, "/queue/success", json!(3));
+
+        bridges(&node, "stop b").ok();
+        here.retain("both/ours", "new");
+        here.retain("both/gone", "");
+        far(&node, "there").open().retain("both/theirs", "new");
+        bridges(&node, "start b").ok();
+        reaches(&node, "/queue/success", json!(5));
+        for side in [node.connect("reader"), far(&node, "reader")] {
+            let mut reader = subscribed(side, "both/#");
+            let mut kept = [next(&mut reader).line(), next(&mut reader).line()];
+            kept.sort();
+            assert_eq!(kept, ["both/ours new", "both/theirs new"], "{mode}");
+        }
+        assert_eq!(node.retained(), ["both/ours", "both/theirs"]);
+    }
+}
+
+#[test]
 fn neither_a_bridge_nor_a_source_publishes_to_sys_or_loses_a_delayed_message() {
     let mut node = new_node();
     node.env("EMQX_LOADED_MODULES", "emqx_mod_delayed");

@@ -139,8 +139,7 @@ impl Client {
     }
 
     /// Returns when the consumer has received all messages that the broker now holds for this client, or when the client
-    /// ends. The client detects this by a ping during which no QoS 1 or 2 message arrives. A second call makes the first
-    /// call return.
+    /// ends. The client detects this by a ping during which no QoS 1 or 2 message arrives.
     pub async fn wait_drained(&self) {
         let (reply, done) = oneshot::channel();
         if self.drains.send(reply).await.is_ok() {

@@ -16,6 +16,7 @@ mod instance;
 mod link;
 pub(crate) mod receiver;
 mod relay;
+mod retained;
 mod setup;
 mod shared;
 mod status;

@@ -81,8 +81,8 @@ pub(super) struct Driver {
     channels: Channels,
     /// Reply channel for the outcomes of the batch that the session is sending.
     reply: Option<oneshot::Sender<Outcomes>>,
-    /// Reply channel that completes [`super::Client::wait_drained`].
-    drained: Option<oneshot::Sender<()>>,
+    /// Reply channels that complete [`super::Client::wait_drained`].
+    drained: Vec<oneshot::Sender<()>>,
     consumer: Option<Arc<dyn Consumer>>,
     consuming: Option<ConsumeFuture>,
     began: Instant,
@@ -100,7 +100,7 @@ impl Driver {
             session,
             channels,
             reply: None,
-            drained: None,
+            drained: Vec::new(),
             consumer,
             consuming: None,
             began: Instant::now(),
@@ -215,7 +215,7 @@ impl Driver {
                 }
                 Some(reply) = self.channels.drains.recv() => {
                     self.session.drain.begin();
-                    self.drained = Some(reply);
+                    self.drained.push(reply);
                 }
                 changed = self.channels.wanted.changed(), if close_at.is_none() => {
                     let wanted = self.channels.wanted.borrow_and_update().clone();
@@ -262,14 +262,13 @@ impl Driver {
     }
 
     fn run_due_work(&mut self) -> Result<(), DisconnectCause> {
-        if self.drained.take_if(|reply| reply.is_closed()).is_some() {
+        self.drained.retain(|reply| !reply.is_closed());
+        if self.drained.is_empty() {
             self.session.drain.cancel();
         }
         self.session.send_due_packets(self.now(), Clock::epoch())?;
-        if self.session.has_drained()
-            && let Some(reply) = self.drained.take()
-        {
-            let _ = reply.send(());
+        if self.session.has_drained() {
+            self.drained.drain(..).for_each(|reply| _ = reply.send(()));
         }
         if let Some(grants) = self.session.take_subscribe_results() {
             self.channels.status.send_replace(Status::Connected(grants));

@@ -145,7 +145,7 @@ impl Bridge {
     pub fn status(&self) -> BridgeStatus {
         let ((status, error), active_node, echoes) = match &self.link {
             Some(Link::Own(own)) => {
-                (own.state(), None, own.sink.own_echoes.as_ref().and_then(|echoes| echoes.returns_own_messages()))
+                (own.state(), None, own.sink.inner.own_echoes.as_ref().and_then(|echoes| echoes.returns_own_messages()))
             }
             Some(Link::Shared(shared)) => {
                 let holder = shared.holder();

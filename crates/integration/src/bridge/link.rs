@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::greeting::{LocalState, greet_each_connection};
 use super::receiver::BridgeReceiver;
+use super::retained::RestoringSink;
 use super::setup::{BridgeSetup, DOWN};
 use super::status::{BridgeChange, BridgeState, Counters};
 use crate::delivery::Delivery;
@@ -44,7 +45,7 @@ impl BridgeServices {
 }
 
 pub(super) struct BridgeConnection {
-    pub sink: Arc<MqttSink>,
+    pub sink: Arc<RestoringSink>,
     client: Arc<Client>,
     receiver: Arc<BridgeReceiver>,
     delivery: Delivery,
@@ -69,11 +70,13 @@ impl BridgeConnection {
                 counters.clone(),
             )
             .with_own_echoes(own_echoes.clone())
+            .with_version(setup.options.version)
             .with_topics(setup.incoming_topics.clone()),
         );
         let client = Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
             clients: vec![client.clone()],
+            is_v5: setup.options.version.is_v5(),
             echoes: ExpectedEchoes::for_broker(setup.broker),
             no_local: (!may_echo || own_echoes.is_some()).then_some(listener),
             own_echoes: own_echoes.clone(),
@@ -90,6 +93,8 @@ impl BridgeConnection {
         if setup.syncs_retained || setup.options.bridge.will.is_some() {
             tasks.push(delivery.spawn(greet_each_connection(setup.clone(), node.clone(), sink.clone())));
         }
+        let restorer = (!setup.options.bridge.clears_retain).then(|| receiver.clone());
+        let sink = Arc::new(RestoringSink::new(sink, restorer, node.clone()));
         BridgeConnection { sink, client, receiver, delivery: delivery.clone(), local_state, tasks }
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use cluster::NodeName;
 use connectors::mqtt::Consumer;
 use futures_util::future::join_all;
-use mqtt::{Message, MessageRef};
+use mqtt::{Message, MessageRef, Version};
 use node::{Node, Publisher};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -59,7 +59,7 @@ impl BridgeReceiver {
             node: node.clone(),
             publisher: node.publisher(),
             counters,
-            listener: Mutex::new(EchoListener { name: listener, filters: Vec::new() }),
+            listener: Mutex::new(EchoListener { name: listener, filters: Vec::new(), reads_properties: false }),
             own_echoes: None,
             peers: Mutex::default(),
         }
@@ -67,6 +67,11 @@ impl BridgeReceiver {
 
     pub fn with_own_echoes(self, own_echoes: Option<Arc<OwnEchoes>>) -> BridgeReceiver {
         BridgeReceiver { own_echoes, ..self }
+    }
+
+    pub fn with_version(mut self, version: Version) -> BridgeReceiver {
+        self.listener.get_mut().reads_properties = version.is_v5();
+        self
     }
 
     pub(super) fn with_topics(self, topics: TopicMap) -> BridgeReceiver {
@@ -79,11 +84,16 @@ impl BridgeReceiver {
         self.build_echo_query(&[]).answer();
     }
 
+    /// True if a subscription matches this topic of the remote broker.
+    pub(super) fn hears(&self, topic: &str) -> bool {
+        self.listener.lock().receiver_name(topic).is_some()
+    }
+
     fn build_echo_query(&self, messages: &[Message]) -> EchoQuery {
         let listener = self.listener.lock().clone();
         EchoQuery {
             broker: self.broker,
-            echoes: messages.iter().map(|message| listener.echo_hash(&message.view())).collect(),
+            echoes: messages.iter().map(|message| listener.echo_hash(&message.view(), self.broker)).collect(),
             listener,
         }
     }

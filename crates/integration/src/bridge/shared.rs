@@ -17,10 +17,11 @@ use tokio::time::timeout;
 use super::election::{BridgeRole, Election, Poll, StartMarker, poll_peers};
 use super::link::{BridgeConnection, BridgeServices};
 use super::relay::{self, Reassembly, RelayAnswer, RelayPart};
+use super::retained::RestoringSink;
 use super::setup::{BridgeSetup, Connections};
 use super::status::BridgeState;
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
-use crate::sinks::mqtt::{self, BATCH_MAX, MqttSink};
+use crate::sinks::mqtt::{self, BATCH_MAX};
 use crate::source::election::POLL_INTERVAL;
 
 /// Maximum time that a batch or a command waits for an election and the first attempt to connect.
@@ -173,7 +174,7 @@ impl SharedConnection {
         self.check().await
     }
 
-    fn own_sink(&self) -> Option<Arc<MqttSink>> {
+    fn own_sink(&self) -> Option<Arc<RestoringSink>> {
         self.own.lock().as_ref().map(|own| own.sink.clone())
     }
 

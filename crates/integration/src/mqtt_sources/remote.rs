@@ -40,7 +40,7 @@ pub(super) struct RemoteSession {
     /// The key that identifies the remote broker. See [`Address::key`].
     pub broker: u64,
     server: Server,
-    options: Options,
+    pub options: Options,
     state: Mutex<State>,
 }
 

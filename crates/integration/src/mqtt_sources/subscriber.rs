@@ -143,8 +143,8 @@ impl Subscriber {
     async fn serve(&self, channel: &Arc<SourceChannel>) {
         let SourceChannel { id, node, .. } = &**channel;
         let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
-        let receiver =
-            Arc::new(BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, id.clone(), node, Arc::default()));
+        let receiver = BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, id.clone(), node, Arc::default());
+        let receiver = Arc::new(receiver.with_version(self.remote.options.version));
         if !self.route.keeps_echoes {
             receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
         }

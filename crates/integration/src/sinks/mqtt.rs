@@ -26,6 +26,7 @@ pub(crate) const NO_PROBE: &str = "a broker cannot be asked whether it would acc
 pub(crate) struct MqttSink {
     /// The MQTT clients, one for each lane of parallel batches.
     pub clients: Vec<Arc<Client>>,
+    pub is_v5: bool,
     pub echoes: Arc<ExpectedEchoes>,
     /// The name of the bridge that owns this connection, if the broker does not return the bridge's own messages to it.
     pub no_local: Option<String>,
@@ -35,9 +36,9 @@ pub(crate) struct MqttSink {
 }
 
 impl MqttSink {
-    async fn publish(&self, client: &Client, messages: Vec<Message>) -> Vec<Outcome> {
+    async fn publish(&self, client: &Client, mut messages: Vec<Message>) -> Vec<Outcome> {
         // Registers the messages as expected echoes first: the broker may send one back before acknowledging it.
-        let expected = self.echoes.register_expected(&messages, self.no_local.as_deref());
+        let expected = self.echoes.register_expected(&mut messages, self.no_local.as_deref(), self.is_v5);
         let own = self.own_echoes.as_ref().zip(self.no_local.as_ref());
         let echoes_at = |bridge: &str| {
             let all = self.echoes.hashes_for_bridge(&messages, bridge).into_iter();

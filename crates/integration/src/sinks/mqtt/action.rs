@@ -140,6 +140,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     }
     Ok(Arc::new(MqttSink {
         clients,
+        is_v5: parse_mqtt_version(config.text("proto_ver")).is_v5(),
         echoes: ExpectedEchoes::for_broker(address.key()),
         no_local: None,
         own_echoes: None,

@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::mark;
+
 /// A sent message is expected back (as an echo) for one to two periods. A bridge without a query for a period is forgotten.
 const PERIOD: Duration = Duration::from_secs(15);
 /// Maximum number of distinct expected echoes in one expiry period. At this number the next period starts early.
@@ -26,12 +28,15 @@ pub struct EchoListener {
     /// The name of the bridge, in the form `NODE/BRIDGE`.
     pub name: String,
     pub filters: Vec<String>,
+    /// True with MQTT 5.0. Release 0.4 does not send this field.
+    #[serde(default)]
+    pub reads_properties: bool,
 }
 
 impl EchoListener {
     /// Returns the name of the subscriber that gets a topic from the remote broker: this bridge, or the filter of its shared
     /// subscription.
-    fn receiver_name(&self, topic: &str) -> Option<&str> {
+    pub(crate) fn receiver_name(&self, topic: &str) -> Option<&str> {
         self.filters.iter().find_map(|text| match ParsedFilter::parse(text, None)? {
             parsed if !matches(parsed.filter(), topic) => None,
             ParsedFilter::Shared { .. } => Some(&**text),
@@ -40,15 +45,19 @@ impl EchoListener {
     }
 
     /// The hash under which a received message is registered if it is an echo.
-    pub(crate) fn echo_hash(&self, message: &MessageRef<'_>) -> u64 {
-        message_fingerprint(self.receiver_name(message.topic).unwrap_or(&self.name), message)
+    pub(crate) fn echo_hash(&self, message: &MessageRef<'_>, broker: u64) -> u64 {
+        message_fingerprint(
+            self.receiver_name(message.topic).unwrap_or(&self.name),
+            message,
+            mark::has_echo_property(message, broker),
+        )
     }
 }
 
-fn message_fingerprint(receiver: &str, message: &MessageRef<'_>) -> u64 {
+fn message_fingerprint(receiver: &str, message: &MessageRef<'_>, is_marked: bool) -> u64 {
     [receiver.as_bytes(), message.topic.as_bytes(), message.payload]
         .iter()
-        .fold(0, |seed, part| xxh3_64_with_seed(part, seed))
+        .fold(is_marked.into(), |seed, part| xxh3_64_with_seed(part, seed))
 }
 
 /// A query by which a bridge asks a node which received messages are echoes. It also announces the bridge's subscriptions.
@@ -77,6 +86,7 @@ impl EchoQuery {
 pub(crate) struct ExpectedEchoes(Mutex<State>);
 
 struct State {
+    broker: u64,
     listeners: BTreeMap<String, (EchoListener, Instant)>,
     /// The number of expected echoes for each message hash, in the previous and the current expiry `PERIOD`.
     periods: [HashMap<u64, u32>; 2],
@@ -91,19 +101,32 @@ impl ExpectedEchoes {
             state.expire(now);
             Arc::strong_count(echoes) > 1 || !state.listeners.is_empty()
         });
-        let new = || State { listeners: BTreeMap::new(), periods: Default::default(), period_began: now };
+        let new = || State { broker, listeners: BTreeMap::new(), periods: Default::default(), period_began: now };
         all.entry(broker).or_insert_with(|| Arc::new(ExpectedEchoes(Mutex::new(new())))).clone()
     }
 
     /// Records that the messages may come back (as echoes) to each subscribed bridge except `no_local`. Returns the index
-    /// and the hash of each such message.
-    pub fn register_expected(&self, messages: &[Message], no_local: Option<&str>) -> Vec<(usize, u64)> {
+    /// and the hash of each such message. It gets the echo property if the sender and all these bridges have MQTT 5.0.
+    pub fn register_expected(
+        &self,
+        messages: &mut [Message],
+        no_local: Option<&str>,
+        is_v5: bool,
+    ) -> Vec<(usize, u64)> {
         let (mut state, mut expected) = (self.0.lock(), Vec::new());
         state.expire(Instant::now());
-        for (at, message) in messages.iter().map(Message::view).enumerate() {
-            let receivers = state.listeners.values().filter_map(|(listener, _)| listener.receiver_name(message.topic));
-            let receivers: BTreeSet<_> = receivers.filter(|receiver| Some(*receiver) != no_local).collect();
-            expected.extend(receivers.into_iter().map(|receiver| (at, message_fingerprint(receiver, &message))));
+        for (at, message) in messages.iter_mut().enumerate() {
+            let (view, mut receivers, mut is_marked) = (message.view(), BTreeSet::new(), is_v5);
+            for (listener, _) in state.listeners.values() {
+                if let Some(receiver) = listener.receiver_name(view.topic).filter(|it| Some(*it) != no_local) {
+                    receivers.insert(receiver);
+                    is_marked &= listener.reads_properties;
+                }
+            }
+            expected.extend(receivers.iter().map(|receiver| (at, message_fingerprint(receiver, &view, is_marked))));
+            if is_marked && !receivers.is_empty() {
+                *message = mark::with_echo_property(&view, state.broker);
+            }
         }
         expected.iter().for_each(|(_, echo)| *state.periods[1].entry(*echo).or_default() += 1);
         expected
@@ -118,7 +141,7 @@ impl ExpectedEchoes {
             .map(Message::view)
             .enumerate()
             .filter(|(_, message)| listener.receiver_name(message.topic) == Some(name));
-        own.map(|(at, message)| (at, message_fingerprint(name, &message))).collect()
+        own.map(|(at, message)| (at, message_fingerprint(name, &message, false))).collect()
     }
 
     pub fn cancel_expected(&self, echoes: impl Iterator<Item = u64>) {
@@ -171,16 +194,17 @@ mod tests {
         };
         let claims = [("own", "t"), ("plain", "#"), ("a", "$share/g/t"), ("b", "$share/g/t"), ("other", "u")].map(
             |(name, filter)| {
-                let listener = EchoListener { name: name.into(), filters: vec![filter.into()] };
-                EchoQuery { broker: 1, echoes: vec![listener.echo_hash(&message); 3], listener }
+                let listener =
+                    EchoListener { name: name.into(), filters: vec![filter.into()], reads_properties: name != "b" };
+                EchoQuery { broker: 1, echoes: vec![listener.echo_hash(&message, 1); 3], listener }
             },
         );
         let claimed = || claims.each_ref().map(|claim| Some(claim.answer()?.into_iter().filter(|it| *it).count()));
         assert_eq!(claimed(), [None; 5]);
-        let (echoes, twice) = (ExpectedEchoes::for_broker(1), vec![message.to_message(); 2]);
-        echoes.register_expected(&twice, Some("own"));
+        let (echoes, mut twice) = (ExpectedEchoes::for_broker(1), vec![message.to_message(); 2]);
+        echoes.register_expected(&mut twice, Some("own"), true);
         assert_eq!(claimed(), [0, 2, 2, 0, 0].map(Some));
-        echoes.register_expected(&twice, None);
+        echoes.register_expected(&mut twice, None, false);
         echoes.0.lock().expire(Instant::now() + 2 * PERIOD);
         assert_eq!(claimed(), [Some(0); 5]);
     }

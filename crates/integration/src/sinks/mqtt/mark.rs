@@ -2,7 +2,7 @@
 //! 0041).
 
 use broker::routing::linked;
-use mqtt::{MessageRef, Properties, Property};
+use mqtt::{Message, MessageRef, Properties, Property};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The start of the publisher name: the client id that EMQ X 4.4 uses, and the version of the marker format. Two hashes of
@@ -11,6 +11,8 @@ const PREFIX: &str = "bridge\u{0}1";
 /// A user property that keeps a cluster link from fetching back a message that this cluster has sent (ADR 0044). Its value
 /// is a hash of topic and payload, because applications may copy a request's properties into their response.
 const LINK_PROPERTY: &str = "flockmq-link";
+/// A user property that tells an echo from an equal message of another client (ADR 0122). Its hash also covers the broker.
+const ECHO_PROPERTY: &str = "flockmq-echo";
 
 /// Returns the publisher name, with the marker, for a bridged message. `topic` is its topic at the remote broker.
 pub fn marked_publisher(broker: u64, bridge: &str, topic: &str) -> String {
@@ -27,17 +29,38 @@ pub fn would_cause_loop(message: &MessageRef<'_>, broker: u64, bridge: Option<&s
 }
 
 pub fn encode_with_link_property(message: &MessageRef<'_>, out: &mut Vec<u8>) {
-    let mut list = message.properties.raw().to_vec();
-    Property::User((LINK_PROPERTY, &digest(message))).write(&mut list);
+    let list = properties_with(LINK_PROPERTY, message, 0);
     MessageRef { properties: Properties::from_trusted_bytes(&list), ..*message }.encode(out);
 }
 
 pub fn has_link_property(message: &MessageRef<'_>) -> bool {
-    message.properties.iter().any(|it| matches!(it, Property::User((LINK_PROPERTY, value)) if value == digest(message)))
+    has_property(LINK_PROPERTY, message, 0)
 }
 
-fn digest(message: &MessageRef<'_>) -> String {
-    format!("{:016x}", xxh3_64_with_seed(message.payload, hash(0, message.topic)))
+pub fn with_echo_property(message: &MessageRef<'_>, broker: u64) -> Message {
+    let list = properties_with(ECHO_PROPERTY, message, broker);
+    MessageRef { properties: Properties::from_trusted_bytes(&list), ..*message }.to_message()
+}
+
+pub fn has_echo_property(message: &MessageRef<'_>, broker: u64) -> bool {
+    has_property(ECHO_PROPERTY, message, broker)
+}
+
+fn properties_with(name: &str, message: &MessageRef<'_>, broker: u64) -> Vec<u8> {
+    let mut list = message.properties.raw().to_vec();
+    Property::User((name, &digest(message, broker))).write(&mut list);
+    list
+}
+
+fn has_property(name: &str, message: &MessageRef<'_>, broker: u64) -> bool {
+    message
+        .properties
+        .iter()
+        .any(|it| matches!(it, Property::User((key, value)) if key == name && value == digest(message, broker)))
+}
+
+fn digest(message: &MessageRef<'_>, broker: u64) -> String {
+    format!("{:016x}", xxh3_64_with_seed(message.payload, hash(broker, message.topic)))
 }
 
 fn hash(broker: u64, text: &str) -> u64 {
