@@ -76,7 +76,8 @@ impl RestoringSink {
     fn copy_if_replaced(&self, queued: &MessageRef<'_>) -> Option<Message> {
         let ((deleted, deleted_at), now) = (&mut *self.deleted.lock(), Clock::epoch());
         let was_deleted = deleted.remove(queued.topic) && *deleted_at > queued.created;
-        let is_replaced = self.node.retained().find(queued.topic).map(|it| it.view()).map_or(was_deleted, |stored| {
+        let is_replaced = self.node.retained().find(queued.topic).map_or(was_deleted, |(stored, _)| {
+            let stored = stored.view();
             stored.publisher == queued.publisher && stored.created > queued.created && stored.payload != queued.payload
         });
         if is_replaced && queued.payload.is_empty() && deleted.len() < DELETED_MAX {
