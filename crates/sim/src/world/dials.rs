@@ -13,6 +13,8 @@ use crate::shard_io::ShardMessage;
 
 /// Time until a dial fails that gets no answer, in milliseconds.
 const DIAL_LIMIT: u64 = 3_000;
+/// Interval at which TCP repeats an unanswered SYN, in milliseconds.
+const SYN_INTERVAL: u64 = 1_000;
 
 /// The result of a handshake.
 struct Handshaken {
@@ -90,15 +92,29 @@ impl World {
         then: impl FnOnce(&mut World, Result<Handshaken, Cause>) + 'static,
     ) {
         let delay = pause + 2 * self.network.delay(&mut self.rng);
-        self.call_after(delay, host, move |world, host| {
-            if world.is_unreachable(host, &name) {
-                return world.call_after(DIAL_LIMIT, host, |world, _| then(world, Err(Cause::TimedOut)));
-            }
-            let result = world.handshake(host, &name, purpose);
-            let to = result.as_ref().map_or(host, |it| it.to);
-            then(world, result);
-            world.drain(to);
-        });
+        self.call_after(delay, host, move |world, host| world.send_syn(host, name, purpose, DIAL_LIMIT, then));
+    }
+
+    fn send_syn(
+        &mut self,
+        host: usize,
+        name: NodeName,
+        purpose: ConnectionPurpose,
+        left_ms: u64,
+        then: impl FnOnce(&mut World, Result<Handshaken, Cause>) + 'static,
+    ) {
+        if left_ms == 0 {
+            return then(self, Err(Cause::TimedOut));
+        }
+        if self.is_unreachable(host, &name) {
+            let left_ms = left_ms - SYN_INTERVAL;
+            return self
+                .call_after(SYN_INTERVAL, host, move |world, host| world.send_syn(host, name, purpose, left_ms, then));
+        }
+        let result = self.handshake(host, &name, purpose);
+        let to = result.as_ref().map_or(host, |it| it.to);
+        then(self, result);
+        self.drain(to);
     }
 
     fn call_after(&mut self, delay: u64, host: usize, call: impl FnOnce(&mut World, usize) + 'static) {
