@@ -358,7 +358,10 @@ impl Shard {
         let is_merge = arriving.is_merge;
         let late = match (is_merge, arriving.resubscribed) {
             (true, _) => self.select_undelivered(slot, late, fx),
-            (false, true) => self.rematch_late_messages(slot, late),
+            (false, true) => {
+                let late = self.return_to_left_groups(slot, late, fx);
+                self.rematch_late_messages(slot, late)
+            }
             (false, false) => late,
         };
         // A publication may occur several times among the old node's late messages, once for each matching subscription.
@@ -369,10 +372,6 @@ impl Shard {
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
         self.sessions.dedup.finish_handoff(slot, seen, now);
         self.enqueue_all(slot, merge_late_and_held(late, held).into_iter().map(QueuedMessage::clear_id_if_shared), fx);
-        if arriving.resubscribed {
-            // Return the messages of shared groups that the client has left meanwhile. They had gone to the old node.
-            self.redispatch_for_left_groups(slot, fx);
-        }
         self.send_queued(slot, fx);
         self.clients.arm_timer(slot);
         if let Some(request) = arriving.next {

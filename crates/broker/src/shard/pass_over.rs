@@ -109,7 +109,7 @@ impl Shard {
     }
 
     /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.
-    pub(super) fn group_with_tag(&self, tag: u32, topic: &str, fx: &impl Effects) -> Option<GroupTargets> {
+    pub(crate) fn group_with_tag(&self, tag: u32, topic: &str, fx: &impl Effects) -> Option<GroupTargets> {
         if tag == 0 {
             return None;
         }

@@ -71,11 +71,15 @@ impl Shard {
         self.group_with_tag(tag, queued.message.view().topic, fx)
     }
 
+    /// The tags of the shared groups that a session is a member of.
+    pub(crate) fn group_tags(&self, slot: u32) -> Vec<u32> {
+        self.clients[slot].groups().iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect()
+    }
+
     /// Redispatches a session's queued messages to other members, for the shared groups that the session has left. A
     /// connected client keeps its inflight messages, as it is about to acknowledge them.
     pub(crate) fn redispatch_for_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
-        let groups = self.clients[slot].groups();
-        let tags: Vec<u32> = groups.iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect();
+        let tags = self.group_tags(slot);
         self.redispatch_group_messages(slot, |tag| !tags.contains(&tag), |_| true, fx);
     }
 

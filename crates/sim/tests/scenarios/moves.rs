@@ -111,3 +111,19 @@ fn a_wrong_clock_expires_no_local_session() {
         assert!(nodes[0].show("device").is_none(), "the session ends at its time");
     }
 }
+
+#[test]
+fn a_member_that_leaves_its_group_during_a_move_gets_no_later_message() {
+    let nodes = Cluster::with(3, Config::in_memory);
+    absent(&nodes[1], "device", "$share/g/t", 0);
+    let mut other = nodes[1].client("other");
+    other.subscribe("$share/g/t", 0);
+    // The move waits for the answer of this node.
+    nodes[2].freeze();
+    let mut client = resumed(&nodes[0], "device");
+    client.unsubscribe("$share/g/t");
+    nodes[1].client("publisher").publish_burst("t", 1..=20);
+    nodes[2].thaw();
+    assert_eq!(client.message_within(5_000), None);
+    assert_eq!(other.texts(20).len(), 20);
+}

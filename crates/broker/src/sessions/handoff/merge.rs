@@ -15,7 +15,8 @@ use crate::access::SessionRights;
 use crate::clients::client::{State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, RouteSyncScope};
-use crate::routing::frame::PublicationId;
+use crate::routing::frame::{HOPS_MAX, PublicationId};
+use crate::routing::groups::shared_key;
 use crate::routing::linked;
 use crate::routing::routes::Destination;
 use crate::routing::subscription::Subscription;
@@ -112,11 +113,7 @@ impl Shard {
         messages: Vec<QueuedMessage>,
         fx: &mut impl Effects,
     ) -> Vec<QueuedMessage> {
-        let client = &self.clients[slot];
-        let created_at = client.info.created_at;
-        let groups = client.groups();
-        let groups = groups.iter().filter_map(|number| self.subscriptions.groups.group(*number));
-        let tags: Vec<u32> = groups.map(|group| group.tag).collect();
+        let (created_at, tags) = (self.clients[slot].info.created_at, self.group_tags(slot));
         let mut owed = Vec::new();
         for queued in messages {
             let is_owed = if queued.group != 0 {
@@ -145,6 +142,28 @@ impl Shard {
     pub(super) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
         let view = queued.message.view();
         queued.group == 0 && view.qos == QoS::ExactlyOnce && view.created.0 < self.clients[slot].info.created_at
+    }
+
+    /// Gives the late messages of groups that the client has left to other members, and returns the rest. A message with QoS 1
+    /// or 2 stays if its group has no member.
+    pub(super) fn return_to_left_groups(
+        &mut self,
+        slot: u32,
+        mut late: Vec<QueuedMessage>,
+        fx: &mut impl Effects,
+    ) -> Vec<QueuedMessage> {
+        let tags = self.group_tags(slot);
+        late.retain(|queued| {
+            if queued.group == 0 || tags.contains(&queued.group) {
+                return true;
+            }
+            let Some(group) = self.group_with_tag(queued.group, queued.message.view().topic, fx) else {
+                return queued.options().qos > 0;
+            };
+            self.redispatch_to_group(&shared_key(&group.name, &group.filter), &queued.message, HOPS_MAX, fx);
+            false
+        });
+        late
     }
 
     /// Matches the messages that reached the old node during a handoff against the client's changed subscriptions.
