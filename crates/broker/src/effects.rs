@@ -58,6 +58,8 @@ pub enum RouteSyncScope {
     Cluster,
     /// Like `Cluster`, but also waits until all messages that the peers' shards had sent by then have arrived.
     Delivered,
+    /// Like `Delivered`, but the wait for a running peer has no limit.
+    Handoff,
 }
 
 /// A change of this shard's subscriptions, for the `Interest` of all other destinations.

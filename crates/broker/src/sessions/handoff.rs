@@ -54,7 +54,7 @@ use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::{ARRIVING_LIMIT_MS, FETCH_LIMIT_MS, LEAVING_LIMIT_MS};
+use crate::timing::shard::{FETCH_LIMIT_MS, LEAVING_LIMIT_MS, SLOW_HANDOFF_MS};
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {
@@ -252,7 +252,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let give_up_at = now.plus(ARRIVING_LIMIT_MS);
+        let give_up_at = now.plus(SLOW_HANDOFF_MS);
         let arriving = ArrivingSession::new(from, request, ArrivingStep::TakenIn, give_up_at);
         self.clients[slot].arriving = Some(Box::new(arriving));
         let offered = match self.clients[slot].state.transit_mut() {
@@ -273,7 +273,7 @@ impl Shard {
             }
         }
         self.clients.arm_timer(slot);
-        self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Settle { slot, request }, now, fx);
+        self.after_routes_synced(RouteSyncScope::Handoff, SessionStep::Settle { slot, request }, now, fx);
     }
 
     /// Accepts a connection that has waited for a handoff. `inflight` is the inflight window of its session, or `None` if

@@ -175,10 +175,8 @@ pub(super) enum LeavingStep {
 pub(super) enum ArrivingStep {
     /// The client already has a session here, and its older session was requested from another node in order to merge both.
     Asked,
-    /// The session is here; some nodes do not know its routes yet.
+    /// The session is here, and waits for the other nodes or for the disk. Its timer only notifies the old node.
     TakenIn,
-    /// All nodes know the routes, but the session is not on the disk of this node yet.
-    Storing,
     /// The old node was told that all nodes know the new routes of the session.
     Settled,
 }

@@ -31,9 +31,11 @@ pub(crate) const FETCH_LIMIT_MS: u64 = 15_000;
 pub(crate) const LEAVING_LIMIT_MS: u64 = 2 * FETCH_LIMIT_MS;
 /// Maximum time that the new node waits for the messages that reached the old node late.
 pub(crate) const ARRIVING_LIMIT_MS: u64 = LEAVING_LIMIT_MS;
-/// Time that a moving session waits until a running peer has delivered the messages that took its old routes.
+/// Time in which a running peer has to deliver the messages that took old routes. A handoff asks it again after that.
 pub const DELIVERY_LIMIT_MS: u64 = 25_000;
-/// Interval at which the new node tells the old one that it still waits for its disk.
+/// Time after which the new node first tells the old one that it still waits for the other nodes.
+pub(crate) const SLOW_HANDOFF_MS: u64 = 10_000;
+/// Interval at which the new node tells the old one that it still waits.
 pub(crate) const STORING_NOTICE_MS: u64 = 2_000;
 /// Time that a session waits for a handoff request after another node has claimed its client id.
 pub(crate) const SUPERSEDED_MS: u64 = 60_000;
@@ -48,7 +50,7 @@ pub(crate) const PUSH_LIMIT_MS: u64 = 10_000;
 pub(crate) const RESTORE_SETTLE_MS: u64 = 2_000;
 
 const _: () = {
-    assert!(DELIVERY_LIMIT_MS + STORING_NOTICE_MS < LEAVING_LIMIT_MS, "the old node outlasts the wait for other peers");
+    assert!(FETCH_LIMIT_MS + SLOW_HANDOFF_MS < LEAVING_LIMIT_MS, "the old node hears of a wait in time");
     assert!(FETCH_LIMIT_MS < SUPERSEDED_MS, "a session stays while a connection may wait for it");
     assert!(FETCH_LIMIT_MS < replica::OWNER_MS, "a guest keeps a look-up while its connection waits");
 };

@@ -55,6 +55,9 @@ impl<D: Driver> Control<D> {
             ShardNotification::Routes { extent: broker::RouteSyncScope::Delivered, ticket } => {
                 self.fx.syncs.shards_after_delivery.push((shard, ticket));
             }
+            ShardNotification::Routes { extent: broker::RouteSyncScope::Handoff, ticket } => {
+                self.fx.syncs.handoffs.push((shard, ticket));
+            }
             ShardNotification::LogRoutes { changes, ticket } => {
                 for change in changes {
                     self.fx.sys_filters.apply_replicated_change(&change);

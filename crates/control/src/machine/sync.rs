@@ -15,6 +15,7 @@ use crate::wire_ids::REQUEST_SYNC;
 
 /// Timeout of a sync with the peers. A SUBSCRIBE or a CONNECT waits at most this long for other nodes.
 pub(super) const LIMIT: Duration = Duration::from_secs(3);
+const DELIVERY_LIMIT: Duration = Duration::from_millis(broker::DELIVERY_LIMIT_MS);
 /// Maximum number of pending sync requests from peers.
 const REQUESTS_MAX: usize = 10_000;
 
@@ -24,6 +25,8 @@ pub(super) enum SyncWaiter {
     Shards(Vec<(usize, Ticket)>),
     /// Like `Shards`, but the messages that peers have sent using the earlier routes must also have arrived.
     ShardsAfterDelivery(Vec<(usize, Ticket)>),
+    /// Like `ShardsAfterDelivery`, with its time limit. After that the sync is repeated, as a request may have been lost.
+    Handoffs(Vec<(usize, Ticket)>, Duration),
     /// A synchronization with all peers that decides claims on exclusive filters.
     Exclusive(RoundId),
 }
@@ -35,6 +38,7 @@ pub(super) struct PendingSyncs {
     pub(super) shards: Vec<(usize, Ticket)>,
     /// Like `shards`, for syncs of the kind [`SyncWaiter::ShardsAfterDelivery`].
     pub(super) shards_after_delivery: Vec<(usize, Ticket)>,
+    pub(super) handoffs: Vec<(usize, Ticket)>,
     /// Number of the latest sync or flush.
     serial: u64,
     syncs: BTreeMap<u64, OutgoingSync>,
@@ -134,6 +138,10 @@ impl<D: Driver> Control<D> {
         if !shards.is_empty() {
             self.sync_peers(SyncWaiter::ShardsAfterDelivery(shards));
         }
+        let shards = std::mem::take(&mut self.fx.syncs.handoffs);
+        if !shards.is_empty() {
+            self.sync_peers(SyncWaiter::Handoffs(shards, DELIVERY_LIMIT));
+        }
     }
 
     /// Starts a sync with every running peer.
@@ -145,11 +153,13 @@ impl<D: Driver> Control<D> {
         let peers: Vec<NodeId> =
             self.node.members().filter(|(m, running)| *running && m.id != own).map(|(m, _)| m.id).collect();
         let mut query = self.node.own_table_sequence().to_be_bytes().to_vec();
-        let mut limit = LIMIT;
-        if let SyncWaiter::ShardsAfterDelivery(_) = waiter {
-            query.push(1);
-            limit = Duration::from_millis(broker::DELIVERY_LIMIT_MS);
-        }
+        let for_delivery = match waiter {
+            SyncWaiter::ShardsAfterDelivery(_) => Some(DELIVERY_LIMIT),
+            SyncWaiter::Handoffs(_, limit) => Some(limit),
+            SyncWaiter::Shards(_) | SyncWaiter::Exclusive(_) => None,
+        };
+        query.extend(for_delivery.map(|_| 1));
+        let limit = for_delivery.unwrap_or(LIMIT);
         let deadline = now.at + limit.as_millis() as u64;
         let sync =
             OutgoingSync { waiter, deadline, unanswered: peers.len(), sequences: Vec::new(), silent: Vec::new() };
@@ -172,7 +182,15 @@ impl<D: Driver> Control<D> {
         for OutgoingSync { waiter, deadline, sequences, silent, .. } in std::mem::take(&mut self.fx.syncs.answered) {
             match waiter {
                 SyncWaiter::Shards(tickets) => self.answer_shard_syncs(tickets),
-                SyncWaiter::ShardsAfterDelivery(tickets) => self.flush_lanes(FlushWaiter::Shards(tickets)),
+                // The limit grows, so that even a lane that is always slow finishes one flush.
+                SyncWaiter::Handoffs(tickets, limit)
+                    if deadline <= self.fx.driver.now().at && silent.iter().any(|peer| self.node.is_running(*peer)) =>
+                {
+                    self.sync_peers(SyncWaiter::Handoffs(tickets, 2 * limit));
+                }
+                SyncWaiter::ShardsAfterDelivery(tickets) | SyncWaiter::Handoffs(tickets, _) => {
+                    self.flush_lanes(FlushWaiter::Shards(tickets))
+                }
                 SyncWaiter::Exclusive(round) => {
                     self.fx.exclusive.answered.push(AnsweredSyncRound { round, sequences, silent, deadline });
                 }

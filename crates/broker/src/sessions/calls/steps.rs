@@ -46,7 +46,7 @@ impl Shard {
             let ticket = self.pending.next_ticket();
             if fx.await_sessions_stored(ticket) == Completion::Later {
                 if let Some(arriving) = self.clients[slot].arriving.as_mut().filter(|a| a.request == request) {
-                    (arriving.step, arriving.give_up_at) = (ArrivingStep::Storing, now.plus(STORING_NOTICE_MS));
+                    arriving.give_up_at = now.plus(STORING_NOTICE_MS);
                     self.clients.arm_timer(slot);
                 }
                 return self

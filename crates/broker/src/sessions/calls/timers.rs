@@ -31,7 +31,7 @@ impl Shard {
         self.session_changed(slot, Changed::State);
         let client = &mut self.clients[slot];
         match client.arriving.as_mut().filter(|a| a.give_up_at <= now) {
-            Some(arriving) if arriving.step == ArrivingStep::Storing => {
+            Some(arriving) if arriving.step == ArrivingStep::TakenIn => {
                 arriving.give_up_at = now.plus(STORING_NOTICE_MS);
                 fx.send_handoff(
                     arriving.from,

@@ -240,8 +240,8 @@ impl Shard {
         self.clients.arm_timer(slot);
     }
 
-    /// Keeps a session that is on no other disk yet. Its client cannot get it back meanwhile.
-    pub(super) fn await_new_disk(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Keeps a session whose new node still waits for a data lane or its disk. Its client cannot get it back meanwhile.
+    pub(super) fn await_new_node(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut() else { return };
         leaving.step = LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) };
         if let Some(waiting) = leaving.next.take() {

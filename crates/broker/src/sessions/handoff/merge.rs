@@ -27,7 +27,7 @@ use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep};
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
-use crate::timing::shard::ARRIVING_LIMIT_MS;
+use crate::timing::shard::{ARRIVING_LIMIT_MS, SLOW_HANDOFF_MS};
 
 impl Shard {
     /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its
@@ -83,7 +83,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(arriving) = &mut self.clients[slot].arriving else { return };
-        (arriving.from, arriving.step) = (from, ArrivingStep::TakenIn);
+        (arriving.from, arriving.step, arriving.give_up_at) = (from, ArrivingStep::TakenIn, now.plus(SLOW_HANDOFF_MS));
         // The client must not again get messages that the older session has delivered. Messages that are still queued in the
         // older session arrive with that session.
         let waiting: BTreeSet<PublicationId> = older.messages.iter().map(|queued| queued.publication).collect();
@@ -102,7 +102,8 @@ impl Shard {
         self.sessions.dedup.track_publications(slot, older.received);
         self.enqueue_all(slot, messages, fx);
         self.send_queued(slot, fx);
-        self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Settle { slot, request }, now, fx);
+        self.clients.arm_timer(slot);
+        self.after_routes_synced(RouteSyncScope::Handoff, SessionStep::Settle { slot, request }, now, fx);
     }
 
     /// Selects the messages of an older session that the client has not got yet. Messages of a shared group that the newer

@@ -203,7 +203,7 @@ pub(crate) enum HandoffMessage<'a> {
     },
     /// The encoded session; `None` if the sender has no such session.
     Give(Option<&'a [u8]>),
-    /// The new node still waits for its disk, so the old node has to keep the session.
+    /// The new node still waits for a data lane or its disk, so the old node has to keep the session.
     Storing,
     /// All nodes send messages for the session to its new node now.
     Settled,
@@ -413,7 +413,7 @@ impl ArrivingSession {
     pub(crate) fn abandon(self, client: &str, stamp: Stamp, fx: &mut impl Effects) {
         let message = match self.step {
             ArrivingStep::Asked => HandoffMessage::Ask { discard: true, stamp },
-            ArrivingStep::TakenIn | ArrivingStep::Storing | ArrivingStep::Settled => HandoffMessage::Settled,
+            ArrivingStep::TakenIn | ArrivingStep::Settled => HandoffMessage::Settled,
         };
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
         if let Some(request) = self.next {

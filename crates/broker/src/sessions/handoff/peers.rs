@@ -52,7 +52,7 @@ impl Shard {
             }
             (HandoffMessage::Storing, slot) => {
                 if let Some(slot) = slot.filter(|slot| self.is_leaving_for(*slot, from, request)) {
-                    self.await_new_disk(slot, now, fx);
+                    self.await_new_node(slot, now, fx);
                 }
             }
             (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
@@ -151,7 +151,7 @@ impl Shard {
             let claimant = &client.encode_claimant(self.settings.session_owner);
             let message = match arriving.step {
                 ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
-                ArrivingStep::TakenIn | ArrivingStep::Storing => continue,
+                ArrivingStep::TakenIn => continue,
                 ArrivingStep::Settled => HandoffMessage::Settled,
             };
             fx.send_handoff(peer, &client.id, &message.encode(&client.id, arriving.request));
