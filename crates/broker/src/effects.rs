@@ -198,6 +198,9 @@ pub trait PeerEffects {
     /// [`crate::Shard::on_routes_synced`] is called later with the ticket.
     fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion;
 
+    /// Sets the entry of a claimed client id in the node's [`crate::sessions::handoff::owners::OwnerTable`].
+    fn announce_owner(&mut self, client: &Arc<str>, owner: &[u8]);
+
     /// Claims a client id for this node in the registries of the peers; `None` releases it.
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
 

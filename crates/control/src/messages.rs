@@ -4,6 +4,7 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use broker::routing::routes::{Change, Destination, GroupCount, RouteDemand};
+use broker::sessions::handoff::owners::OwnerTable;
 use broker::sessions::handoff::registry::AbsenceReason;
 use broker::{InterestChange, RouteSyncScope, Shard, Stamp, Ticket};
 use cluster::Incarnation;
@@ -17,6 +18,8 @@ pub enum ShardInput {
     Claim { peer: Destination, client: Arc<str>, stamp: Option<Stamp> },
     /// A handoff message of a peer for a client id whose home is this shard.
     Handoff { from: Destination, bytes: Vec<u8> },
+    /// The owners of the sessions of a peer. `Masked` follows.
+    Owners(Destination, Arc<OwnerTable>),
     /// The peer is down.
     Masked(Destination, AbsenceReason),
     /// Messages to the peer may have been lost, because the peer considered this node to be down.
@@ -50,6 +53,7 @@ impl ShardInput {
             }
             Self::Claim { peer, ref client, stamp: None } => shard.handle_peer_release(peer, client, now),
             Self::Handoff { from, ref bytes } => shard.receive_handoff(from, bytes, now, fx),
+            Self::Owners(peer, ref owners) => shard.keep_peer_owners(peer, Arc::clone(owners)),
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),
             Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, now, fx),
             Self::Unmasked(peer, _) => shard.handle_peer_back(peer, now, fx),
@@ -77,6 +81,8 @@ pub enum ShardNotification {
     Holders(broker::sessions::handoff::holders::HolderChange),
     /// This node claims a client id, or releases it.
     Claim { client: Arc<str>, stamp: Option<Stamp> },
+    /// The encoded owner of a client id that this node claims.
+    Owner { client: Arc<str>, owner: Box<[u8]> },
     /// A handoff message for the home shard of a client id at a peer.
     Handoff { peer: Destination, bytes: broker::ByteChain },
     /// Asks for [`ShardInput::RoutesIn`] once all earlier notifications of this shard have taken effect.

@@ -15,8 +15,10 @@ pub const EXCLUSIVE: TableId = TableId(4);
 pub const PERSISTENT_GROUPS: TableId = TableId(5);
 /// Persistent sessions and their subscriptions: see [`broker::sessions::handoff::holders`].
 pub const HOLDERS: TableId = TableId(6);
+/// Owners of the sessions that are not replicated: see [`broker::sessions::handoff::owners`]. Release 0.4 ignores it.
+pub const OWNERS: TableId = TableId(7);
 /// All owned tables.
-pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS];
+pub const TABLES: [TableId; 7] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS, OWNERS];
 
 /// Value of a route that has persistent sessions. Other routes have an empty value.
 pub const PERSISTENT: &[u8] = &[1];

@@ -199,6 +199,8 @@ impl PeerEffects for MemoryEffects {
         Completion::Over
     }
 
+    fn announce_owner(&mut self, _: &Arc<str>, _: &[u8]) {}
+
     fn claim_client_id(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
 
     fn request_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}

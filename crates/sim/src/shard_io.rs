@@ -266,6 +266,10 @@ impl PeerEffects for ShardEffects<'_> {
         Completion::Later
     }
 
+    fn announce_owner(&mut self, client: &Arc<str>, owner: &[u8]) {
+        self.io.to_control.push(ShardNotification::Owner { client: Arc::clone(client), owner: owner.into() });
+    }
+
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.io.to_control.push(ShardNotification::Claim { client: client.clone(), stamp });
     }

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use consensus::codec;
 use mqtt::Now;
 
+use crate::base::ownership::OwnerIdentity;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
+use crate::sessions::handoff::owners::AnnouncedOwner;
 use crate::shard::Shard;
 use crate::timing::shard::SUPERSEDED_MS;
 
@@ -20,6 +23,20 @@ impl Shard {
     pub(super) fn claim(&self, client: &Arc<str>, stamp: Option<Stamp>, fx: &mut impl Effects) {
         if self.settings.registry {
             fx.claim_client_id(client, stamp);
+        }
+    }
+
+    /// Tells the peers who owns a session that is not replicated. They forget it when its client id is released.
+    #[inline(never)]
+    pub(super) fn announce_owner(&self, slot: u32, fx: &mut impl Effects) {
+        if self.settings.registry {
+            let (client, mut bytes) = (&self.clients[slot], Vec::with_capacity(64));
+            let (names, is_stored) = (OwnerIdentity::from_client(client), client.belongs_on_disk());
+            codec::put(
+                &mut bytes,
+                &AnnouncedOwner { names, is_anonymous_device: names.is_anonymous_device, is_stored },
+            );
+            fx.announce_owner(&client.id, &bytes);
         }
     }
 

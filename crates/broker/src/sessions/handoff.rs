@@ -29,6 +29,7 @@ pub(super) mod held_wills;
 pub mod holders;
 mod merge;
 pub(crate) mod migration;
+pub mod owners;
 mod peers;
 pub(super) mod published_wills;
 mod push;

@@ -1,7 +1,8 @@
 //! A restricted client claims its client id only after the owner of the session is known (ADR 0069): the claim alone ends the
 //! owner's connection. The owner is in this shard, in the shard of a peer, or in the replica of this node.
 //!
-//! If a node cannot be asked, the client is admitted. The session on that node is protected when the two sessions merge.
+//! If a node cannot be asked, the owner that it has announced counts. A session that it has begun since is protected when the two
+//! sessions merge.
 
 use std::sync::Arc;
 
@@ -80,7 +81,10 @@ impl Shard {
             .map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from_client(client)));
         let admission = check.admission.max(here);
         let claim = self.sessions.registry.newest_claim_except(id, &check.asked_claims);
-        if admission == TakeoverDecision::Refuse {
+        // A session on a running node is newer than one on an absent node, and decides alone.
+        let refuses = |owner| claimant.decide_takeover(owner) == TakeoverDecision::Refuse;
+        let is_reserved = self.sessions.registry.owners_on_absent_peers(id).any(refuses) && !self.is_claimed(id);
+        if admission == TakeoverDecision::Refuse || is_reserved {
             return self.refuse_waiting(check.waiting, REFUSAL, fx);
         }
         let checks_rights = !pending.clean_start && self.permissions.asks_about_subscriptions(&pending.info.zone);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Control, Driver};
 use crate::messages::ShardNotification;
-use crate::wire_ids::{CLIENTS, GROUPS, PERSISTENT_GROUPS, RETAINED, ROUTES};
+use crate::wire_ids::{CLIENTS, GROUPS, OWNERS, PERSISTENT_GROUPS, RETAINED, ROUTES};
 
 impl<D: Driver> Control<D> {
     pub fn handle_shard_notification(&mut self, shard: usize, note: ShardNotification) {
@@ -33,7 +33,19 @@ impl<D: Driver> Control<D> {
                 self.node.record_table_change(table, key.as_bytes(), was, is);
             }
             ShardNotification::Holders(change) => self.apply_subscriber_table_change(change),
+            ShardNotification::Owner { client, owner } => {
+                let was = self.fx.own.owners.get(&client);
+                if was != Some(&owner) {
+                    self.node.record_table_change(OWNERS, client.as_bytes(), was.map(|it| &**it), Some(&owner));
+                    self.fx.own.owners.insert(client, owner);
+                }
+            }
             ShardNotification::Claim { client, stamp } => {
+                if stamp.is_none()
+                    && let Some(owner) = self.fx.own.owners.remove(&client)
+                {
+                    self.node.record_table_change(OWNERS, client.as_bytes(), Some(&owner), None);
+                }
                 let (was, is) = self.fx.own.set_claim(Arc::clone(&client), stamp);
                 if was != is {
                     let (was, is) = (was.map(|s| s.encode()), is.map(|s| s.encode()));

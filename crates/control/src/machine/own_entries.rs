@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use broker::collections::sorted::SortedSet;
 use broker::routing::routes::{GroupCount, RouteDemand};
+use broker::sessions::handoff::owners::OwnerTable;
 use cluster::{Stamp, TableId, VisitEntries};
 
-use crate::wire_ids::{CLIENTS, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
+use crate::wire_ids::{CLIENTS, GROUPS, OWNERS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
 
 /// Value of a route with [`RouteDemand::Qos0`]. Earlier releases take it for an ordinary route, and send all messages.
 pub const QOS0_ONLY: &[u8] = &[2];
@@ -26,6 +27,7 @@ pub struct OwnEntries {
     /// Shared filter → members by shard.
     groups: BTreeMap<Arc<str>, Vec<(usize, GroupCount)>>,
     clients: SortedSet<(Arc<str>, Stamp)>,
+    pub(super) owners: OwnerTable,
 }
 
 /// Value of an entry before and after a change; `None` if there is no entry.
@@ -140,6 +142,9 @@ impl OwnEntries {
                 let _ = self.groups.range::<str, _>((from, Unbounded)).all(|(key, parts)| {
                     total_group_count(parts).is_none_or(|count| visit(key.as_bytes(), &count.to_bytes()))
                 });
+            }
+            OWNERS => {
+                let _ = self.owners.range::<str, _>((from, Unbounded)).all(|(key, owner)| visit(key.as_bytes(), owner));
             }
             CLIENTS => {
                 let _ = self

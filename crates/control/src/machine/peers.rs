@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use broker::collections::shrink::Shrink;
 use broker::routing::routes::Destination;
+use broker::sessions::handoff::owners::OwnerTable;
 use cluster::{NodeId, NodeName, TableId};
 use foldhash::fast::FixedState;
 use mqtt::Now;
@@ -34,6 +35,8 @@ pub(super) struct PeerState {
     /// Numbers of the peer's data lanes that this node is connecting, because the peer cannot connect to this node.
     pub(super) connecting_back: BTreeSet<u16>,
     pub(super) tables: PeerTables,
+    /// `None` until the peer has announced an owner. The shards share the table while the peer is down.
+    pub(super) owners: Option<Arc<OwnerTable>>,
 }
 
 /// The connection state of a data lane from a local shard to a peer.
@@ -66,6 +69,7 @@ impl Peers {
             PeerState {
                 destination,
                 name: None,
+                owners: None,
                 is_up: false,
                 lanes: Vec::new(),
                 connecting_back: BTreeSet::new(),

@@ -22,7 +22,7 @@ use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use crate::messages::{ShardInput, home_shard_index};
 use crate::wire_ids::{
-    CAST_CONNECT_LANE, CAST_HANDOFF_PIECE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
+    CAST_CONNECT_LANE, CAST_HANDOFF_PIECE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, OWNERS, REQUEST_API,
     REQUEST_HANDOFF_STATUS, REQUEST_SYNC, ROUTES,
 };
 
@@ -180,6 +180,14 @@ impl<D: Driver> Effects for Tables<D> {
         }
         let Ok(key) = std::str::from_utf8(key) else { return };
         let peer = self.peer(node);
+        if table == OWNERS {
+            let owners = Arc::make_mut(peer.owners.get_or_insert_default());
+            match value {
+                Some(owner) => owners.insert(key.into(), owner.into()),
+                None => owners.remove(key),
+            };
+            return;
+        }
         let destination = peer.destination;
         let (key, was_there) = peer.tables.set_key_present(table, key, value.is_some());
         if has_topic_filter_keys(table) {
@@ -193,6 +201,11 @@ impl<D: Driver> Effects for Tables<D> {
         let destination = peer.destination;
         if table == HOLDERS {
             return self.holders.begin_peer_snapshot(destination);
+        }
+        if table == OWNERS
+            && let Some(owners) = &mut peer.owners
+        {
+            *owners = Arc::default();
         }
         peer.tables.begin_snapshot(table);
     }
@@ -229,6 +242,9 @@ impl<D: Driver> Effects for Tables<D> {
         }
         self.exclusive.claims.mark_unreachable(destination);
         self.handoffs.remove_peer(node);
+        if let Some(owners) = self.peer(node).owners.clone() {
+            self.tell_shards(&ShardInput::Owners(destination, owners));
+        }
         self.tell_shards(&ShardInput::Masked(destination, absence));
     }
 

@@ -186,7 +186,12 @@ impl ShardEffects {
         let can_wait = self.notes.len() < NOTES_MAX
             && now.since(self.notes_sent_at) < NOTES_WAIT_MS
             && self.notes.iter().all(|note| {
-                matches!(note, ShardNotification::Claim { .. } | ShardNotification::Holders(HolderChange::Entry(..)))
+                matches!(
+                    note,
+                    ShardNotification::Claim { .. }
+                        | ShardNotification::Owner { .. }
+                        | ShardNotification::Holders(HolderChange::Entry(..))
+                )
             });
         if !can_wait {
             self.notes_sent_at = now;
@@ -364,6 +369,10 @@ impl PeerEffects for ShardEffects {
         let Some(extent) = self.route_sync_scope(extent) else { return Completion::Over };
         self.notes.push(ShardNotification::Routes { extent, ticket });
         Completion::Later
+    }
+
+    fn announce_owner(&mut self, client: &Arc<str>, owner: &[u8]) {
+        self.notes.push(ShardNotification::Owner { client: Arc::clone(client), owner: owner.into() });
     }
 
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {

@@ -103,17 +103,8 @@ fn a_session_keeps_its_owner_through_a_restart_and_the_loss_of_its_node() {
         leave_session(&nodes, owner(&nodes[2]), "t");
         nodes[2].kill();
         nodes.wait(2 * SILENT_MS);
-        // Nobody knows the owner of a `local` session while its node is down.
-        let stranger = nodes[0].connect("id").gateway(Kind::Lwm2m);
-        let admitted = match durability {
-            SessionDurability::Local => Some(stranger.open()),
-            _ => {
-                assert_eq!(stranger.answer(), REFUSED);
-                None
-            }
-        };
+        assert_eq!(nodes[0].connect("id").gateway(Kind::Lwm2m).answer(), REFUSED);
         nodes[2].start();
-        admitted.into_iter().for_each(|mut client| _ = client.ended());
         nodes.wait(90_000);
         refuses_unverified(&nodes, SessionOwner::Username);
         finds_its_message(owner(&nodes[1]));
@@ -124,9 +115,10 @@ fn a_session_keeps_its_owner_through_a_restart_and_the_loss_of_its_node() {
 fn a_session_outlives_a_stranger_behind_a_split() {
     for (is_persistent, stays) in [(false, false), (false, true), (true, true)] {
         let nodes = cluster(2, SessionDurability::Memory, SessionOwner::Username);
-        leave_session(&nodes, owner(&nodes[0]), "t");
         nodes.cut(&[1]);
         nodes.wait(2 * SILENT_MS);
+        // The other side never hears of this session.
+        leave_session(&nodes, owner(&nodes[0]), "t");
         let thief = nodes[1].connect("id").user("thief");
         let mut thief = if is_persistent { thief.expiry(600) } else { thief }.open();
         thief.subscribe("t", 1);
@@ -242,5 +234,36 @@ fn a_known_user_takes_its_id_from_a_device_without_credentials_and_from_no_other
                 nodes.wait(100);
             }
         }
+    }
+}
+
+#[test]
+fn only_the_owner_gets_the_client_id_of_a_session_on_an_unreachable_node() {
+    for durability in [SessionDurability::Memory, SessionDurability::Local] {
+        let nodes = cluster(3, durability, SessionOwner::Username);
+        leave_session(&nodes, owner(&nodes[2]), "t");
+        nodes[2].connect("ended").user("shop").expiry(1).open().close();
+        nodes.wait(2_000);
+        nodes.cut(&[2]);
+        refuses_unverified(&nodes, SessionOwner::Username);
+        nodes[0].connect("ended").user("other").open();
+        let mut client = owner(&nodes[1]).open();
+        nodes.heal();
+        assert_eq!(client.message().text, "kept");
+    }
+}
+
+#[test]
+fn a_client_id_is_free_once_its_session_has_ended_with_its_node() {
+    for durability in [SessionDurability::Memory, SessionDurability::Local] {
+        let nodes = cluster(3, durability, SessionOwner::Username);
+        leave_session(&nodes, owner(&nodes[2]), "t");
+        nodes[2].kill();
+        nodes.wait(2 * SILENT_MS);
+        if durability == SessionDurability::Local {
+            nodes[2].force_out();
+            nodes.wait(1_000);
+        }
+        nodes[0].connect("id").user("other").open();
     }
 }

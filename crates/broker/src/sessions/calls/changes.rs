@@ -139,6 +139,9 @@ impl Shard {
         if client.subscriptions.is_some() {
             client.announce_lifetime(fx);
         }
+        if before.max(secs) > 0 && !client.is_replicated() {
+            self.announce_owner(slot, fx);
+        }
         self.session_changed(slot, Changed::State);
     }
 

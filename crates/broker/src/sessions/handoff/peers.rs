@@ -11,6 +11,7 @@ use crate::clients::client::Client;
 use crate::effects::Effects;
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::handoff::owners::OwnerTable;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, SessionRequest, Transit};
@@ -156,6 +157,11 @@ impl Shard {
             };
             fx.send_handoff(peer, &client.id, &message.encode(&client.id, arriving.request));
         }
+    }
+
+    /// Takes the owners of the sessions of a peer, just before [`Shard::handle_peer_down`].
+    pub fn keep_peer_owners(&mut self, peer: Destination, owners: Arc<OwnerTable>) {
+        self.sessions.registry.absent_owners.insert(peer, owners);
     }
 
     /// Handles a peer that no longer serves clients: its client id claims are ignored, and handoffs with it end.

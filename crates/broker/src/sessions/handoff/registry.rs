@@ -2,16 +2,18 @@
 //! peer are kept, but ignored.
 
 use cluster::Stamp;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
+use crate::base::ownership::OwnerIdentity;
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::split_table::SplitTable;
 use crate::routing::routes::Destination;
+use crate::sessions::handoff::owners::{AnnouncedOwner, OwnerTable};
 
 /// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. For further clients, older sessions on
 /// unreachable nodes live until they expire.
@@ -46,6 +48,8 @@ pub struct ClaimRegistry {
     reunited: Stamp,
     /// The peers that are back, and whose claims from the time of the split may still arrive.
     returning: BTreeSet<Destination>,
+    /// The last known owners on the peers that are down or returning.
+    pub(super) absent_owners: BTreeMap<Destination, Arc<OwnerTable>>,
 }
 
 struct PeerClaim {
@@ -67,6 +71,7 @@ impl ClaimRegistry {
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
             reunited: Stamp::default(),
             returning: BTreeSet::new(),
+            absent_owners: BTreeMap::new(),
         }
     }
 
@@ -121,6 +126,18 @@ impl ClaimRegistry {
 
     pub(crate) fn finish_return(&mut self, peer: Destination) {
         self.returning.remove(&peer);
+        if self.is_reachable(peer) {
+            self.absent_owners.remove(&peer);
+        }
+    }
+
+    /// The owners of the sessions with this client id that may still exist on peers which cannot be asked.
+    pub(crate) fn owners_on_absent_peers(&self, client: &str) -> impl Iterator<Item = OwnerIdentity<'_>> {
+        self.absent_owners.iter().filter_map(move |(peer, owners)| {
+            let AnnouncedOwner { names, is_anonymous_device, is_stored } =
+                consensus::codec::take(&mut &**owners.get(client)?)?;
+            (is_stored || self.out_of_reach.contains(peer)).then_some(OwnerIdentity { is_anonymous_device, ..names })
+        })
     }
 
     /// True if a claim of this node is older than the end of the last network split.
@@ -158,6 +175,7 @@ impl ClaimRegistry {
     /// Removes the claims of a peer that has left the cluster.
     pub fn remove_peer(&mut self, destination: Destination) {
         self.returning.remove(&destination);
+        self.absent_owners.remove(&destination);
         self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);

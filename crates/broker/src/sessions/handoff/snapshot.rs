@@ -71,6 +71,7 @@ impl Shard {
         client.store_if_due();
         self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client);
         self.session_changed(slot, Changed::State);
+        self.announce_owner(slot, fx);
         self.sessions.dedup.begin_handoff(slot, session.marks);
         self.sessions.dedup.track_all_publications(slot);
         self.sessions.dedup.track_publications(slot, session.received);

@@ -192,6 +192,7 @@ impl Shard {
         }
         self.subscriptions.make_local_group_member(slot, client, fx);
         let id = client.id.clone();
+        self.announce_owner(slot, fx);
         for queued in overlap.into_missing() {
             self.stats.messages_delivered += 1;
             self.enqueue_held_message(slot, queued, fx);

@@ -149,6 +149,8 @@ impl PeerEffects for Driver {
         Completion::Later
     }
 
+    fn announce_owner(&mut self, _: &Arc<str>, _: &[u8]) {}
+
     fn claim_client_id(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
 
     fn request_exclusive(&mut self, _: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {

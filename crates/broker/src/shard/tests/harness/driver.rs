@@ -199,6 +199,8 @@ impl PeerEffects for Driver {
         Completion::Later
     }
 
+    fn announce_owner(&mut self, _: &Arc<str>, _: &[u8]) {}
+
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.claims.push_back((client.to_string(), stamp));
     }
