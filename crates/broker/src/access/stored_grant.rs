@@ -27,6 +27,16 @@ struct StoredAcl {
 }
 
 impl Grant {
+    /// Encodes the attributes and certificate names, by which a back end can tell apart the logins of one user name. Returns no
+    /// bytes if there are none.
+    pub(crate) fn encode_tenant(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        if !self.attributes.is_empty() || self.certificate.is_some() {
+            codec::put(&mut bytes, &(&self.attributes, &self.certificate));
+        }
+        bytes
+    }
+
     /// Returns no bytes for a login that consists only of names.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -1,5 +1,7 @@
 //! The owner of a session, and the rule for a client that wants its client id (ADR 0069). `sessions/ownership.rs` finds the owner.
 
+use std::net::IpAddr;
+
 use config::SessionOwner;
 use serde::{Deserialize, Serialize};
 
@@ -42,10 +44,14 @@ pub(crate) struct Claimant<'a> {
     pub created_at: u64,
 }
 
-/// The subscriptions of a session, and the user who has them. They follow an answer about its owner, where release 0.4 ignores them.
+/// The subscriptions of a session, and the login that has them. They follow an answer about its owner, where release 0.4 ignores them.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct OwnedSubscriptions {
     pub username: Option<String>,
+    /// See [`Grant::encode_tenant`]; `None` if release 0.4 has stored the session.
+    pub tenant: Option<Vec<u8>>,
+    pub address: IpAddr,
+    pub listener: String,
     /// Each filter with its mountpoint and its group, and the packed options.
     pub filters: Vec<(String, u32)>,
 }

@@ -469,6 +469,9 @@ pub(crate) struct ConnectionFacts<'a> {
     /// the QoS 0 messages of all nodes that have seen the entry, even while it is attached. Only state machine version 4 sets it.
     #[serde(deserialize_with = "codec::or_default")]
     pub qos0_since: Option<(u64, u64)>,
+    /// See [`crate::access::Grant::encode_tenant`]; `None` if the login is unknown. It has no effect on the replicated state.
+    #[serde(borrow, deserialize_with = "codec::or_default")]
+    pub tenant: Option<Raw<'a>>,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So

@@ -22,6 +22,7 @@ use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::sessions::resumed_rights::LoginChange;
 use crate::sessions::transit::SessionRequest;
 use crate::shard::Shard;
 use crate::timing::shard::FETCH_LIMIT_MS;
@@ -203,17 +204,31 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(mut check) = self.sessions.owner_checks.take(query.number) else { return };
-        let denied = || answers.iter().filter(|answer| answer.verdict == Verdict::Deny);
-        if answers.is_empty() || denied().any(|answer| answer.failure.is_some()) {
-            return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+        if let Some(check) = self.sessions.owner_checks.take(query.number) {
+            self.judge_resume(query.number, check, answers, now, fx);
         }
-        // A CONNECT that ends early already makes its user the owner, whose next login is not checked. So the whole session ends.
-        if denied().next().is_some() && self.is_of_other_user(&check) {
+    }
+
+    /// Ends the wait for the back ends. There are no answers if it has taken too long.
+    fn judge_resume(
+        &mut self,
+        serial: u64,
+        mut check: OwnerCheck,
+        answers: &[AclAnswer],
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let denied = || answers.iter().filter(|answer| answer.verdict == Verdict::Deny);
+        if self.login_change(&check) != LoginChange::Tenant {
+            let certain = denied().filter(|answer| answer.failure.is_none());
+            check.waiting.pending.denied_filters = certain.map(|answer| answer.topic.clone()).collect();
+        } else if answers.is_empty() || denied().any(|answer| answer.failure.is_some()) {
+            return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+        } else if denied().next().is_some() {
+            // A CONNECT that ends early already makes its login the owner, which is not checked again. So the whole session ends.
             check.admission = TakeoverDecision::BeginAnew;
         }
-        check.waiting.pending.denied_filters = denied().map(|answer| answer.topic.clone()).collect();
-        self.advance_owner_check(query.number, check, now, fx);
+        self.advance_owner_check(serial, check, now, fx);
     }
 
     /// Continues the owner checks that were waiting for a lost peer, without that peer.
@@ -243,7 +258,10 @@ impl Shard {
             && first.give_up_at <= now
             && let Some(check) = self.sessions.owner_checks.take(serial)
         {
-            self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+            match check.awaited {
+                Some(OwnerQueryTarget::BackEnds) => self.judge_resume(serial, check, &[], now, fx),
+                _ => self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx),
+            }
         }
     }
 

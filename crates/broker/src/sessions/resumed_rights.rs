@@ -1,9 +1,10 @@
-//! Asks the ACL back ends about the subscriptions that a login would resume, if another tenant may have made them (ADR 0116). This is
+//! Asks the ACL back ends about the subscriptions that a login would resume, if another tenant may have made them (ADR 0120). This is
 //! the last step of an owner check, so the session is untouched until the answer comes.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
-use crate::access::{WillQuery, WillQueryKind};
+use crate::access::{Grant, WillQuery, WillQueryKind};
 use crate::base::ownership::OwnedSubscriptions;
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::WaitingConn;
@@ -12,7 +13,26 @@ use crate::observers::event::Profile;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+
+/// The difference between a login and the one that has used a session last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LoginChange {
+    None,
+    /// The address or the listener differs, or the last login is not wholly known. It is usually the same device.
+    Place,
+    /// The user name, the attributes or the names of the certificate differ.
+    Tenant,
+}
+
+impl Client {
+    /// See [`Grant::encode_tenant`]; `None` if the login is unknown.
+    pub(super) fn encode_tenant(&self) -> Option<Vec<u8>> {
+        let is_known = self.has_known_login() || matches!(self.state.transit(), Some(Transit::Attaching(_)));
+        is_known.then(|| self.grant().map(Grant::encode_tenant).unwrap_or_default())
+    }
+}
 
 impl Shard {
     /// The subscriptions that a client id has in this shard.
@@ -20,24 +40,38 @@ impl Shard {
         let client = &self.clients[self.clients.find(id)?];
         let filters =
             client.subscriptions().iter().map(|it| (self.subscriptions.filter_text(*it), it.options().pack()));
-        Some(OwnedSubscriptions { username: client.username().map(str::to_owned), filters: filters.collect() })
+        Some(OwnedSubscriptions {
+            username: client.username().map(str::to_owned),
+            tenant: client.encode_tenant(),
+            address: SocketAddr::from(client.info.peer).ip(),
+            listener: client.info.listener.id.clone(),
+            filters: filters.collect(),
+        })
     }
 
-    /// True if the session that a login would resume has another user name.
-    pub(super) fn is_of_other_user(&self, check: &OwnerCheck) -> bool {
-        let pending = &check.waiting.pending;
-        let local = self.clients.find(&pending.info.client_id).map(|slot| self.clients[slot].username());
-        let mut users = check.subscriptions.iter().map(|it| it.username.as_deref()).chain(local);
-        users.any(|user| user.unwrap_or_default() != pending.username().unwrap_or_default())
+    /// Compares a login with those of the sessions that it would resume.
+    pub(super) fn login_change(&self, check: &OwnerCheck) -> LoginChange {
+        let (pending, info) = (&check.waiting.pending, &check.waiting.pending.info);
+        let tenant = info.grant.as_deref().map(Grant::encode_tenant).unwrap_or_default();
+        let compare = |last: &OwnedSubscriptions| {
+            if last.username.as_deref().unwrap_or_default() != pending.username().unwrap_or_default()
+                || last.tenant.as_ref().is_some_and(|it| *it != tenant)
+            {
+                LoginChange::Tenant
+            } else if last.tenant.is_none() || last.address != info.peer.ip() || last.listener != info.listener.id {
+                LoginChange::Place
+            } else {
+                LoginChange::None
+            }
+        };
+        let local = self.owned_subscriptions(&info.client_id);
+        check.subscriptions.iter().chain(&local).map(compare).max().unwrap_or(LoginChange::None)
     }
 
     /// Returns true if the login has to wait for the back ends.
     pub(super) fn ask_about_resume(&self, serial: u64, check: &OwnerCheck, fx: &mut impl Effects) -> bool {
         let WaitingConn { pending, since } = &check.waiting;
-        // The Raft log has no attributes and no certificates with which these could be compared.
-        let may_differ =
-            pending.info.grant.as_ref().is_some_and(|it| !it.attributes.is_empty() || it.certificate.is_some());
-        if check.awaited == Some(OwnerQueryTarget::BackEnds) || !(may_differ || self.is_of_other_user(check)) {
+        if check.awaited == Some(OwnerQueryTarget::BackEnds) || self.login_change(check) == LoginChange::None {
             return false;
         }
         let id = pending.info.client_id.as_str();

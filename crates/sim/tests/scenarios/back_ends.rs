@@ -36,9 +36,19 @@ fn login(node: &Node, user: &'static str) -> Connect {
 
 /// Plays a story on the node of a session and on another one. The session has a message for each of `secret` and `news`.
 fn with_session(story: impl Fn(&Node)) {
+    with_session_of(|node| login(node, "acme"), story);
+}
+
+fn tenant(node: &Node, name: &str) -> Connect {
+    let mut grant = Grant { certificate: Some(["cn".into(), "dn".into()].into()), ..Grant::default() };
+    grant.attributes.insert("t", name).unwrap();
+    login(node, "acme").grant(grant)
+}
+
+fn with_session_of(owner: fn(&Node) -> Connect, story: impl Fn(&Node)) {
     for (durability, at) in [(Memory, 0), (Local, 1), (Quorum, 1)] {
         let nodes = Cluster::with(2, |config| config.zone.session_durability = durability);
-        let mut client = login(&nodes[0], "acme").open();
+        let mut client = owner(&nodes[0]).open();
         client.subscribe("secret", 1).subscribe("news", 1);
         client.close();
         nodes.wait(100);
@@ -67,11 +77,46 @@ fn another_user_resumes_a_session_only_if_it_may_have_all_subscriptions() {
 }
 
 #[test]
-fn a_tenant_with_the_same_user_name_loses_the_denied_subscriptions() {
+fn a_tenant_with_the_same_user_name_gets_nothing_of_a_session_with_a_denied_subscription() {
+    let others: [fn(&Node) -> Connect; 2] = [|node| tenant(node, "bolt"), |node| login(node, "acme")];
+    for other in others {
+        with_session_of(
+            |node| tenant(node, "acme"),
+            |node| {
+                let mut first = connect(node, other(node), "secret", None);
+                assert_eq!(first.packet(), Packet::Connack { is_present: false, reason: Reason::Success });
+                let mut second = other(node).open();
+                node.client("publisher").publish("secret", "live", 1);
+                assert_eq!(second.message_within(1_000), None);
+            },
+        );
+    }
+}
+
+#[test]
+fn a_device_with_a_certificate_and_attributes_resumes_without_the_back_end() {
+    with_session_of(
+        |node| tenant(node, "acme"),
+        |node| assert_eq!(tenant(node, "acme").open().texts(2), ["secret", "news"]),
+    );
+}
+
+#[test]
+fn a_device_with_a_new_address_resumes_while_the_back_end_fails_or_hangs() {
+    for hangs in [false, true] {
+        with_session(|node| {
+            let moved = login(node, "acme").address([10, 9, 9, 9]);
+            let mut client = if hangs { moved.send() } else { connect(node, moved, "secret", Some(AclFailure::Final)) };
+            assert_eq!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
+            assert_eq!(client.texts(2), ["secret", "news"]);
+        });
+    }
+}
+
+#[test]
+fn a_login_from_another_address_loses_the_denied_subscriptions() {
     with_session(|node| {
-        let mut grant = Grant::default();
-        grant.attributes.insert("t", "bolt").unwrap();
-        let mut client = connect(node, login(node, "acme").grant(grant), "secret", None);
+        let mut client = connect(node, login(node, "acme").address([10, 9, 9, 9]), "secret", None);
         assert_eq!(client.message().text, "news");
         node.client("publisher").publish("secret", "live", 1);
         assert_eq!(client.message_within(1_000), None);

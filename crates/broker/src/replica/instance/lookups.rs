@@ -174,6 +174,13 @@ impl Replica {
 fn encode_owner(session: &Session) -> Option<Box<[u8]>> {
     let (facts, mut bytes) = (codec::take::<ConnectionFacts<'_>>(&mut &*session.facts)?, Vec::new());
     let filters = session.subscriptions.iter().map(|it| (it.filter.to_string(), it.options)).collect();
-    codec::put(&mut bytes, &(&facts, OwnedSubscriptions { username: facts.username.map(str::to_owned), filters }));
+    let owned = OwnedSubscriptions {
+        username: facts.username.map(str::to_owned),
+        tenant: facts.tenant.map(|it| it.0.to_vec()),
+        address: facts.peer.ip(),
+        listener: facts.listener_id().to_owned(),
+        filters,
+    };
+    codec::put(&mut bytes, &(&facts, owned));
     Some(bytes.into())
 }

@@ -27,6 +27,7 @@ impl Client {
     pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionParameters<'a> {
         let (info, zone) = (&self.info, &self.zone);
         let marked = self.is_mount_granted().then(|| format!("{}{GRANTED_MOUNT_MARK}", info.listener.id));
+        let tenant = self.encode_tenant();
         let mut facts = ConnectionFacts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
@@ -53,6 +54,7 @@ impl Client {
             reader: self.reader_facts(),
             read_rules: Raw::default(),
             qos0_since: None,
+            tenant: tenant.as_deref().map(Raw),
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };

@@ -368,6 +368,7 @@ pub struct Connect {
     username: Option<&'static str>,
     gateway: Option<Gateway>,
     grant: Option<Grant>,
+    address: [u8; 4],
     keep_alive: u16,
     properties: Vec<u8>,
     /// Topic and payload.
@@ -391,6 +392,7 @@ impl Connect {
             username: None,
             gateway: None,
             grant: None,
+            address: [127, 0, 0, 1],
             keep_alive,
             properties,
             will,
@@ -424,6 +426,10 @@ impl Connect {
 
     pub fn grant(self, grant: Grant) -> Connect {
         Connect { grant: Some(grant), ..self }
+    }
+
+    pub fn address(self, address: [u8; 4]) -> Connect {
+        Connect { address, ..self }
     }
 
     pub fn keep_alive(self, secs: u16) -> Connect {
@@ -509,7 +515,7 @@ impl Connect {
         let info = ConnInfo {
             client_id: id.clone(),
             assigned: false,
-            peer: ([127, 0, 0, 1], 5000).into(),
+            peer: (self.address, 5000).into(),
             listener: listener.into(),
             zone: zone.into(),
             grant: self.grant.map(Into::into),
