@@ -10,7 +10,7 @@ use consensus::codec::Raw;
 use super::request::{ConnectionFacts, Extension};
 use super::session::Session;
 use super::sessions::Sessions;
-use crate::access::{AclSubject, ReadRules};
+use crate::access::{AclSubject, Grant, ReadRules};
 use crate::routing::routes::split_shared_filter;
 
 /// Returns the read rules of a client; `None` if they are unknown. All messages are queued for it then.
@@ -60,9 +60,12 @@ impl ReadRuleUpdater {
     pub fn encode_update(&self, session: &Session, facts: &ConnectionFacts<'_>, out: &mut Vec<u8>) -> bool {
         let Some(source) = &self.source else { return false };
         let zone = self.zones.get(facts.zone).filter(|_| !session.subscriptions.is_empty());
-        let subject = zone.zip(facts.reader).map(|(zone, name)| AclSubject {
+        let grant = zone.and_then(|_| Grant::decode(facts.reader_grant.0));
+        let id = grant.as_ref().and_then(|it| it.acts_as.as_deref()).unwrap_or(&session.id);
+        let common_name = facts.reader.or(grant.as_ref().map(|it| it.common_name().unwrap_or_default()));
+        let subject = zone.zip(common_name).map(|(zone, name)| AclSubject {
             common_name: Some(name).filter(|name| !name.is_empty()),
-            ..AclSubject::new(&session.id, facts.username, facts.peer).logged_in(zone, None)
+            ..AclSubject::new(id, facts.username, facts.peer).logged_in(zone, grant.as_ref())
         });
         let is_needed = |rules: &ReadRules| {
             let filters = session.subscriptions.iter().map(|it| &*it.filter);

@@ -472,6 +472,9 @@ pub(crate) struct ConnectionFacts<'a> {
     /// See [`crate::access::Grant::encode_tenant`]; `None` if the login is unknown. It has no effect on the replicated state.
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub tenant: Option<Raw<'a>>,
+    /// Replaces `reader` if the ACL needs more of the login: see [`crate::access::Grant::encode`].
+    #[serde(borrow, deserialize_with = "codec::or_default")]
+    pub reader_grant: Raw<'a>,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So

@@ -411,3 +411,21 @@ fn the_only_reader_is_found_although_it_is_absent_and_connected_members_come_fir
     nodes.wait(300);
     assert_eq!((boss().texts(10).len(), denials(&nodes[..])), (10, 0));
 }
+
+#[test]
+fn an_absent_session_queues_only_what_its_attributes_or_its_acting_id_allow() {
+    let mut tenant = Grant::default();
+    tenant.attributes.insert("t", "open").unwrap();
+    for grant in [Grant { acts_as: Some("open".into()), ..Grant::default() }, tenant] {
+        let nodes = cluster(3, (Quorum, 1), |config| {
+            (config.zone.max_mqueue_len, config.rules) = (Some(3), Some(reading(&["${client_attrs.t}/#", "%c/#"])));
+        });
+        let reader = |n: usize| nodes[n].connect("reader").grant(grant.clone()).expiry(600).open();
+        reader(2).subscribe("#", 1);
+        nodes.wait(1_000);
+        let mut publisher = nodes[0].client("publisher");
+        publisher.publish("open/a", "x", 1);
+        publisher.publish_burst("secret/a", 1..=10);
+        gets_only(&nodes[0], &mut reader(1), &["open/a x"]);
+    }
+}

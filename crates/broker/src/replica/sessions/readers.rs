@@ -44,7 +44,9 @@ impl Sessions {
     }
 
     pub(super) fn forget_reader(&mut self, slot: u32) {
-        self.change_facts(slot, |facts, out| codec::put(out, &ConnectionFacts { reader: None, ..facts }));
+        self.change_facts(slot, |facts, out| {
+            codec::put(out, &ConnectionFacts { reader: None, reader_grant: Raw::default(), ..facts })
+        });
     }
 
     fn change_facts(&mut self, slot: u32, encode: impl FnOnce(ConnectionFacts<'_>, &mut Vec<u8>)) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use consensus::codec::{self, Raw};
 use mqtt::{Now, Reason};
 
+use crate::access::Grant;
 use crate::base::info::ConnId;
 use crate::clients::client::Client;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
@@ -28,6 +29,8 @@ impl Client {
         let (info, zone) = (&self.info, &self.zone);
         let marked = self.is_mount_granted().then(|| format!("{}{GRANTED_MOUNT_MARK}", info.listener.id));
         let tenant = self.encode_tenant();
+        let reader_grant =
+            self.grant().filter(|it| zone.checks_deliveries() && !it.has_only_names()).map(Grant::encode);
         let mut facts = ConnectionFacts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
@@ -55,6 +58,7 @@ impl Client {
             read_rules: Raw::default(),
             qos0_since: None,
             tenant: tenant.as_deref().map(Raw),
+            reader_grant: Raw(reader_grant.as_deref().unwrap_or_default()),
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
