@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 use config::SharedStrategy;
 use foldhash::fast::FixedState;
@@ -144,15 +145,38 @@ pub(crate) enum MemberSelector {
 pub(crate) struct PassStep(pub(crate) u32);
 
 impl PassStep {
-    /// The token of the first step, and the number of steps.
+    /// The token of the first step, and the number of steps of the first round.
     const FIRST_TOKEN: u32 = 0xFFFF_E000;
     const COUNT: u32 = 4096;
+    /// A group with more members gets a second round, with this many steps for its connected members and for its absent ones.
+    /// Its tokens precede those of the first round. Release 0.4 does not know them.
+    const LONG: u32 = 1 << 19;
+    const END: u32 = Self::COUNT + 2 * Self::LONG;
+    /// The steps of each round, for the members that a publisher may choose and for the absent ones in memory.
+    pub(crate) const ROUNDS: [[Range<u32>; 2]; 2] = [
+        [0..Self::FIRST_OF_ABSENT, Self::FIRST_OF_ABSENT..Self::FIRST_BY_LOG],
+        [Self::COUNT..Self::COUNT + Self::LONG, Self::COUNT + Self::LONG..Self::END],
+    ];
     /// From this step on, the absent members in memory are tried, which the first choice may have left out.
-    pub(crate) const FIRST_OF_ABSENT: u32 = Self::COUNT / 2;
+    const FIRST_OF_ABSENT: u32 = Self::COUNT / 2;
     /// Maximum number of new members that each session group tries. Each attempt writes the message again.
     pub(crate) const TRIES_MAX: u32 = 32;
     /// From this step on, each session group has [`PassStep::TRIES_MAX`] steps in which it chooses the members itself.
-    pub(crate) const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::SUBGROUPS as u32 + 1) * Self::TRIES_MAX;
+    const FIRST_BY_LOG: u32 = Self::COUNT - (SessionGroup::SUBGROUPS as u32 + 1) * Self::TRIES_MAX;
+
+    /// True if absent members may be chosen in this step.
+    pub(crate) fn includes_absent(self) -> bool {
+        !Self::ROUNDS.iter().any(|[connected, _]| connected.contains(&self.0))
+    }
+
+    /// True if no search in a group of about this size has this step. The token of a publisher only looks like one then.
+    pub(crate) fn is_far_beyond(self, members: u64) -> bool {
+        u64::from(self.0.saturating_sub(Self::COUNT) % Self::LONG) > 2 * members + u64::from(Self::COUNT)
+    }
+
+    fn token(self) -> u32 {
+        if self.0 < Self::COUNT { Self::FIRST_TOKEN + self.0 } else { Self::FIRST_TOKEN - Self::END + self.0 }
+    }
 
     /// The first step in which a session group chooses, if that is not before this step. Otherwise this step, if it is one of
     /// that group.
@@ -163,13 +187,13 @@ impl PassStep {
 
     /// The number of earlier attempts of the session group that chooses in this step; `None` if a shard has chosen.
     pub(crate) fn attempt_of_log(self) -> Option<u32> {
-        Some(self.0.checked_sub(Self::FIRST_BY_LOG)? % Self::TRIES_MAX)
+        Some(self.0.checked_sub(Self::FIRST_BY_LOG).filter(|_| self.0 < Self::COUNT)? % Self::TRIES_MAX)
     }
 
     /// `index` is the position of the member among those of a peer. Returns `None` after the last step.
     pub(crate) fn to_selector(self, index: u32) -> Option<MemberSelector> {
-        let token = || u64::from(index) << 32 | u64::from(Self::FIRST_TOKEN + self.0);
-        (self.0 < Self::COUNT).then(|| MemberSelector::Sticky(token()))
+        let token = || u64::from(index) << 32 | u64::from(self.token());
+        (self.0 < Self::END).then(|| MemberSelector::Sticky(token()))
     }
 
     /// Returns the step and the index; `None` for the selector of a publisher.
@@ -177,12 +201,16 @@ impl PassStep {
     pub(crate) fn from_selector(pick: MemberSelector) -> Option<(PassStep, u32)> {
         let MemberSelector::Sticky(token) = pick else { return None };
         let (step, index) = ((token as u32).wrapping_sub(Self::FIRST_TOKEN), (token >> 32) as u32);
-        (step < Self::COUNT && index < Self::COUNT).then_some((PassStep(step), index))
+        if step < Self::COUNT {
+            return (index < Self::COUNT).then_some((PassStep(step), index));
+        }
+        let step = step.wrapping_add(Self::END);
+        ((Self::COUNT..Self::END).contains(&step) && index < Self::LONG).then_some((PassStep(step), index))
     }
 
     /// The inverse of [`PassStep::from_affinity`].
     pub(crate) fn to_affinity(self) -> u32 {
-        Self::FIRST_TOKEN + self.0 + 1
+        self.token() + 1
     }
 
     /// Returns the step at which a queue item has entered the Raft log, if it has been passed on.

@@ -168,7 +168,7 @@ impl Shard {
         };
         if let Some((step, index)) = PassStep::from_selector(pick) {
             let nth = |count: u64| u64::from(index) % count;
-            let absent = nth_member(here.destinations_of_absent(), nth).filter(|_| step.0 >= PassStep::FIRST_OF_ABSENT);
+            let absent = nth_member(here.destinations_of_absent(), nth).filter(|_| step.includes_absent());
             return Some((absent.or_else(|| nth_member(here.eligible_destinations(), nth))?.0, pick));
         }
         if let Some(candidate) = self.targets.sticky_destination(here, token) {

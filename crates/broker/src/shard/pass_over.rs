@@ -1,6 +1,8 @@
 //! A shared group passes over the members that may not receive a message (ADR 0094). Only the home shard of a member knows its
 //! permissions, so the message visits the destinations of the group in one order, and its selector has the step that it has reached.
 
+use std::ops::Range;
+
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
@@ -36,7 +38,7 @@ impl Shard {
     ) -> Option<Target> {
         let connected_first = self.subscriptions.rules().connected_first
             && message.qos > QoS::AtMostOnce
-            && step.0 <= PassStep::FIRST_OF_ABSENT;
+            && !PassStep(step.0.saturating_sub(1)).includes_absent();
         let others = self.subscriptions.groups.group(number)?.members_after(denied.session(), connected_first);
         let others: SmallVec<[Target; 16]> = others.collect();
         // A random start spreads the messages evenly over the members that may receive them.
@@ -80,7 +82,7 @@ impl Shard {
 
     /// Returns the destination that has the member `first`, the step of this attempt, and the index of that member on a peer.
     /// All nodes count alike: the members in memory by node and shard, the replicated ones, and the absent ones in memory.
-    /// In the last steps each session group tries the members that these counts lack.
+    /// Then each session group tries the members that these counts lack. A second round follows if the first was too short.
     fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
         let can_try = |it: &CandidateDestination| {
             !it.is_absent && (!it.destination.is_log() || self.sessions.returns_selectors())
@@ -88,24 +90,20 @@ impl Shard {
         let mut all: SmallVec<[_; 8]> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
         all.sort_by_key(|(it, _)| it.destination.is_log());
         let absent = group.destinations_of_absent().filter(|(it, _)| can_try(it)).collect();
-        for (all, mut start, last) in
-            [(all, 0, PassStep::FIRST_OF_ABSENT), (absent, PassStep::FIRST_OF_ABSENT, PassStep::FIRST_BY_LOG)]
-        {
-            let first = first.0.max(start);
-            for (candidate, count) in all {
-                let end = u32::saturating_add(start, count as u32).min(last);
-                if first < end {
-                    // A shard tries all its members in one step.
-                    let step = PassStep(if candidate.own.is_some() { end - 1 } else { first });
-                    let is_node = candidate.destination.is_peer() && !candidate.destination.is_log();
-                    return Some((*candidate, step, if is_node { first - start } else { 0 }));
-                }
-                start = end;
-            }
-        }
+        let lists = [all, absent];
+        let sizes = lists.each_ref().map(|list| list.iter().map(|(_, count)| count).sum::<u64>());
+        let first = if first.is_far_beyond(sizes[0] + sizes[1]) { PassStep::default() } else { first };
+        let [short, long] = PassStep::ROUNDS;
+        // Release 0.4 would begin the search anew at a step of the second round.
+        let has_second_round =
+            short.iter().zip(sizes).any(|(steps, size)| size > steps.len() as u64) && !self.sessions.has_peer_of_0_4();
+        let in_round =
+            |round: [Range<u32>; 2]| lists.iter().zip(round).find_map(|(list, steps)| find_step(list, steps, first));
         let step_of =
             |log: &CandidateDestination| Some((*log, first.next_by_log(log.destination.session_group()?)?, 0));
-        group.candidates.iter().filter(|it| can_try(it)).filter_map(step_of).min_by_key(|(_, step, _)| step.0)
+        let by_log =
+            || group.candidates.iter().filter(|it| can_try(it)).filter_map(step_of).min_by_key(|(_, step, _)| step.0);
+        in_round(short).or_else(by_log).or_else(|| in_round(long).filter(|_| has_second_round))
     }
 
     /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.
@@ -124,4 +122,24 @@ impl Shard {
         matches!(&group.candidates[..], [only] if only.count.members == 1)
             && own().is_some_and(|own| own.sessions().eq([slot]))
     }
+}
+
+/// Numbers the members of some destinations with `steps`, and finds the one at `first` or behind it.
+fn find_step(
+    destinations: &[(&CandidateDestination, u64)],
+    steps: Range<u32>,
+    first: PassStep,
+) -> Option<(CandidateDestination, PassStep, u32)> {
+    let (first, mut start) = (first.0.max(steps.start), steps.start);
+    for &(candidate, count) in destinations {
+        let end = start.saturating_add(count as u32).min(steps.end);
+        if first < end {
+            // A shard tries all its members in one step.
+            let step = PassStep(if candidate.own.is_some() { end - 1 } else { first });
+            let is_node = candidate.destination.is_peer() && !candidate.destination.is_log();
+            return Some((*candidate, step, if is_node { first - start } else { 0 }));
+        }
+        start = end;
+    }
+    None
 }

@@ -26,6 +26,11 @@ impl Node {
         self.required_capabilities = capabilities;
     }
 
+    /// The capabilities of a running peer.
+    pub fn capabilities_of(&self, id: NodeId) -> Option<u64> {
+        self.peers.get(&id).filter(|peer| peer.running).map(|peer| peer.capabilities)
+    }
+
     pub(super) fn lacks_capabilities(&self, capabilities: u64) -> bool {
         self.required_capabilities & !capabilities != 0
     }

@@ -429,3 +429,20 @@ fn an_absent_session_queues_only_what_its_attributes_or_its_acting_id_allow() {
         gets_only(&nodes[0], &mut reader(1), &["open/a x"]);
     }
 }
+
+#[test]
+fn the_only_reader_is_found_behind_thousands_of_members() {
+    let nodes = cluster(1, (Quorum, 1), |config| config.shards = 1);
+    let mut others = Vec::from_iter((0..2_100).map(|n| nodes[0].client(&format!("member-{n}"))));
+    others.iter_mut().for_each(|member| _ = member.subscribe("$share/g/#", 1));
+    // Replicated members come behind those in memory.
+    let mut last = ["a", "b", "boss", "c"].map(|name| nodes[0].connect(name).user(name).expiry(600).open());
+    last.iter_mut().for_each(|member| _ = member.subscribe("$share/g/#", 1));
+    nodes.wait(11_000);
+    let mut publisher = nodes[0].client("publisher");
+    publisher.publish_burst("secret/a", 1..=3);
+    assert_eq!((last[2].texts(3).len(), denials(&nodes[..])), (3, 0));
+    last[2].unsubscribe("$share/g/#");
+    publisher.publish("secret/a", "x", 1);
+    nodes.until("the search ends", || denials(&nodes[..]) == 1);
+}

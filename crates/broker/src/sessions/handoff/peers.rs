@@ -159,6 +159,11 @@ impl Shard {
         }
     }
 
+    /// A peer that has come up has release 0.4.
+    pub fn handle_peer_of_0_4(&mut self, peer: Destination) {
+        self.sessions.peers_of_0_4.push(peer);
+    }
+
     /// Takes the owners of the sessions of a peer, just before [`Shard::handle_peer_down`].
     pub fn keep_peer_owners(&mut self, peer: Destination, owners: Arc<OwnerTable>) {
         self.sessions.registry.absent_owners.insert(peer, owners);
@@ -167,6 +172,7 @@ impl Shard {
     /// Handles a peer that no longer serves clients: its client id claims are ignored, and handoffs with it end.
     pub fn handle_peer_down(&mut self, peer: Destination, absence: AbsenceReason, now: Now, fx: &mut impl Effects) {
         self.sessions.registry.mark_absent(peer, absence);
+        self.sessions.peers_of_0_4.retain(|it| *it != peer);
         if absence == AbsenceReason::OutOfReach {
             self.sessions.published_wills.assign_recent_to_split(fx.epoch());
         }
