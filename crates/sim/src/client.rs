@@ -83,6 +83,8 @@ pub struct Client {
     pub pending: VecDeque<Pending>,
     /// Packet identifiers of received QoS 2 messages, until PUBREL.
     received: BTreeSet<u16>,
+    /// Those of them that may be of a lost session.
+    doubtful: BTreeSet<u16>,
     /// The filter of each SUBSCRIBE and UNSUBSCRIBE without an answer.
     pub requests: BTreeMap<u16, &'static str>,
     pub keep_alive_secs: u16,
@@ -110,6 +112,7 @@ impl Client {
             keep_alive_secs: 0,
             pings: VecDeque::new(),
             packet_id: 0,
+            doubtful: BTreeSet::new(),
             unanswered: None,
         }
     }
@@ -253,6 +256,9 @@ impl Client {
                 events.push(ClientEvent::Connected { session_present: connack.session_present });
             }
             Packet::Publish(publish) => {
+                if self.doubtful.remove(&publish.packet_id) && !publish.dup {
+                    self.received.remove(&publish.packet_id);
+                }
                 let is_new = publish.qos < QoS::ExactlyOnce || self.received.insert(publish.packet_id);
                 match publish.qos {
                     QoS::AtMostOnce => {}
@@ -286,6 +292,11 @@ impl Client {
             Packet::Disconnect(disconnect) => events.push(ClientEvent::Disconnected(disconnect.reason)),
             other => panic!("a broker must not send {other:?}"),
         }
+    }
+
+    /// The session may have been replaced, and the CONNACK that said so lost. No PUBREL comes for its packet identifiers then.
+    pub fn doubt_received_ids(&mut self) {
+        self.doubtful.clone_from(&self.received);
     }
 
     /// Sends the unacknowledged packets again if the session has continued. [MQTT-4.4.0-1]

@@ -58,6 +58,10 @@ impl Run<'_> {
         }
         self.locate_session(n);
         self.judge(expiry::has_right_session(self, n, is_present));
+        let alive_at = self.devices[n].session.alive_at.filter(|_| !self.plan.is_quorum());
+        if alive_at.is_some_and(|at| expiry::explain_end_in_memory(self, n, at).is_some()) {
+            self.devices[n].client.doubt_received_ids();
+        }
         let (device, connection) = (&mut self.devices[n], self.history.connection_mut(attempt));
         connection.accepted_at = Some(self.world.now);
         let (host, sent_at) = (connection.host, connection.sent_at);
