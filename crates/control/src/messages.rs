@@ -53,7 +53,7 @@ impl ShardInput {
             Self::Claim { peer, ref client, stamp: Some(stamp) } => {
                 shard.handle_peer_claim(peer, client, stamp, now, fx)
             }
-            Self::Claim { peer, ref client, stamp: None } => shard.handle_peer_release(peer, client, now),
+            Self::Claim { peer, ref client, stamp: None } => shard.handle_peer_release(peer, client, now, fx),
             Self::Handoff { from, ref bytes } => shard.receive_handoff(from, bytes, now, fx),
             Self::Owners(peer, ref owners) => shard.keep_peer_owners(peer, Arc::clone(owners)),
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),

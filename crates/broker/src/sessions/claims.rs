@@ -6,6 +6,7 @@ use cluster::Stamp;
 use consensus::codec;
 use mqtt::Now;
 
+use crate::base::ending::NEVER;
 use crate::base::ownership::OwnerIdentity;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
@@ -62,6 +63,15 @@ impl Shard {
         self.sessions.dedup.forget(slot);
         self.sessions.session_log.mark_removed(slot, &self.clients[slot]);
         self.clients.remove(slot)
+    }
+
+    /// Undoes [`Shard::expire_soon_if_superseded`].
+    pub(super) fn restore_expiry(&mut self, slot: u32, now: Now, fx: &impl Effects) {
+        let client = &mut self.clients[slot];
+        if let State::Disconnected(kept) = &mut client.state {
+            let left_ms = kept.left_of(client.expiry, fx.steady_epoch());
+            kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left_ms));
+        }
     }
 
     /// Limits how long a disconnected session waits for a handoff request, if another node claims its client id.

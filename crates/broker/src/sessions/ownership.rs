@@ -12,9 +12,8 @@ use consensus::codec;
 use mqtt::{Now, Reason};
 
 use crate::access::{AclAnswer, Verdict, WillQuery};
-use crate::base::ending::NEVER;
 use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
-use crate::clients::client::{Client, LoginAttributes, State};
+use crate::clients::client::{Client, LoginAttributes};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
 use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
@@ -337,12 +336,8 @@ impl Shard {
     fn keep_session_against_peer(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
         self.clients[slot].stamp = request.stamp;
         self.renew_claim(slot, fx);
-        let client = &mut self.clients[slot];
-        if let State::Disconnected(kept) = &mut client.state {
-            // Restore the expiry time, which the claim of the peer has shortened.
-            let left_ms = kept.left_of(client.expiry, fx.steady_epoch());
-            kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left_ms));
-        }
+        self.restore_expiry(slot, now, fx);
+        let client = &self.clients[slot];
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let end = HandoffMessage::Ask { discard: true, stamp };
         fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next()));

@@ -111,8 +111,15 @@ impl Shard {
     }
 
     /// A peer has released a client id.
-    pub fn handle_peer_release(&mut self, peer: Destination, client: &str, now: Now) {
+    pub fn handle_peer_release(&mut self, peer: Destination, client: &str, now: Now, fx: &impl Effects) {
         let released = self.sessions.registry.release(peer, client);
+        // The claim may have been that of another user behind a split, whose node has never heard of this session.
+        if let Some(slot) = self.clients.find(client)
+            && released > Some(self.clients[slot].stamp)
+            && self.sessions.registry.reconnected_to(client, self.clients[slot].stamp).is_none()
+        {
+            self.restore_expiry(slot, now, fx);
+        }
         // The peer got the session in a handoff, but has released its client id. Wait briefly before taking the session
         // back: if it has ended there, a message that says so follows.
         if let Some(slot) = self.clients.find(client)

@@ -125,7 +125,7 @@ impl Harness {
         let m = &mut self.machines[to];
         match stamp {
             Some(stamp) => m.shard.handle_peer_claim(peer, &client.into(), stamp, now, &mut m.driver),
-            None => m.shard.handle_peer_release(peer, client, now),
+            None => m.shard.handle_peer_release(peer, client, now, &m.driver),
         }
     }
 
