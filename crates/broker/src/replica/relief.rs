@@ -72,6 +72,8 @@ struct ReliefRound {
     last: Option<QueueOwner>,
     sizes: BacklogHistogram,
     largest_bytes: u64,
+    /// The total size of the backlogs that may lose their oldest messages.
+    droppable: u64,
     /// The results of the second pass; `None` during the first pass.
     findings: Option<SecondPassResults>,
 }
@@ -141,6 +143,7 @@ impl ShortageRelief {
                 last: None,
                 sizes: BacklogHistogram::default(),
                 largest_bytes: 0,
+                droppable: 0,
                 findings: None,
             })
         };
@@ -178,7 +181,13 @@ impl ShortageRelief {
                     Shortage::Memory(_) => (0, 0),
                 };
                 let level = round.sizes.target_backlog_size().max(after_cut(in_group));
-                let large = level.max(after_cut(on_node)).min(round.need.room.unwrap_or(u64::MAX)) / LARGE_SHARE;
+                let large = match round.need.shortage {
+                    // Cuts free the memory of those that cause this shortage, so only the very largest backlogs have to stop.
+                    Shortage::Memory(_) if round.need.is_shortening && round.droppable > after_cut(total) => {
+                        after_cut(round.sizes.largest)
+                    }
+                    _ => level.max(after_cut(on_node)).min(round.need.room.unwrap_or(u64::MAX)) / LARGE_SHARE,
+                };
                 let (filters, buffers) = Default::default();
                 round.findings = Some(SecondPassResults { level, large, cuts, filters, buffers, kept: 0 });
             }
@@ -204,8 +213,11 @@ impl ReliefRound {
             size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
         };
         self.largest_bytes = self.largest_bytes.max(queue.backlog.bytes);
-        let Some(findings) = &mut self.findings else { return self.sizes.add(size - qos0, qos0) };
         let is_shortened = self.need.is_shortening && !is_buffer && !queue.limits.refuses;
+        let Some(findings) = &mut self.findings else {
+            self.droppable += if is_shortened { size } else { qos0 };
+            return self.sizes.add(size - qos0, qos0);
+        };
         if findings.cuts && (qos0 > 0 || (is_shortened && size > findings.level)) {
             let most =
                 if is_memory { BacklogSize::Messages(findings.level) } else { BacklogSize::Bytes(findings.level) };

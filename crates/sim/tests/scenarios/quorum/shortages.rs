@@ -356,3 +356,22 @@ fn a_burst_of_twice_the_size_of_the_disks_causes_no_refusal_for_others() {
         neighbours[2].publish(&ids[0], &payload, 1);
     }
 }
+
+#[test]
+fn a_crowd_whose_queues_can_be_cut_causes_no_refusal_for_shorter_queues_that_drop_nothing() {
+    let node = &quorum_with(1, Config::undivided)[0];
+    (0..20).for_each(|n| absent(node, &format!("crowd{n}"), "all", 1));
+    let _readers = Vec::from_iter((0..10).map(|n| {
+        let reader = node.connect(&format!("reader{n}")).expiry(600);
+        let mut reader = reader.zone(|zone| zone.mqueue_overflow = OverflowPolicy::Refuse).open();
+        reader.subscribe("t", 1).acknowledge_by_hand();
+        reader
+    }));
+    let mut publisher = node.client("broadcaster");
+    for (topic, bursts) in [("all", 12), ("t", 5)] {
+        (0..bursts).for_each(|_| assert_eq!(publisher.publish_burst(topic, 1..=100), [Reason::Success; 100]));
+    }
+    node.limit_memory_with_reserve(500_000);
+    node.until("the memory is short", || node.replica().group.shortage.is_some());
+    publish(node, 1..=100);
+}
