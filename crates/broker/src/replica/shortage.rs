@@ -43,6 +43,9 @@ pub(super) struct ParticipantLoad {
     largest_backlog_bytes: u64,
     /// See [`ShortageRelief::kept_items`].
     kept_items: u64,
+    /// The number of participants that are no guests, and of their sessions.
+    replicas: u64,
+    sessions: u64,
 }
 
 impl std::ops::Add for ParticipantLoad {
@@ -57,6 +60,8 @@ impl std::ops::Add for ParticipantLoad {
             largest_queue_bytes: self.largest_queue_bytes.max(other.largest_queue_bytes),
             largest_backlog_bytes: self.largest_backlog_bytes.max(other.largest_backlog_bytes),
             kept_items: self.kept_items + other.kept_items,
+            replicas: self.replicas + other.replicas,
+            sessions: self.sessions + other.sessions,
         }
     }
 }
@@ -91,6 +96,8 @@ impl Replica {
             largest_queue_bytes: self.largest_queue_bytes().min(size.blobs),
             largest_backlog_bytes: self.shortages.relief.largest_bytes.unwrap_or(size.blobs),
             kept_items: self.shortages.relief.kept_items,
+            replicas: u64::from(!self.is_guest()),
+            sessions: if self.is_guest() { 0 } else { self.sessions().len() as u64 },
         }
     }
 
@@ -218,9 +225,14 @@ impl Replica {
         if !has_weights {
             return;
         }
-        // A broadcast fills all replicas of a node at once.
+        // A broadcast fills all replicas of a node at once, each by the number of its sessions.
         let replicas = if self.session_group.is_subgroup() { self.subgroups_per_node() } else { 1 };
-        let items = self.sessions().items_fitting_in(self.group.memory_free(now) / replicas);
+        let (free, node) = (self.group.memory_free(now), self.shortages.node_load);
+        let percent = (100 * self.sessions().len() as u64 * node.replicas).checked_div(node.sessions);
+        // Without a limit the allowance must not change with each new session.
+        let share =
+            percent.filter(|_| free < u64::MAX / 2).map(|percent| (free / replicas).saturating_mul(percent) / 100);
+        let items = self.sessions().items_fitting_in(share.map_or(free / replicas, |share| share.min(free)));
         let allowance = WeightLimits::new(items, self.shards_in_cluster(), self.group.work_per_turn(), replicas);
         if self.shortages.allowance.replace(allowance) != Some(allowance) {
             self.group.machine_mut().notify_everyone(|| Notice::Allowance(allowance));

@@ -157,3 +157,12 @@ fn many_filters_with_one_subscription_each_have_a_weight_together() {
     assert_eq!(nodes[0].client("publisher").try_publish(&filter(0), "heavy", 1), Reason::QuotaExceeded);
     assert_eq!(nodes[0].replica().queued, 0);
 }
+
+#[test]
+fn a_broadcast_that_fits_is_taken_although_one_group_has_most_of_its_sessions() {
+    let nodes = quorum_with(1, |config| (config.session_groups, config.slice) = (SessionGroup::SUBGROUPS, 8));
+    (0..20).for_each(|n| absent(&nodes[0], &id_in(SessionGroup::FIRST, &format!("crowd{n}")), "all", 1));
+    nodes[0].limit_memory(20_000);
+    nodes.wait(500);
+    nodes[0].client("publisher").publish("all", "news", 1);
+}
