@@ -99,8 +99,12 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let is_survivor = run.plan.is_pair
         && !own.down.since(troubles.slow.began_at(now, 3_000))
         && run.stage(connection.host) == Some(Default::default());
-    let is_merging =
-        run.history.forks.any_since(now.saturating_sub(1_000)) && (!is_survivor || troubles.split.is_recent(now));
+    let (forks, lately) = (&run.history.forks, now.saturating_sub(1_000));
+    // The merge may come long after its split, if one side has been down since.
+    let had_split = forks
+        .explain(lately, now, troubles, excuses::MERGE_RECONNECTS)
+        .is_some_and(|it| it.sentence == excuses::MERGE_RECONNECTS.sentence);
+    let is_merging = forks.any_since(lately) && (!is_survivor || troubles.split.is_recent(now) || had_split);
     first_of([
         (lacks_quorum && !is_survivor, excuses::NO_QUORUM),
         (is_merging, excuses::MERGE_RECONNECTS),
