@@ -39,6 +39,7 @@ pub struct Config {
     pub log_bytes: u64,
     /// See [`consensus::Setup::slice`]. A slice takes a millisecond here.
     pub slice: u64,
+    pub machine_version: u8,
     /// Decides elections and random strategies. The variable `SEED` sets it, and a story has to hold for any value.
     pub seed: u64,
 }
@@ -57,7 +58,8 @@ impl Config {
             max_mqueue_bytes: Some(1 << 30),
             ..Zone::default()
         };
-        let Replication { voters, alone_after, move_rate, log_bytes, slice, .. } = Replication::shipped();
+        let Replication { voters, alone_after, move_rate, log_bytes, slice, machine_version, .. } =
+            Replication::shipped();
         Config {
             zone,
             settings: Settings { delayed: true, ..Settings::default() },
@@ -73,6 +75,7 @@ impl Config {
             stop_will_delay_secs: 10,
             log_bytes,
             slice,
+            machine_version,
             seed: std::env::var("SEED").map_or(0, |seed| seed.parse::<u64>().expect("a number") << 20),
         }
     }
@@ -108,7 +111,7 @@ impl Config {
 
     /// Makes these the settings of a host.
     pub(super) fn install(&self, host: &mut Host, number: usize) {
-        let Config { voters, log_bytes, move_rate, slice, rack, .. } = *self;
+        let Config { voters, log_bytes, move_rate, slice, machine_version, rack, .. } = *self;
         host.replication = Replication {
             durability: self.zone.session_durability,
             alone_after: self.alone_after_ms,
@@ -119,6 +122,7 @@ impl Config {
             log_bytes,
             move_rate,
             slice,
+            machine_version,
             rack,
             is_replicant: self.is_replicant,
             ..Replication::shipped()
