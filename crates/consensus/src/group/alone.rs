@@ -23,11 +23,11 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn alone_timeout_ms(&self, other: NodeKey, setting: u64) -> u64 {
-        match self.peers.member_state(other) {
+        match (self.peers.member_state(other), self.peers.last_status(other)) {
             _ if setting > ADAPTED_MS_MAX => setting,
-            MemberState::Ended => setting.min(ENDED_MS),
+            (MemberState::Ended, _) => setting.min(ENDED_MS),
             // Wait twice as long if the peer has a stalled disk or a lossy link, or is starting: it is likely to recover.
-            MemberState::Running => (2 * setting).min(ADAPTED_MS_MAX),
+            (MemberState::Running, _) | (_, None) => (2 * setting).min(ADAPTED_MS_MAX),
             _ => setting,
         }
     }
@@ -65,8 +65,8 @@ impl<M: Machine, T> Group<M, T> {
         let others =
             self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.awaited_nodes(now));
         let [other] = <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok()?;
-        // The peer may have continued alone while this node was down. Only its status tells that it has not (ADR 0112).
-        self.peers.last_status(other).filter(|status| status.group <= Some(engine.group)).map(|_| other)
+        // A peer with a later history has continued alone, so the state of this node is outdated (ADR 0112).
+        self.peers.last_status(other).is_none_or(|status| status.group <= Some(engine.group)).then_some(other)
     }
 
     /// False if the other node may have committed entries without this node. A node that has handed over its vote may have

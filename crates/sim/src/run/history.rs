@@ -8,7 +8,7 @@ use consensus::Event;
 use mqtt::QoS;
 
 use super::troubles::Troubles;
-use crate::excuses::Quote;
+use crate::excuses::{Quote, defects, first_of};
 use crate::violation::Verdict;
 
 /// A client, or the members of a shared group.
@@ -233,8 +233,11 @@ impl Forks {
 
     /// Returns the excuse if both sides of a split had a used history in that time. The manual has none for a fork without a split.
     pub fn explain(&self, from: u64, to: u64, troubles: &Troubles, excuse: Quote) -> Option<Quote> {
-        let mut forks = self.all.iter().filter(|fork| fork.from <= to && from < fork.to);
-        forks.any(|it| (it.is_two_sided || it.is_merged) && troubles.split.affects(it.from, it.to)).then_some(excuse)
+        let forks = || self.all.iter().filter(|fork| fork.from <= to && from < fork.to);
+        first_of([
+            (forks().any(|it| (it.is_two_sided || it.is_merged) && troubles.split.affects(it.from, it.to)), excuse),
+            (forks().any(|it| it.is_two_sided), defects::ALONE_IN_TURN),
+        ])
     }
 }
 

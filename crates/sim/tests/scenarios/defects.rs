@@ -103,6 +103,23 @@ fn a_clean_session_gets_a_repeated_qos_2_message_once() {
 }
 
 #[test]
+fn two_nodes_that_fail_in_turn_repeat_no_message() {
+    fails(defects::ALONE_IN_TURN.sentence, "the message comes once", || {
+        let nodes = undivided(2);
+        absent(&nodes[0], "device", "t", 2);
+        nodes[0].client("publisher").publish("t", "1", 2);
+        nodes.wait(1_000);
+        nodes[1].kill();
+        let mut texts = all_texts(&mut resumed(&nodes[0], "device"));
+        nodes[0].kill();
+        nodes[1].start();
+        nodes.wait(10_000);
+        texts.extend(all_texts(&mut resumed(&nodes[1], "device")));
+        assert_eq!(texts, ["1"], "the message comes once");
+    });
+}
+
+#[test]
 fn a_publisher_that_changes_its_node_keeps_its_order() {
     fails(defects::OVERTAKING.sentence, "the order holds", || {
         let nodes = in_memory(2);

@@ -51,13 +51,11 @@ fn one_of_three_nodes_never_goes_on_alone() {
 }
 
 #[test]
-fn two_nodes_that_serve_in_turn_after_a_split_lose_nothing() {
+fn two_nodes_that_have_gone_on_alone_in_turn_lose_nothing() {
     let nodes = pair();
     absent(&nodes[0], "member", "$share/g/t", 1);
-    nodes.cut(&[1]);
-    nodes.iter().for_each(goes_on_alone);
     nodes[1].kill();
-    nodes.heal();
+    goes_on_alone(&nodes[0]);
     publish(&nodes[0], 4..=6);
     nodes[0].kill();
     goes_on_alone(nodes[1].start());

@@ -275,27 +275,30 @@ fn a_node_that_has_handed_over_its_vote_does_not_go_on_alone() {
 }
 
 #[test]
-fn two_nodes_that_fail_in_turn_repeat_no_message() {
-    for has_heard in [false, true] {
+fn a_node_that_has_heard_of_a_later_history_does_not_go_on_alone() {
+    let nodes = pair_with_a_queue();
+    nodes[1].kill();
+    take_queue(&nodes[0]).close();
+    nodes.wait(1_000);
+    // The node gets no copy of that history.
+    nodes[0].hold_syncs();
+    nodes.start_together(&[1]);
+    nodes.wait(1_000);
+    nodes[0].kill();
+    nodes[0].release_syncs();
+    nodes.wait(30_000);
+    assert_eq!(nodes[1].connect("consumer").expiry(600).answer(), Reason::QuotaExceeded);
+    assert_eq!(nodes[1].replica().group.unheard, [nodes[0].key()]);
+    gets_nothing_again(&nodes, &mut resumed(nodes[0].start(), "consumer"));
+}
+
+#[test]
+fn the_only_node_that_returns_from_a_power_cut_of_both_goes_on_alone() {
+    for returning in [0, 1] {
         let nodes = pair_with_a_queue();
-        nodes[1].kill();
-        take_queue(&nodes[0]).close();
-        nodes.wait(1_000);
-        if has_heard {
-            // The node hears of the later history, but gets no copy of it.
-            nodes[0].hold_syncs();
-            nodes.start_together(&[1]);
-            nodes.wait(1_000);
-        }
-        nodes[0].kill();
-        nodes[0].release_syncs();
-        if !has_heard {
-            nodes[1].start();
-        }
-        nodes.wait(30_000);
-        assert_eq!(nodes[1].connect("consumer").expiry(600).answer(), Reason::QuotaExceeded);
-        assert_eq!(nodes[1].replica().group.unheard, [nodes[0].key()]);
-        gets_nothing_again(&nodes, &mut resumed(nodes[0].start(), "consumer"));
+        nodes.iter().for_each(Node::cut_power);
+        goes_on_alone(nodes[returning].start());
+        take_queue(&nodes[returning]);
     }
 }
 
