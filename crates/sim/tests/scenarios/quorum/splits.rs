@@ -79,8 +79,7 @@ fn the_voters_of_a_subgroup_do_not_wait_for_a_leader_that_has_stepped_down() {
     nodes.until("an election begins", || nodes.iter().any(|node| node.participant(group).group.term > term));
     assert!(nodes.now() - began < 400, "{} ms", nodes.now() - began);
     nodes.until("another node leads", || (0..3).any(leads));
-    let have_split = nodes.iter().any(|node| node.participant(group).group.term > term + 1);
-    assert!(have_split || nodes.now() - began < 700, "{} ms", nodes.now() - began);
+    assert!(nodes.now() - began < 700, "{} ms", nodes.now() - began);
 }
 
 #[test]
