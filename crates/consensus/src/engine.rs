@@ -249,9 +249,21 @@ impl RaftEngine {
         if is_heartbeat && message.commit > self.last_entry_id().1 {
             return false;
         }
+        if self.yields_to(&message) {
+            self.raw.raft.become_follower(self.term(), raft::INVALID_ID);
+        }
         // An error is harmless: the sender may have been removed from the group.
         let _ = self.raw.step(message);
         true
+    }
+
+    /// True if a rival asks for pre-votes at the same time, and has precedence. Both would get them, and then split the votes.
+    fn yields_to(&self, message: &Message) -> bool {
+        message.msg_type == MessageType::MsgRequestPreVote
+            && self.raw.raft.state == StateRole::PreCandidate
+            && self.raw.raft.election_elapsed == 0
+            && message.term == self.term() + 1
+            && ((message.log_term, message.index), message.from) > (self.last_entry_id(), self.id().0)
     }
 
     /// Advances the commit index to an entry that another replica has applied. A membership change must not wait for a
