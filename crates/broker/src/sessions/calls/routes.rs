@@ -6,6 +6,7 @@ use mqtt::Now;
 use crate::effects::Effects;
 use crate::observers::review::{PostponedPacket, UnroutedPublish};
 use crate::replica::SessionGroups;
+use crate::replica::notice::ReplicaMode;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::shard::Shard;
 
@@ -31,7 +32,12 @@ impl Shard {
         let (PostponedPacket { conn, slot, serial, .. }, outbox) = (publish.packet, &mut self.sessions.outbox);
         let incomplete = outbox.resolve(fx.interest().knowledge().incomplete());
         let awaited = outbox.resolve(publish.awaited);
-        let Some(group) = awaited.iter().find(|group| incomplete.contains(*group)) else { return Some(publish) };
+        // The records of the message need a leader in its own group. A division or an election may have begun during the wait.
+        let own =
+            outbox.attachment_mut(slot).map(|own| own.group).filter(|own| outbox[*own].mode == ReplicaMode::Waiting);
+        let Some(group) = awaited.iter().find(|group| incomplete.contains(*group)).or(own) else {
+            return Some(publish);
+        };
         publish.awaited = awaited.without(group.into());
         fx.pause(conn);
         outbox.pause(serial, group, serial);
