@@ -6,6 +6,7 @@ use rand::RngExt;
 use super::check::{placement, sharing};
 use super::plan::Layout;
 use super::{Phase, Run, Timer, WATCH_MS};
+use crate::process::Host;
 
 /// Messages for the workers in each step of [`Run::check_sharing`]. Half of them are more than two inflight windows.
 const JOBS: u64 = 24;
@@ -33,7 +34,8 @@ impl Run<'_> {
         }
     }
 
-    /// Adds memory if a node has too little for a further replica.
+    /// Adds memory if a node has too little for a further replica, or for its sessions without any message. The empty relay
+    /// queues of twelve groups take half of the small memory of a simulated node.
     pub(super) fn make_room_for_replicas(&mut self) {
         if self.plan.memory_max.is_none() || self.world.now % ROOM_MS >= WATCH_MS {
             return;
@@ -43,7 +45,11 @@ impl Run<'_> {
                 self.participants(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
             reports.any(|it| it.role == consensus::Role::Guest && it.unfit_snapshot.is_some())
         };
-        if (0..self.plan.hosts).any(lacks_room) {
+        let lacks_base = |host: &Host| {
+            let both = host.replicas().map(|it| it.size()).zip(host.memory.limit);
+            both.is_some_and(|(size, limit)| size.backlog < limit / 100 && size.memory >= limit / 100 * 75)
+        };
+        if (0..self.plan.hosts).any(lacks_room) || self.world.hosts.iter().any(lacks_base) {
             self.add_memory();
         }
     }
