@@ -125,12 +125,14 @@ fn for_room(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let is_half_full = |host: &Host| {
         host.memory.limit.zip(host.process.as_ref()).is_some_and(|(limit, it)| 2 * it.memory.used.get() >= limit)
     };
+    // Freed memory counts from the next measurement and status on.
+    let was_half_full = run.world.hosts.iter().any(is_half_full) || troubles.shortage.since(now.saturating_sub(500));
     first_of([
         (
             is_unread && role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed > limit.len,
             excuses::FULL_QUEUE_REFUSES,
         ),
-        (role == Role::Broadcaster && run.world.hosts.iter().any(is_half_full), excuses::BROADCAST),
+        (role == Role::Broadcaster && was_half_full, excuses::BROADCAST),
         (has_record && troubles.full_buffer.since(since), excuses::FULL_BUFFER),
         (troubles.shortage.affects(since, now) && is_for_large_queue(run, messages), excuses::LARGE_BACKLOG),
         (troubles.no_room.affects(since, now), excuses::NO_ROOM),
