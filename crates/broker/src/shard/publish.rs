@@ -84,7 +84,14 @@ impl Shard {
             if self.settings.is_delayed(message.topic) {
                 self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
             } else if published.ticket.qos() != QoS::ExactlyOnce
-                || !self.postpone_until_routed(slot, published.ticket, message, now, fx)
+                || !(self.postpone_until_routed(slot, published.ticket, message, now, fx)
+                    || self.refuse_before_dispatch(
+                        (slot, conn),
+                        published.ticket,
+                        message.topic,
+                        &mut routes.targets,
+                        fx,
+                    ))
             {
                 used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
             }

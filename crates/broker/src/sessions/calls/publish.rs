@@ -213,6 +213,27 @@ impl Shard {
         }
     }
 
+    /// Refuses a QoS 2 message of a replicated session before its dispatch, if a Raft log would refuse it. Other subscribers would
+    /// otherwise get it again with each attempt. Returns true if the message is refused.
+    #[inline(never)]
+    pub(crate) fn refuse_before_dispatch(
+        &mut self,
+        (slot, conn): (u32, ConnId),
+        ack: AckTicket,
+        topic: &str,
+        targets: &mut Targets,
+        fx: &mut impl Effects,
+    ) -> bool {
+        if !self.clients[slot].is_replicated() {
+            return false;
+        }
+        self.look_up_targets(targets, topic, fx);
+        let Some(reason) = self.certain_refusal(slot, targets.logs.plain, topic) else { return false };
+        self.record_drops(Some(slot), 1, reason, fx);
+        self.refuse_publish(slot, conn, ack, fx);
+        true
+    }
+
     /// Answers a message or a burst that has been dispatched, at once or when a quorum has it.
     #[inline(always)]
     pub(crate) fn answer_dispatched(

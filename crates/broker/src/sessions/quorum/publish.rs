@@ -99,6 +99,18 @@ impl Shard {
         true
     }
 
+    /// The reason why [`Shard::log_publish`] would refuse a message of a replicated session for the plain subscribers in `groups`.
+    pub(in crate::sessions) fn certain_refusal(
+        &mut self,
+        slot: u32,
+        groups: SessionGroups,
+        topic: &str,
+    ) -> Option<DropReason> {
+        let reason = self.sessions.outbox.refusal_reason(groups, topic)?;
+        let State::Connected { session, .. } = &self.clients[slot].state else { return None };
+        (!has_shortage_allowance(session, self.sessions.outbox.attachment_mut(slot)?)).then_some(reason)
+    }
+
     /// Sends a burst of QoS 1 messages to the Raft log, and delays their PUBACKs. `ack` and `first` belong to the first
     /// message.
     #[inline(never)]
@@ -141,10 +153,12 @@ impl Shard {
 
 /// True if a consumer with unacknowledged messages may publish a few messages despite a shortage. Before MQTT 5.0 a refusal
 /// closes the connection, and the client resends its PUBLISH first, so it could never empty its queue.
+fn has_shortage_allowance(session: &Session, own: &Attachment) -> bool {
+    !session.version().is_v5() && (session.inflight_count() > 0 || own.feed.is_some()) && own.spared < SPARED_MAX
+}
+
 fn use_shortage_allowance(session: &Session, attachment: Option<&mut Attachment>) -> bool {
-    let is_consuming =
-        |own: &Attachment| !session.version().is_v5() && (session.inflight_count() > 0 || own.feed.is_some());
-    attachment.filter(|own| is_consuming(own) && own.spared < SPARED_MAX).map(|own| own.spared += 1).is_some()
+    attachment.filter(|own| has_shortage_allowance(session, own)).map(|own| own.spared += 1).is_some()
 }
 
 /// Identifies the publisher to the Raft log, for a message whose packet identifier no replicated session records.

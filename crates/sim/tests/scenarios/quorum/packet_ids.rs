@@ -126,3 +126,37 @@ fn a_repeated_retained_message_is_stored_although_no_node_has_written_the_first(
     assert_eq!(new.answer(7), Reason::Success);
     assert_eq!(watcher(&nodes[0], "t").message_within(1_000).map(|it| it.text).as_deref(), Some("1"));
 }
+
+#[test]
+fn a_message_that_a_full_queue_refuses_reaches_the_others_only_with_its_last_attempt() {
+    let nodes = quorum_with(1, |config| {
+        (config.zone.max_mqueue_len, config.zone.mqueue_overflow) = (Some(1), config::OverflowPolicy::Refuse)
+    });
+    absent(&nodes[0], "full", "t", 1);
+    publish(&nodes[0], 1..=1);
+    let mut subscribers = [device(&nodes[0], "device"), nodes[0].client("clean")];
+    subscribers.iter_mut().zip([0, 2]).for_each(|(client, qos)| _ = client.subscribe("t", qos));
+    let connect = || nodes[0].connect("source").version(Version::V311).keep().open();
+    let mut old = connect();
+    let id = old.send_publish("t", "2", 2);
+    old.ended();
+    nodes[0].client("full").close();
+    connect().begin_exchange(id, true, "t", "2");
+    assert_eq!(relays::drain(&mut subscribers), ["2", "2"], "each gets it once");
+}
+
+#[test]
+fn a_resume_on_another_node_waits_for_the_commit_of_the_message_that_it_repeats() {
+    let nodes = quorum_with(3, Config::undivided);
+    let mut subscribers = [device(&nodes[0], "device"), nodes[0].client("clean")];
+    subscribers.iter_mut().zip([0, 2]).for_each(|(client, qos)| _ = client.subscribe("t", qos));
+    let mut old = device(&nodes[2], "publisher");
+    nodes.delay_frames(2, 0);
+    let id = old.send_publish("t", "1", 2);
+    let mut new = nodes[1].connect("publisher").expiry(600).send();
+    assert_eq!(new.packet_within(4_000), None);
+    nodes.release_frames();
+    assert_eq!(new.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
+    new.begin_exchange(id, true, "t", "1");
+    assert_eq!(relays::drain(&mut subscribers), ["1", "1"], "each gets it once");
+}
