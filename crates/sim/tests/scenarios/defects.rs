@@ -87,11 +87,11 @@ fn a_will_precedes_the_next_announcement_although_its_node_is_cut_off() {
 }
 
 #[test]
-fn a_clean_session_gets_a_repeated_qos_2_message_once() {
+fn a_subscription_with_qos_0_gets_a_repeated_qos_2_message_once() {
     fails(defects::UNCOMMITTED_TWICE.sentence, "the message comes once", || {
         let nodes = undivided(3);
-        let mut subscriber = watcher(&nodes[0], "t");
-        subscriber.subscribe("t", 2);
+        let mut subscriber = device(&nodes[0], "device");
+        subscriber.subscribe("t", 0);
         let mut old = device(&nodes[2], "publisher");
         nodes.delay_frames(2, 0);
         let id = old.send_publish("t", "1", 2);

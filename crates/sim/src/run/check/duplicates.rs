@@ -59,12 +59,9 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
         (is_local && is_repeated && troubles.has_loss(from, now), excuses::LOCAL_TWICE),
         (has_second, excuses::SECOND_SESSION),
         (!run.is_replicated(n) && is_refused, excuses::REFUSED_ARRIVES),
-        (
-            is_repeated && run.plan.is_quorum() && (!run.is_replicated(n) || qos == QoS::AtMostOnce),
-            defects::UNCOMMITTED_TWICE,
-        ),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
+    .or((is_repeated && run.is_replicated(n) && qos == QoS::AtMostOnce).then_some(defects::UNCOMMITTED_TWICE))
     .or(super::matching::explain_old_filters(run, n).filter(|_| {
         let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
         filters.into_iter().any(|filter| !device.session.subscriptions.contains_key(filter))
