@@ -251,10 +251,11 @@ impl Node {
         self.now = now;
         let jitter = self.rng.random_range(0..=50);
         let Some((name, entry)) = self.find_dial(Some(dial)) else { return };
-        entry.in_flight = None;
+        // The wait for an answer counts as pause. The last SYN is 2 s old by now, and a split has to heal within 3 s.
+        let from = entry.in_flight.take().filter(|_| cause == Cause::TimedOut).map_or(now.at, |(_, since)| since);
         entry.pause = (entry.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX).max(entry.pause_min);
         let pause = if cause == Cause::NameMismatch { PAUSE_NAME_MISMATCH } else { entry.pause };
-        entry.next_at = now.at + pause + pause * jitter / 200;
+        entry.next_at = (from + pause + pause * jitter / 200).max(now.at + PAUSE_MIN);
         let is_new_cause = entry.cause.replace(cause) != Some(cause);
         if let Some(id) = self.local.members.find_by_name(&name).map(|m| m.id) {
             if cause == Cause::NodeDown {
