@@ -5,7 +5,7 @@ use std::time::Duration;
 use consensus::CommitOutlook;
 use mqtt::Now;
 
-use crate::timing::replica::{DOUBT_MS, LONG_WAIT_MS, SHORT_WAIT_MS};
+use crate::timing::replica::{DOUBT_MS, LONG_WAIT_MS, NODE_LOSS_SETTLE_MS, SHORT_WAIT_MS};
 
 /// A shard's view of whether its replica reaches a quorum. It decides how long requests may wait.
 #[derive(Clone, Default)]
@@ -15,6 +15,8 @@ pub(crate) struct QuorumWaitPolicy {
     /// The time at which this node last stopped waiting for its only peer and continued alone. The time before that does not
     /// count towards the timeout of any request.
     alone_at: Now,
+    /// Without a quorum, the next time at which the shard looks for connections whose sessions may soon expire.
+    pub lease_check_at: Option<Now>,
 }
 
 impl QuorumWaitPolicy {
@@ -23,6 +25,14 @@ impl QuorumWaitPolicy {
             self.alone_at = now;
         }
         (self.outlook, self.changed_at) = (outlook, now);
+        self.lease_check_at = (outlook == CommitOutlook::NoQuorum).then(|| now.plus(NODE_LOSS_SETTLE_MS));
+    }
+
+    /// Returns the milliseconds without a quorum, if a check is due. The pauses grow with the outage, as a check reads all clients.
+    pub fn begin_lease_check(&mut self, now: Now) -> Option<u64> {
+        let (at, outage_ms) = (self.lease_check_at.as_mut().filter(|at| **at <= now)?, now.since(self.changed_at));
+        *at = now.plus(outage_ms / 8);
+        Some(outage_ms)
     }
 
     pub fn is_alone(&self) -> bool {

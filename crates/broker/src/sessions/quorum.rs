@@ -6,7 +6,7 @@
 //! | `staged`, `staging`, `batches` | messages and other requests enter the batches of their groups |
 //! | `replicate`, `wait`, `commits` | the answers that wait for a commit |
 //! | `notices`, `division` | the input from the replicas; the change from the undivided group to the twelve groups |
-//! | `attach`, `open`, `attachment` | a connection gets its session, and hands it back |
+//! | `attach`, `open`, `attachment`, `lease` | a connection gets its session, and hands it back |
 //! | `publish`, `order`, `records`, `admission`, `will_copies` | messages, records and wills on their way into the Raft log |
 //! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |
 //! | `qos0` | QoS 0 messages change between the direct path and the Raft log |
@@ -26,6 +26,7 @@ mod errands;
 mod feed;
 pub(super) mod fetch;
 mod group_outbox;
+mod lease;
 pub(super) mod missed;
 mod notices;
 mod open;

@@ -134,6 +134,7 @@ impl Shard {
     pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.start_sweep_if_due(now) {
             for group in self.session_groups().union(SessionGroups::UNDIVIDED).iter() {
+                self.end_expired_leases(group, now, fx);
                 let serials = self.sessions.outbox[group].overdue_serials(now);
                 if !serials.is_empty() {
                     let overdue = self.sessions.outbox.withdraw(group, &serials);

@@ -364,7 +364,12 @@ impl GroupOutbox {
         if self.is_urgent || is_unseen || self.has_queries() || !self.closed.is_empty() {
             return Some(Now(0));
         }
-        cluster::earlier((!self.waits.is_empty() || self.has_wills_to_send()).then_some(sweep_at), self.send_at)
+        let check_at = match self.mode {
+            _ if !self.waits.is_empty() || self.has_wills_to_send() => Some(sweep_at),
+            ReplicaMode::Waiting => self.patience.lease_check_at.map(|at| at.max(sweep_at)),
+            _ => None,
+        };
+        cluster::earlier(check_at, self.send_at)
     }
 
     pub(super) fn shrink(&mut self) {

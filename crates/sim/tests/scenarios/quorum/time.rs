@@ -86,9 +86,9 @@ fn a_session_does_not_expire_while_its_node_acknowledges_messages() {
     let nodes = Cluster::new(3);
     let mut client = nodes[2].connect("device").expiry(5).open();
     nodes.cut(&[2]);
-    nodes.wait(8_000);
+    nodes.wait(3_000);
     client.publish("nobody", "1", 1);
-    nodes.wait(2_000);
+    nodes.wait(7_000);
     resumed(&nodes[0], "device");
 }
 
@@ -130,4 +130,16 @@ fn the_sessions_of_a_killed_node_expire_at_their_time() {
     assert_eq!(nodes[0].replica().sessions, 1);
     nodes.wait(2_000);
     assert_eq!(nodes[0].replica().sessions, 0);
+}
+
+#[test]
+fn a_removed_node_ends_a_connection_before_its_session_expires() {
+    let nodes = Cluster::with(3, Config::cleaning);
+    let (mut brief, mut lasting) = (nodes[2].connect("device").expiry(20).open(), device(&nodes[2], "lasting"));
+    nodes.cut(&[2]);
+    assert_eq!(brief.packet_within(10_000), None);
+    assert_eq!(brief.packet_within(5_000), Some(Packet::Disconnect(Reason::ServerBusy)));
+    resumed(&nodes[0], "device");
+    nodes.wait(20_000);
+    lasting.ping();
 }
