@@ -303,6 +303,10 @@ pub(crate) enum WillRequest<'a> {
     Ended { id: &'a str, stamp: u64, time: u64 },
     /// A lost node has ended or is no member, so the expiry of its sessions begins. Needs state machine version 4.
     NodeEnded(NodeKey),
+    /// A client has connected while another node may still have its earlier will. This and later variants need version 4 too.
+    Reconnected { id: &'a str, stamp: u64 },
+    /// The next request publishes the will of this connection.
+    Follows { id: &'a str, stamp: u64 },
 }
 
 /// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].

@@ -170,7 +170,7 @@ impl Shard {
     pub(super) fn publish_will(
         &mut self,
         will: &Will,
-        client: &Arc<str>,
+        (client, stamp): (&Arc<str>, Stamp),
         owner: Option<OwnedProfile>,
         now: Now,
         fx: &mut impl Effects,
@@ -188,6 +188,7 @@ impl Shard {
         self.source.will_of = None;
         let groups = self.sessions.outbox.groups_since(staged);
         if !groups.is_empty() {
+            self.sessions.outbox.name_staged_will(client, stamp.time);
             self.claim_until_applied(Arc::clone(client), groups, now);
         }
     }

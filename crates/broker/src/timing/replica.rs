@@ -12,6 +12,10 @@ pub(crate) const WILL_GRACE_ALONE_MS: u64 = NODE_LOSS_SETTLE_MS;
 pub(crate) const RETURN_SECS: u32 = 10;
 /// Time by which a connection may have outlived the last sign of its node, if that node was only cut off.
 pub(crate) const UNHEARD_MS: u64 = 1_000;
+/// Time within which the will of an ordinary takeover is committed. The next connection waits for such a will.
+pub(crate) const OVERTAKEN_MS: u64 = 1_000;
+/// Time for which a group remembers a reconnect that a cut-off node has missed.
+pub(crate) const RECONNECT_MARK_MS: u64 = 3_600_000;
 /// Time that a shard may take to propose the end of a connection.
 pub(crate) const SHARD_LAG_MS: u64 = 50;
 /// Time after its CONNECT for which the shards may still count a member of a shared group as absent.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use consensus::{Blob, NodeKey};
 use foldhash::fast::FixedState;
+use mqtt::{Epoch, MessageRef, Properties, QoS};
 use serde::{Deserialize, Serialize};
 
 use super::{MACHINE_VERSION_3, Sessions};
@@ -14,14 +15,20 @@ use crate::base::will_time::ConnectionEnd;
 use crate::replica::id_filter::IdFilterWriter;
 use crate::replica::notice::Notice;
 use crate::replica::paged::{PagedKey, PagedMap};
-use crate::replica::request::{CheckedMessage, CheckedMessageBytes, Extension, Will, WillRequest};
+use crate::replica::request::{CheckedMessage, CheckedMessageBytes, Extension, Request, Will, WillRequest};
+use crate::replica::run::RequestReader;
 use crate::replica::session::{DetachReason, Session};
-use crate::timing::replica::{RETURN_SECS, WILL_GRACE_ALONE_MS, WILL_GRACE_MS};
+use crate::routing::frame;
+use crate::timing::replica::{OVERTAKEN_MS, RECONNECT_MARK_MS, RETURN_SECS, WILL_GRACE_ALONE_MS, WILL_GRACE_MS};
 
 /// Approximate bytes of a will copy in a snapshot, without its client id and its message.
 const COPY_BYTES: usize = 24;
 /// Size at which a proposal with salvaged wills is full.
 const PROPOSAL_BYTES: usize = 256 << 10;
+/// The mark of a reconnect is a copy without a will, under this prefix and the client id. No client id has this character.
+const MARK_PREFIX: char = '\0';
+/// Number of copies from which no further mark is stored.
+const MARKS_UNTIL: usize = 1 << 20;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::replica) struct WillCopy {
@@ -140,7 +147,12 @@ fn will_copy_bytes(id: &str, copy: &WillCopy) -> u64 {
 }
 
 impl Sessions {
-    pub(super) fn apply_will_request(&mut self, from: NodeKey, request: WillRequest<'_>) {
+    pub(super) fn apply_will_request(
+        &mut self,
+        from: NodeKey,
+        request: WillRequest<'_>,
+        others: &mut RequestReader<'_>,
+    ) {
         let wills = &mut self.wills;
         match request {
             WillRequest::Keep { id, stamp, message, renewed_by } => match (wills.copies.get(id), renewed_by) {
@@ -197,6 +209,45 @@ impl Sessions {
                 }
             }
             WillRequest::Lost { node, for_ms, entry } => self.close_if_will_published(node, for_ms, entry),
+            WillRequest::Reconnected { id, stamp } => self.mark_reconnect(from, id, stamp),
+            WillRequest::Follows { id, stamp } => self.skip_overtaken_will(from, id, stamp, others),
+        }
+    }
+
+    fn mark_reconnect(&mut self, node: NodeKey, id: &str, stamp: u64) {
+        let key = format!("{MARK_PREFIX}{id}");
+        let is_new = self.wills.copies.get(&*key).map_or(self.wills.count < MARKS_UNTIL, |mark| mark.stamp < stamp);
+        if !is_new || !self.has_version_4() {
+            return;
+        }
+        self.work.needs_new_version = true;
+        // An earlier version of the state machine publishes this message. No wildcard matches its topic.
+        let empty = MessageRef {
+            topic: "$none",
+            payload: &[],
+            properties: Properties::NONE,
+            qos: QoS::AtMostOnce,
+            retain: false,
+            created: Epoch(0),
+            expiry: None,
+            publisher: &[],
+        };
+        let (due_at, message) = (Some(self.at.time + RECONNECT_MARK_MS), CheckedMessage(empty.to_message()));
+        self.wills.insert(key.into(), WillCopy { node, stamp, kept_in: self.at.index, due_at, message });
+    }
+
+    /// Skips the next request if it has a will that a later connection of its client has overtaken (ADR 0118).
+    fn skip_overtaken_will(&mut self, from: NodeKey, id: &str, stamp: u64, others: &mut RequestReader<'_>) {
+        let known = [id, format!("{MARK_PREFIX}{id}").as_str()].map(|key| self.wills.copies.get(key));
+        let later = known.into_iter().flatten().filter(|it| it.node != from && it.stamp > stamp);
+        let Some(time) = later.map(|it| it.stamp).min().filter(|_| self.has_version_4()) else { return };
+        let next = RequestReader::starting_at(others.proposal, others.offset()).next_request();
+        let Some(Request::Publish { frame: bytes, .. }) = next else { return };
+        let Some(will) = frame::parse(bytes.0).and_then(|it| mqtt::message::decode(it.message).ok()) else { return };
+        let ended_at = will.created.0.min(cluster::Stamp { time, node: 0 }.unix_millis());
+        if will.publisher == id.as_bytes() && self.at.unix.saturating_sub(ended_at) > OVERTAKEN_MS {
+            self.work.needs_new_version = true;
+            others.next_request();
         }
     }
 
@@ -293,7 +344,11 @@ impl Sessions {
     /// Publishes one due will of a lost node or an evicted client. Returns false if no such will is due.
     pub(super) fn publish_orphaned_will(&mut self) -> bool {
         let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
-        let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { return false };
+        let Some((copy, id)) = due.and_then(|(_, id)| Some((self.wills.remove(&id)?, id))) else { return false };
+        if id.starts_with(MARK_PREFIX) && self.has_version_4() {
+            self.work.needs_new_version = true;
+            return true;
+        }
         let last = self.wills.published.entry(copy.node).or_default();
         *last = copy.stamp.max(*last);
         self.publish_will(&copy.message.0, copy.node, None);

@@ -28,6 +28,7 @@ impl Shard {
         }
         if self.clients[slot].will.is_some() {
             self.ask_about_new_will(slot, fx);
+            self.report_reconnect(slot, fx);
         }
         if self.sessions.registry.has_unreachable_peer() {
             self.track_received_messages(slot);
@@ -169,7 +170,7 @@ impl Shard {
             arriving.abandon(&client.id, client.stamp, fx);
         }
         if let Some(will) = &will {
-            self.publish_will(will, &client.id, self.will_owner_for_events(will, &client), now, fx);
+            self.publish_will(will, (&client.id, client.stamp), self.will_owner_for_events(will, &client), now, fx);
         }
         if self.sessions.outbox.releasing.is_empty() || !self.sessions.outbox.releasing.contains_key(&client.id) {
             self.claim(&client.id, None, fx);
@@ -215,7 +216,13 @@ impl Shard {
             kept.will_at = None;
             if let Some(will) = self.take_allowed_will(slot, now, now, fx) {
                 let client = &self.clients[slot];
-                self.publish_will(&will, &client.id.clone(), self.will_owner_for_events(&will, client), now, fx);
+                self.publish_will(
+                    &will,
+                    (&client.id.clone(), client.stamp),
+                    self.will_owner_for_events(&will, client),
+                    now,
+                    fx,
+                );
             }
         }
         let State::Disconnected(kept) = &self.clients[slot].state else { return };

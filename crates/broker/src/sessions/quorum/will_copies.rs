@@ -10,6 +10,7 @@ use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
 use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};
+use crate::routing::targets::Targets;
 use crate::shard::Shard;
 
 /// Maximum number of wills that one sweep sends to all groups together.
@@ -24,6 +25,23 @@ impl Shard {
         for (slot, client) in self.clients.iter().filter(|(_, client)| client.will.is_some()) {
             if groups.contains(outbox.group_of(&client.id)) {
                 outbox.schedule_will_copy(slot, client);
+            }
+        }
+    }
+
+    /// Tells the groups with subscribers of a client's will about its new connection, if another node may be unable to commit the
+    /// will of an earlier one first.
+    pub(in crate::sessions) fn report_reconnect(&mut self, slot: u32, fx: &impl Effects) {
+        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+        let is_disturbed = || self.sessions.registry.has_unreachable_peer() || !outbox.is_ready(outbox.groups());
+        let is_needed = outbox.has_raft_log() && !outbox.is_alone && is_disturbed();
+        let Some(will) = client.will.as_ref().filter(|_| is_needed) else { return };
+        let mut targets = Targets::default();
+        self.subscriptions.look_up(&mut targets, will.message.view().topic, fx.interest());
+        let request = Extension::Will(WillRequest::Reconnected { id: &client.id, stamp: client.stamp.time });
+        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).iter() {
+            if !outbox[group].needs_backpressure() {
+                outbox.push_lazy_extension(group, &request);
             }
         }
     }
@@ -72,6 +90,15 @@ pub(in crate::sessions) fn has_will_copy_in_log(client: &Client) -> bool {
 }
 
 impl RaftOutbox {
+    /// Tells the groups of the staged message which connection has left it as its will.
+    pub(in crate::sessions) fn name_staged_will(&mut self, id: &str, stamp: u64) {
+        for group in self.staged.groups().iter() {
+            if let Some(outbox) = self.open_batch(group) {
+                Extension::Will(WillRequest::Follows { id, stamp }).encode_into(&mut outbox.batch.requests);
+            }
+        }
+    }
+
     /// Schedules a backup copy of a will for the next periodic write to the Raft log, so a short connection costs nothing. A
     /// replicated session has already sent its will with the CONNECT, unless back ends have to authorize the will.
     #[inline]

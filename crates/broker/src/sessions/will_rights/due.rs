@@ -195,7 +195,9 @@ impl Shard {
     pub(super) fn settle_will(&mut self, due: &DueWill, verdict: Option<Verdict>, now: Now, fx: &mut impl Effects) {
         let (will, client) = (&due.will, &*due.owner.0);
         match (self.cause_to_drop(client, verdict, fx), due.is_in_log) {
-            (None, false) => self.publish_will(will, &client.id, self.will_owner_for_events(will, client), now, fx),
+            (None, false) => {
+                self.publish_will(will, (&client.id, client.stamp), self.will_owner_for_events(will, client), now, fx)
+            }
             (Some(cause), false) => self.drop_will(None, &will.message, cause, fx),
             (Some(WillDropCause::Denied), true) if now < due.due_at => {
                 let group = self.sessions.outbox.group_of(&client.id);

@@ -445,3 +445,26 @@ fn a_will_from_after_the_return_of_a_node_whose_clock_is_behind_ends_no_connecti
     nodes.wait(100);
     assert_eq!(connect(1).packet_within(1_000), None);
 }
+
+#[test]
+fn the_will_of_a_node_that_was_cut_off_follows_no_later_announcement() {
+    for (expiry, ends_first, moves_back) in [(0, true, false), (0, false, false), (600, true, false), (0, true, true)] {
+        let nodes = Cluster::new(3);
+        absent(&nodes[0], "monitor", "state", 1);
+        let connect = |node: usize, will| nodes[node].connect("device").will("state", will);
+        let mut old = Some(connect(2, "first").open());
+        nodes.cut(&[2]);
+        old.take_if(|_| ends_first);
+        nodes.wait(3_000);
+        let mut new = connect(1, "second").expiry(expiry).open();
+        new.publish("state", "online", 1);
+        nodes.wait(2_000);
+        drop(old);
+        new.close();
+        drop(moves_back.then(|| connect(2, "third").open()));
+        nodes.heal();
+        let mut monitor = resumed(&nodes[0], "monitor");
+        let texts = Vec::from_iter(std::iter::from_fn(|| Some(monitor.message_within(SETTLE_MS)?.text)));
+        assert_eq!(texts, ["online", "third"][..=usize::from(moves_back)], "expiry {expiry}, {ends_first}");
+    }
+}
