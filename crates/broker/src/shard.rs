@@ -198,12 +198,25 @@ impl Shard {
 
     /// Handles the CONNECT of a client that has passed authentication.
     pub fn connect(&mut self, conn: ConnId, connect: &Connect<'_>, info: ConnInfo, now: Now, fx: &mut impl Effects) {
+        self.connect_after_wait(conn, connect, info, now, now, fx);
+    }
+
+    /// Like [`Shard::connect`], for a CONNECT that has reached the host at `arrived_at`.
+    pub fn connect_after_wait(
+        &mut self,
+        conn: ConnId,
+        connect: &Connect<'_>,
+        info: ConnInfo,
+        arrived_at: Now,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         self.count_connect();
         if let Err(reason) = validate_connect(connect, &info) {
             return self.refuse_connect(conn, connect, &info, reason, fx);
         }
         self.gateways.add_login(&info);
-        self.find_session(conn, connect, info, now, fx);
+        self.find_session(conn, connect, info, arrived_at, now, fx);
     }
 
     /// Takes a packet of a connection that [`Shard::connect`] has accepted. Not to be called between [`crate::ConnectionEffects::pause`] and

@@ -35,9 +35,9 @@ macro_rules! either {
 }
 
 impl Socket {
-    /// Returns the kernel's traffic counters for a TCP connection; zeros for a Unix socket.
+    /// Returns the kernel's state of a TCP connection.
     #[allow(unsafe_code, reason = "no safe library has this option")]
-    pub fn traffic(&self) -> SocketTraffic {
+    fn tcp_info(&self) -> Option<libc::tcp_info> {
         // SAFETY: the structure consists of integers, so all zeros is a valid value.
         let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
         let mut length = size_of_val(&info) as libc::socklen_t;
@@ -46,9 +46,17 @@ impl Socket {
             let info = (&raw mut info).cast();
             libc::getsockopt(self.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info, &raw mut length)
         };
-        if failed != 0 {
-            return SocketTraffic::default();
-        }
+        (failed == 0).then_some(info)
+    }
+
+    /// Returns the milliseconds since the kernel has last received data; 0 for a Unix socket.
+    pub fn silence_ms(&self) -> u64 {
+        self.tcp_info().map_or(0, |info| info.tcpi_last_data_recv.into())
+    }
+
+    /// Returns the kernel's traffic counters for a TCP connection; zeros for a Unix socket.
+    pub fn traffic(&self) -> SocketTraffic {
+        let Some(info) = self.tcp_info() else { return SocketTraffic::default() };
         SocketTraffic {
             bytes_in: info.tcpi_bytes_received,
             bytes_out: (info.tcpi_bytes_sent + u64::from(info.tcpi_notsent_bytes))

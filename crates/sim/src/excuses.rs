@@ -97,7 +97,6 @@ pub mod defects {
     quotes! {
         "dev/defects.md" {
             LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
-            OLD_CONNECT_WINS: "A CONNECT that has waited for a large snapshot or a frozen node can win over a newer one of the same client",
             EARLY_DELAYED: "A delayed message is early by as much as a wall clock is ahead if its node restarts, or another node takes it over.",
             UNCOMMITTED_TWICE: "A subscription with QoS 0 can get a QoS 2 message twice if its first commit has failed, and the publisher repeats it.",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",

@@ -18,6 +18,7 @@ use crate::base::info::ConnId;
 use crate::clients::client::{LatestConnection, LoginAttributes};
 use crate::clients::counts::Counts;
 use crate::clients::will::Will;
+use crate::timing::shard::LOGIN_MS;
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]
@@ -44,6 +45,7 @@ pub(crate) struct PendingConn {
     pub(crate) conn: ConnId,
     pub(crate) info: ConnInfo,
     pub(crate) clean_start: bool,
+    arrived_at: Now,
     /// The filters of its session that a back end has denied to this login, without the mountpoint.
     pub(crate) denied_filters: Box<[String]>,
     /// The CONNECT packet without client id and password.
@@ -88,9 +90,26 @@ pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
 }
 
 impl PendingConn {
-    pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> PendingConn {
+    pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo, arrived_at: Now) -> PendingConn {
         let kept = OwnedConnect::new(&Connect { client_id: "", password: None, ..*connect });
-        PendingConn { conn, info, clean_start: connect.clean_start, denied_filters: Box::default(), connect: kept }
+        PendingConn {
+            conn,
+            info,
+            arrived_at,
+            clean_start: connect.clean_start,
+            denied_filters: Box::default(),
+            connect: kept,
+        }
+    }
+
+    /// The milliseconds by which the CONNECT has waited longer than a login takes.
+    pub(crate) fn overdue_ms(&self, now: Now) -> u64 {
+        now.0.saturating_sub(self.arrived_at.0 + LOGIN_MS)
+    }
+
+    /// Dates a new stamp back by that time, so that the claims which were made meanwhile are later.
+    pub(crate) fn backdate(&self, stamp: Stamp, now: Now) -> Stamp {
+        Stamp { time: stamp.time.saturating_sub(self.overdue_ms(now) << 16), ..stamp }
     }
 
     pub(crate) fn username(&self) -> Option<&str> {

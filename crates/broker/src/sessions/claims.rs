@@ -43,9 +43,14 @@ impl Shard {
 
     /// Claims the client id again for a new connection, with a timestamp that is later than the claims of all other nodes.
     pub(super) fn renew_claim(&mut self, slot: u32, fx: &mut impl Effects) {
+        self.renew_claim_at(slot, fx.next_stamp(), fx);
+    }
+
+    /// The same for a connection that has arrived at `since`.
+    pub(super) fn renew_claim_at(&mut self, slot: u32, since: Stamp, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        client.stamp = fx.next_stamp().advanced_past(claimed.max(client.stamp));
+        client.stamp = since.advanced_past(claimed.max(client.stamp));
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         self.claim(&id, Some(stamp), fx);
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
-use mqtt::Now;
 use mqtt::session::InflightState;
+use mqtt::{Now, Reason};
 
 use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::{Client, State};
@@ -17,10 +17,20 @@ impl Shard {
     /// Gives a connection the session of its client id, wherever that is, or a new one.
     #[inline]
     pub(super) fn take_client_id(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        match self.clients.find(&pending.info.client_id) {
+        let known = self.clients.find(&pending.info.client_id);
+        if pending.overdue_ms(now) > 0 {
+            let since = pending.backdate(fx.next_stamp(), now);
+            let of_peer = self.sessions.registry.owner(&pending.info.client_id).map(|(_, claim)| claim);
+            let latest = of_peer.max(known.map(|slot| self.clients[slot].stamp));
+            if latest.is_some_and(|claim| claim.unix_millis() > since.unix_millis()) {
+                let (conn, packet) = (pending.conn, pending.connect_packet());
+                return self.refuse_connect(conn, &packet, &pending.info, Reason::ServerUnavailable, fx);
+            }
+        }
+        match known {
             Some(slot) => self.connect_known(slot, pending, now, fx),
             None => {
-                let since = fx.next_stamp();
+                let since = pending.backdate(fx.next_stamp(), now);
                 self.connect_unknown_client(pending, since, now, fx);
             }
         }
@@ -43,7 +53,7 @@ impl Shard {
         }
         // A session that does not outlive its connection has ended.
         let Some(slot) = self.clients.find(&pending.info.client_id) else {
-            let since = fx.next_stamp();
+            let since = pending.backdate(fx.next_stamp(), now);
             return self.connect_unknown_client(pending, since, now, fx);
         };
         let client = &mut self.clients[slot];
@@ -57,7 +67,7 @@ impl Shard {
         let id = Arc::clone(&client.id);
         if pending.clean_start {
             self.discard_session(slot, now, fx);
-            let since = fx.next_stamp();
+            let since = pending.backdate(fx.next_stamp(), now);
             self.connect_unknown_client(pending, since, now, fx);
         } else {
             self.resume_session(slot, pending, now, fx);
@@ -74,7 +84,7 @@ impl Shard {
         let id = Arc::clone(&client.id);
         let messages = if pending.clean_start { Vec::new() } else { client.non_shared_messages() };
         self.discard_session(slot, now, fx);
-        let since = fx.next_stamp();
+        let since = pending.backdate(fx.next_stamp(), now);
         self.connect_unknown_client(pending, since, now, fx);
         if let Some(slot) = self.clients.find(&id) {
             self.sessions.dedup.keep_in_doubt(slot, messages);
@@ -105,7 +115,7 @@ impl Shard {
 
     /// Resumes a session that this node has kept.
     fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        self.renew_claim(slot, fx);
+        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), now), fx);
         self.report_session(slot, SessionChange::TakenOver, fx);
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {

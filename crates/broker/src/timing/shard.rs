@@ -25,6 +25,8 @@ const _: () = {
 
 // Handoffs. The limits end the wait for a peer that is connected but does not answer.
 
+/// Maximum time by which the claim of a client id is dated later than the arrival of its CONNECT. It also allows for unequal clocks.
+pub(crate) const LOGIN_MS: u64 = 1_000;
 /// Time that a connection waits for its session, or for the owner of its client id.
 pub(crate) const FETCH_LIMIT_MS: u64 = 15_000;
 /// Maximum time that the old node keeps a session after it has sent it. The new node gives up first.

@@ -160,6 +160,7 @@ impl World {
         let frame = mqtt::frame(&greeting, 1 << 20).expect("clients send packets").expect("in one piece");
         let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else { unreachable!("the CONNECT is valid") };
         let (id, zone, info) = (connect.client_id, stream.zone.clone(), stream.info.take());
+        let arrived_at = mqtt::Now(stream.last_arrival[0].min(self.now));
         let Some((process, now)) = self.process(host) else { return };
         if control::memory::refuses_connect(process.memory.budget().pressure(), connect.clean_start) {
             let mut out = OutputBuffer::default();
@@ -192,7 +193,7 @@ impl World {
         });
         process.shard_input(shard, now, |shard, now, fx| {
             let awaited = shard.changes_awaiting_disk();
-            shard.connect(conn, &connect, info, now, fx);
+            shard.connect_after_wait(conn, &connect, info, arrived_at, now, fx);
             if shard.changes_awaiting_disk() != awaited {
                 fx.hold_until_stored(conn);
             }

@@ -147,17 +147,3 @@ fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
         assert!(!device(&nodes[0], "device").is_present, "the session has ended");
     });
 }
-
-#[test]
-fn a_connect_that_has_waited_gives_way_to_a_newer_one() {
-    fails(defects::OLD_CONNECT_WINS.sentence, "the newer connection stays", || {
-        let nodes = undivided(3);
-        absent(&nodes[0], "device", "t", 1);
-        nodes[2].freeze();
-        let _old = nodes[2].connect("device").expiry(600).send();
-        nodes.wait(4_000);
-        let mut new = resumed(&nodes[0], "device");
-        nodes[2].thaw();
-        assert_eq!(new.packet_within(10_000), None, "the newer connection stays");
-    });
-}

@@ -16,6 +16,7 @@ impl Shard {
         conn: ConnId,
         connect: &Connect<'_>,
         info: ConnInfo,
+        arrived_at: Now,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -23,7 +24,7 @@ impl Shard {
             return self.refuse_connect(conn, connect, &info, Reason::ServerBusy, fx);
         }
         let checks_owner = self.needs_owner_check(&info, connect.clean_start);
-        let pending = PendingConn::new(conn, connect, info);
+        let pending = PendingConn::new(conn, connect, info, arrived_at);
         if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
     }
 

@@ -146,6 +146,7 @@ impl Worker {
         if self.effects.observers.selection.wants_event_kind(EventKind::Connecting) && info.listener.gateway.is_none() {
             info.listener = Arc::new(Endpoint { address: conn.local_address(), ..(*info.listener).clone() });
         }
+        let arrived_at = Now(now.0.saturating_sub(conn.stream.socket().map_or(0, |socket| socket.silence_ms())));
         conn.phase = ConnectionPhase::Open;
         conn.stream.mark_authenticated();
         conn.version = connect.version;
@@ -162,7 +163,7 @@ impl Worker {
         }
         let is_persistent = connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0);
         let awaited = self.shard.changes_awaiting_disk();
-        self.shard.connect(ConnId(at), &connect, info, now, &mut self.effects);
+        self.shard.connect_after_wait(ConnId(at), &connect, info, arrived_at, now, &mut self.effects);
         if self.shard.changes_awaiting_disk() != awaited {
             // A clean start has deleted a stored session. Hold the CONNACK until that is on disk, so that the session cannot
             // return.

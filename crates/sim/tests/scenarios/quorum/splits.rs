@@ -94,3 +94,22 @@ fn a_starting_node_that_has_heard_of_a_later_subscription_still_refuses_messages
     nodes.wait(2 * SILENT_MS);
     assert_eq!(nodes[2].client("publisher").try_publish("t", "missed", 1), Reason::QuotaExceeded);
 }
+
+#[test]
+fn a_connect_that_has_waited_gives_way_only_to_a_newer_one() {
+    for (is_in_memory, home, is_last) in (0..8).map(|bits| (bits & 1 != 0, bits & 2, bits & 4 != 0)) {
+        let nodes = if is_in_memory { Cluster::with(3, Config::in_memory) } else { Cluster::new(3) };
+        let story = format!("memory: {is_in_memory}, home {home}, last: {is_last}");
+        absent(&nodes[home], "device", "t", 1);
+        nodes[2].freeze();
+        let mut old = nodes[2].connect("device").expiry(600).send();
+        nodes.wait(4_000);
+        let new = (!is_last).then(|| device(&nodes[0], "device"));
+        nodes.wait(100);
+        nodes[2].thaw();
+        match new {
+            Some(mut new) => assert_eq!(new.packet_within(10_000), None, "{story}"),
+            None => assert_eq!(old.packet(), Packet::Connack { is_present: true, reason: Reason::Success }, "{story}"),
+        }
+    }
+}
