@@ -41,6 +41,8 @@ struct Peer {
     /// The time before which all of the peer's proposals are applied, as last reported for the local Raft history
     /// ([`Status::settled`]).
     settled: Option<u64>,
+    /// The highest difference so far between that time and the monotonic clock of this node.
+    clock_offset: Option<u64>,
 }
 
 impl Peers {
@@ -48,7 +50,16 @@ impl Peers {
         let peer = |(node, standing)| {
             let (status, heard_at) = self.get(node).map_or((None, now), |old| (old.status, old.heard_at));
             let known_since = self.get(node).map_or(now, |old| old.known_since);
-            Peer { node, standing, status, heard_at, known_since, settled: self.proposals_applied_until(node) }
+            let clock_offset = self.clock_offset(node);
+            Peer {
+                node,
+                standing,
+                status,
+                heard_at,
+                known_since,
+                clock_offset,
+                settled: self.proposals_applied_until(node),
+            }
         };
         self.0 = nodes.collect::<BTreeMap<_, _>>().into_iter().map(peer).collect();
     }
@@ -66,8 +77,14 @@ impl Peers {
         is_new
     }
 
-    pub fn set_proposals_applied_until(&mut self, node: NodeKey, unix: u64) {
-        self.0.iter_mut().filter(|peer| peer.node == node).for_each(|peer| peer.settled = Some(unix));
+    pub fn set_proposals_applied_until(&mut self, node: NodeKey, unix: u64, now: u64) {
+        for peer in self.0.iter_mut().filter(|peer| peer.node == node) {
+            (peer.settled, peer.clock_offset) = (Some(unix), peer.clock_offset.max(unix.checked_sub(now)));
+        }
+    }
+
+    pub fn clock_offset(&self, node: NodeKey) -> Option<u64> {
+        self.get(node)?.clock_offset
     }
 
     pub fn proposals_applied_until(&self, node: NodeKey) -> Option<u64> {

@@ -268,7 +268,10 @@ impl Replica {
         let overdue = copies.chain(all.tombstones.keys(own, 0).take_while(is_late).take(most)).collect();
         let orphans = all.lost.iter().filter(|(node, _)| **node != own).find_map(|(node, since)| {
             let is_member = *node == self.node || self.copying.members.contains(node);
-            let is_gone = !is_member && now.unix.saturating_sub(*since) >= GONE_MS + wait;
+            // A key has the due time by the clock of its owner, and the heir would publish it by its own.
+            let lag = self.group.clock_lag_of(*node, now);
+            let is_late = |key: &Key| now.unix.saturating_sub(due_time(*key).0) >= wait.max(lag);
+            let is_gone = !is_member && lag < INHERIT_MS && now.unix.saturating_sub(*since) >= GONE_MS + wait;
             let keys: Vec<Key> =
                 all.copies.keys(*node, 0).take_while(|key| is_gone || is_late(key)).take(most).collect();
             (!keys.is_empty()).then_some((*node, keys))

@@ -37,7 +37,7 @@ impl<M: Machine, T> Group<M, T> {
         // The status of release 0.3 has no `settled` time.
         let settled = status.settled.unwrap_or(now.unix);
         if settled > 0 && status.followed_history() == self.id() {
-            self.peers.set_proposals_applied_until(from, settled);
+            self.peers.set_proposals_applied_until(from, settled, now.at);
         }
         if self.peers.record_status(from, status, now.at) && self.peers.member_state(from) == MemberState::Running {
             self.told = None;

@@ -47,6 +47,11 @@ impl<M: Machine, T> Group<M, T> {
         self.leader_in_term(now).map(|(.., node)| node)
     }
 
+    /// The milliseconds by which the wall clock of a node is behind the own one; 0 if this process has never heard that node.
+    pub fn clock_lag_of(&self, node: NodeKey, now: Now) -> u64 {
+        self.peers.clock_offset(node).map_or(0, |offset| now.unix.saturating_sub(now.at.saturating_add(offset)))
+    }
+
     /// The nodes of the voters.
     pub fn voter_nodes(&self) -> impl Iterator<Item = NodeKey> {
         self.known_replicas().into_iter().flat_map(|replicas| &replicas.voters).map(|id| id.node())

@@ -75,3 +75,20 @@ fn a_jump_of_the_clock_shortens_no_delay() {
     }
     assert_eq!(subscriber.message_within(10_000), None);
 }
+
+#[test]
+fn a_node_whose_clock_is_ahead_takes_over_no_message_early() {
+    for is_removed in [false, true] {
+        let nodes = Cluster::new(3);
+        let (began, mut subscriber) = (nodes.now(), watcher(&nodes[0], "t"));
+        nodes[2].client("publisher").publish("$delayed/40/t", "1", 1);
+        nodes.wait(1_000);
+        nodes[..2].iter().for_each(|node| node.set_clock_ahead(60_000));
+        nodes[2].kill();
+        if is_removed {
+            nodes[2].force_out();
+        }
+        assert!(subscriber.message_within(45_000).is_some());
+        assert!(nodes.now() - began >= 40_000, "after {} ms, removed: {is_removed}", nodes.now() - began);
+    }
+}
