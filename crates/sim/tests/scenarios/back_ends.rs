@@ -1,4 +1,4 @@
-//! Sessions that a client resumes while an ACL back end decides about subscriptions.
+//! Sessions that a client resumes while an ACL back end decides about subscriptions, and wills that wait for its answer.
 
 use broker::access::{Access, AclFailure, AclSubject, Grant, Operation, Verdict};
 use config::SessionDurability::{Local, Memory, Quorum};
@@ -25,8 +25,8 @@ impl Access for BackEnd {
         true
     }
 
-    fn needs_back_end(&self, _: &AclSubject<'_>, operation: Operation, _: &str) -> bool {
-        !operation.is_publish()
+    fn needs_back_end(&self, _: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
+        !operation.is_publish() || topic == "will"
     }
 }
 
@@ -130,4 +130,28 @@ fn a_failed_back_end_keeps_out_another_user_but_not_the_owner() {
         assert_eq!(other.packet(), Packet::Connack { is_present: false, reason: Reason::ServerUnavailable });
         assert_eq!(login(node, "acme").open().texts(2), ["secret", "news"]);
     });
+}
+
+#[test]
+fn a_will_that_waits_for_a_new_answer_outlives_its_node() {
+    for (first, second, count) in [("", None, 1), ("will", None, 0), ("", Some("will"), 0), ("", Some(""), 1)] {
+        for expiry in [0, 600] {
+            let nodes = Cluster::with(3, |config| config.settings.rechecks_publishers = true);
+            let mut monitor = crate::quorum::device(&nodes[0], "monitor");
+            monitor.subscribe("will", 1);
+            nodes[2].set_access(|| Box::new(BackEnd));
+            let client =
+                connect(&nodes[2], nodes[2].connect("device").expiry(expiry).will("will", "gone"), first, None);
+            nodes.wait(200);
+            drop(client);
+            nodes.wait(200);
+            if let Some(denied) = second {
+                assert_eq!(nodes[2].answer_acl_queries(denied, None), 1);
+                nodes.wait(200);
+            }
+            nodes[2].kill();
+            let wills = std::iter::from_fn(|| monitor.message_within(12_000));
+            assert_eq!(wills.count(), count, "denied: {first:?} and {second:?}, expiry {expiry}");
+        }
+    }
 }

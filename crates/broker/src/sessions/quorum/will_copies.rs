@@ -46,6 +46,22 @@ impl Shard {
         }
     }
 
+    /// Copies a due will that waits for a back end, if the last answer has allowed it. Returns the stamp of the copy.
+    pub(in crate::sessions) fn copy_waiting_will(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<u64> {
+        let message = self.will_for_log(slot, now, fx)?.message;
+        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+        // The copy of the connection may be removed later, so this one has another stamp.
+        let (id, stamp, group) = (&*client.id, client.stamp.time.saturating_sub(1), outbox.group_of(&client.id));
+        let is_wanted = client.is_replicated() || (has_will_copy_in_log(client) && outbox[group].wants_wills);
+        (is_wanted && !outbox[group].needs_backpressure()).then(|| {
+            outbox.push_lazy_extension(
+                group,
+                &Extension::Will(WillRequest::Keep { id, stamp, message, renewed_by: None }),
+            );
+            stamp
+        })
+    }
+
     pub(super) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
         let groups = self.sessions.outbox.groups().iter();
         let share = SWEEP_MAX / groups.clone().count();

@@ -48,6 +48,8 @@ pub(super) struct DueWill {
     pub ask_at: Option<Now>,
     /// True if the Raft log publishes the will at `due_at`, unless the shard withdraws it.
     pub is_in_log: bool,
+    /// The stamp of the copy that the Raft log publishes if this node is lost.
+    pub copy: Option<u64>,
     /// True if a newer connection of the client waits for the will.
     pub has_returned: bool,
     /// The handoff request of the node that has this newer connection.

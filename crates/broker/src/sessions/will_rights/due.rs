@@ -13,6 +13,7 @@ use crate::observers::profile::OwnedProfile;
 use crate::replica::request::{Request, SessionUpdate};
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::local::session_log::SessionHeader;
+use crate::sessions::quorum::outbox::WillCopyKey;
 use crate::sessions::transit::SessionRequest;
 use crate::shard::Shard;
 use crate::timing::shard::WILL_CHECK_LEAD_MS;
@@ -21,7 +22,16 @@ impl DueWill {
     fn new(will: Will, client: &Client, due_at: Now) -> DueWill {
         let mut owner = OwnedProfile::from_client(client);
         owner.0.stamp = client.stamp;
-        DueWill { will, owner, due_at, ask_at: Some(due_at), is_in_log: false, has_returned: false, request: None }
+        DueWill {
+            will,
+            owner,
+            due_at,
+            ask_at: Some(due_at),
+            is_in_log: false,
+            copy: None,
+            has_returned: false,
+            request: None,
+        }
     }
 }
 
@@ -49,7 +59,11 @@ impl Shard {
         match self.cause_to_drop(&self.clients[slot], verdict, fx) {
             None => return Some(will),
             Some(WillDropCause::Unanswered) if can_wait => {
-                self.add_due_will(DueWill::new(*will, &self.clients[slot], due_at));
+                let due = DueWill::new(Will::clone(&will), &self.clients[slot], due_at);
+                self.clients[slot].will = Some(will);
+                let copy = self.copy_waiting_will(slot, now, fx);
+                self.clients[slot].will = None;
+                self.add_due_will(DueWill { copy, ..due });
             }
             Some(cause) => self.drop_will(Some(slot), &will.message, cause, fx),
         }
@@ -193,7 +207,7 @@ impl Shard {
 
     /// Publishes or drops a will. Without a verdict it is dropped.
     pub(super) fn settle_will(&mut self, due: &DueWill, verdict: Option<Verdict>, now: Now, fx: &mut impl Effects) {
-        let (will, client) = (&due.will, &*due.owner.0);
+        let (will, client, staged) = (&due.will, &*due.owner.0, self.sessions.outbox.staged_count);
         match (self.cause_to_drop(client, verdict, fx), due.is_in_log) {
             (None, false) => {
                 self.publish_will(will, (&client.id, client.stamp), self.will_owner_for_events(will, client), now, fx)
@@ -206,6 +220,10 @@ impl Shard {
             }
             // A ban withdraws the will itself, when it ends the session.
             (_, true) => {}
+        }
+        if let Some(stamp) = due.copy {
+            self.sessions.outbox.remove_will_copy_after(staged, WillCopyKey { id: client.id.clone(), stamp }, None);
+            self.sessions.outbox.remove_ended_will_copies(self.is_stopping);
         }
     }
 }
