@@ -188,7 +188,14 @@ impl Troubles {
             let (known, lacks_leader) = (&mut self.hosts[n], all[n].group.leader.as_ref().and_then(running).is_none());
             let is_electing = lacks_leader && known.no_quorum[group.index()].since(now);
             known.no_quorum[group.index()].note_if(is_cut_off || is_electing, now);
-            known.no_leader.note_if(is_cut_off || lacks_leader, now);
+            // Old frames make a node follow a leader to which it has no link yet.
+            let is_unlinked = world.hosts[n].process.as_ref().is_some_and(|process| {
+                broker::replica::member_states(&process.control.node).any(|(member, state)| {
+                    all[n].group.leader == Some(NodeKey::from_uuid(member.id.0))
+                        && state != consensus::MemberState::Running
+                })
+            });
+            known.no_leader.note_if(is_cut_off || lacks_leader || is_unlinked, now);
         }
     }
 }
