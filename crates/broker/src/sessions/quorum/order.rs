@@ -35,8 +35,11 @@ impl Shard {
         let (id, outbox) = (&self.clients[slot].id, &self.sessions.outbox);
         let own = SessionGroups::from(outbox.group_of(id));
         let others = outbox.resolve(outbox.wills.published.groups_of(id)).without(own);
-        let others: SessionGroups = others.iter().filter(|group| outbox[*group].is_ready()).collect();
-        if others.is_empty() || !outbox.is_ready(own) {
+        // A group that is electing its leader would get the next message before the relayed will.
+        let may_commit =
+            |group: SessionGroup| outbox[group].is_ready() || outbox[group].patience.may_wait_longer(now, now);
+        let others: SessionGroups = others.iter().filter(|group| may_commit(*group)).collect();
+        if others.is_empty() || !own.iter().all(may_commit) {
             self.pause_until_applied_in(slot, own, now, fx);
         } else {
             self.pause_until_relayed(slot, others, None, others.union(own), now, fx);
