@@ -66,6 +66,12 @@ impl Shard {
         if self.sessions.outbox.is_divided() {
             self.fence_will(slot);
         }
+        let claim = self.sessions.registry.owner(&self.clients[slot].id).map(|(_, claim)| claim);
+        self.stamp_will_end_before(slot, claim, fx);
+    }
+
+    /// Stamps a retained will. Its connection has ended no later than the claim of a newer one.
+    pub(super) fn stamp_will_end_before(&mut self, slot: u32, claim: Option<Stamp>, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain) else {
             return;
@@ -76,8 +82,7 @@ impl Shard {
         let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
         let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
         let time = ConnectionEnd::time_after(fx.retained_stamp(topic.as_deref().unwrap_or(will.topic)), alive);
-        let successor =
-            self.sessions.registry.owner(&client.id).map(|(_, claim)| claim).filter(|it| *it > client.stamp);
+        let successor = claim.filter(|it| *it > client.stamp);
         if let Some(will) = &mut self.clients[slot].will {
             ConnectionEnd::Seen(successor.map_or(time, |claim| claim.time.min(time))).store_in_will(&mut will.message);
         }

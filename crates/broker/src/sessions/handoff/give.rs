@@ -80,6 +80,9 @@ impl Shard {
     ) {
         // After a network split, a session request may precede the client id claim, so reconcile the wills here too.
         self.reconcile_wills(request.from, client, request.stamp, fx);
+        if self.clients[slot].is_connected() {
+            self.stamp_will_end_before(slot, Some(request.stamp), fx);
+        }
         self.close_taken_over(
             slot,
             if request.discard { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver },
