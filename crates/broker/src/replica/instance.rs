@@ -219,6 +219,7 @@ impl Replica {
     pub fn set_nodes(&mut self, nodes: &[(NodeKey, MemberState)], now: Now) {
         self.running =
             nodes.iter().filter(|(_, standing)| *standing == MemberState::Running).map(|(node, _)| *node).collect();
+        self.group.machine_mut().audience.running.clone_from(&self.running);
         self.copying.members =
             nodes.iter().filter(|(_, standing)| *standing != MemberState::Gone).map(|(node, _)| *node).collect();
         let maybe_running = nodes.iter().filter(|(_, it)| matches!(it, MemberState::Running | MemberState::Down));

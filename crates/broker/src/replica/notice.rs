@@ -163,6 +163,8 @@ pub(crate) struct LoggedWill {
     pub node: NodeKey,
     /// True if the will is published only because that node is lost. The connection may still exist.
     pub is_presumed: bool,
+    /// True if this node reaches that node again. Its retained messages may arrive before its first proposal.
+    pub is_node_back: bool,
     pub is_in_charge: bool,
     /// The client of the will, for the observers of the shard that reports it.
     pub owner: Option<Box<StoredProfile>>,

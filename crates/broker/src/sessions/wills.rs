@@ -208,7 +208,7 @@ impl Shard {
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
         let (message, started) = (will.message.view(), self.sessions.outbox.wills.started);
         let known = fx.retained_stamp(message.topic);
-        let is_gone = will.is_presumed && !self.may_be_back(&message, known, fx);
+        let is_gone = will.is_presumed && !will.is_node_back && !self.may_be_back(&message, known, fx);
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);

@@ -22,6 +22,8 @@ const RECENT_BYTES_MAX: usize = 16 << 20;
 pub(in crate::replica) struct Audience {
     /// True while an upstream feeds the shards of this node. A local replica then sends them no notices.
     pub is_served: bool,
+    /// The other nodes that are running.
+    pub running: Vec<NodeKey>,
     pub guests: Vec<Guest>,
     /// True if a session was attached or detached. The guests then get the applied index at once, because an attach request fails
     /// if its node has not seen the previous one.

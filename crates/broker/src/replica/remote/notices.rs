@@ -250,6 +250,14 @@ impl From<&WireWill> for LoggedWill {
             WireEnd::Silent(heard) => ConnectionEnd::Silent(Epoch(heard)),
             WireEnd::Open(began) => ConnectionEnd::Open(Epoch(began)),
         };
-        LoggedWill { message: message.0.clone(), end, node, is_presumed, is_in_charge: false, owner: None }
+        LoggedWill {
+            message: message.0.clone(),
+            end,
+            node,
+            is_presumed,
+            is_node_back: false,
+            is_in_charge: false,
+            owner: None,
+        }
     }
 }

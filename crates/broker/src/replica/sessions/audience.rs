@@ -81,6 +81,7 @@ impl Sessions {
 
     /// Gives a will to the shards of this node. Only shard 0 gets `is_in_charge`, so that the will is reported once.
     pub(in crate::replica) fn give_will_to_shards(&mut self, mut will: LoggedWill) {
+        will.is_node_back = self.audience.running.contains(&will.node);
         for notices in &mut self.notices {
             let (is_in_charge, owner) = (std::mem::take(&mut will.is_in_charge), will.owner.take());
             notices.push(Notice::Will(Box::new(LoggedWill {

@@ -207,6 +207,7 @@ impl Sessions {
             end: *end,
             node: *node,
             is_presumed,
+            is_node_back: false,
             is_in_charge,
             owner: owner.take(),
         });
