@@ -78,8 +78,13 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
         let accepted_at = connection.accepted_at.filter(|_| is_owed && connection.will_packet_id.is_none())?;
         let explanation = match run.plan.is_quorum() {
             true => {
-                let copied_at = run.troubles.slow_commits.over_at(accepted_at + COPY_MS, 2 * COPY_MS);
                 let own = &run.troubles.hosts[connection.host];
+                // Slow commits and times without a leader may follow each other.
+                let later = |at: &u64| {
+                    let next = own.no_leader.over_at(run.troubles.slow_commits.over_at(*at, 2 * COPY_MS), 2 * COPY_MS);
+                    (next > *at).then_some(next)
+                };
+                let copied_at = std::iter::successors(Some(accepted_at + COPY_MS), later).last()?;
                 let is_slow = own.down.during(
                     accepted_at,
                     copied_at.min(own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS)),
