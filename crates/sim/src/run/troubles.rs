@@ -195,7 +195,9 @@ impl Troubles {
                         && state != consensus::MemberState::Running
                 })
             });
-            known.no_leader.note_if(is_cut_off || lacks_leader || is_unlinked, now);
+            let followers = voters(n).filter(|it| all[*it].group.leader == all[n].group.leader).count();
+            let is_deposed = 2 * followers <= all[n].group.voters.len();
+            known.no_leader.note_if(is_cut_off || lacks_leader || is_unlinked || is_deposed, now);
         }
     }
 }
