@@ -84,7 +84,10 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
                     let next = own.no_leader.over_at(run.troubles.slow_commits.over_at(*at, 2 * COPY_MS), 2 * COPY_MS);
                     (next > *at).then_some(next)
                 };
-                let copied_at = std::iter::successors(Some(accepted_at + COPY_MS), later).last()?;
+                // The run notices a division only at its next look.
+                let look =
+                    if run.troubles.slow_commits.during(accepted_at, accepted_at + 2 * COPY_MS) { COPY_MS } else { 0 };
+                let copied_at = std::iter::successors(Some(accepted_at + COPY_MS + look), later).last()?;
                 let is_slow = own.down.during(
                     accepted_at,
                     copied_at.min(own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS)),
