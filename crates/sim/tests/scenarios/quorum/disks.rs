@@ -167,7 +167,7 @@ fn a_node_that_has_seen_a_voter_further_than_its_volume_snapshot_takes_its_vote(
 
 #[test]
 fn a_clean_start_on_a_node_without_a_copy_ends_the_session_but_no_later_one() {
-    let nodes = Cluster::new(3);
+    let nodes = Cluster::with(3, Config::undivided);
     absent(&nodes[0], "device", "t", 1);
     nodes.iter().for_each(Node::kill);
     nodes[2].remove_journal();
