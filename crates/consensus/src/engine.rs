@@ -13,7 +13,7 @@ use crate::journal::{Journal, RaftRecord, SnapshotHead, StoredHardState};
 use crate::ledger::ProposalLedger;
 use crate::log::{Log, Replicas, span_entries_from};
 use crate::plan::Change;
-use crate::timing::{ELECTOR_MS, SILENT_TICKS, SUCCESSOR_MS, TICK_MS};
+use crate::timing::{ELECTOR_MS, SILENT_TICKS, STUCK_MS, SUCCESSOR_MS, TICK_MS};
 use crate::{Effect, NodeKey, codec};
 
 /// The syncs of one election: the running sync and that of the vote, on the candidate and then on the voters.
@@ -168,6 +168,11 @@ impl RaftEngine {
                 self.forget_leader();
             }
             return;
+        }
+        // A successor waits for the disks of the voters as long again as for its own, which may just have become slow.
+        let is_successor = self.raw.raft.state == StateRole::Candidate && self.patience >= SUCCESSOR_MS;
+        if is_successor && !self.unsynced.is_empty() {
+            self.patience = (self.patience + TICK_MS).min(SUCCESSOR_MS + STUCK_MS);
         }
         // Pre-votes disturb no other replica, so they repeat quickly. An election that has begun gets the time for its syncs,
         // and a random part of that again. Each term without a leader also doubles the timeout, for disks that have just slowed.

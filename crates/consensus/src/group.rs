@@ -467,7 +467,7 @@ impl<M: Machine, T> Group<M, T> {
         let sync_ms = self.usual_sync_ms(now);
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };
         if !is_superseded {
-            engine.end_hand_over_if(|node| self.peers.status(node, now.at).is_none());
+            engine.end_hand_over_if(|node| self.peers.status(node, now.at).is_none_or(|it| !it.is_reliable()));
             engine.tick(sync_ms, &mut self.dice);
             let interval = now.at / STATUS_MS;
             if self.setup.is_placed && std::mem::replace(&mut self.placed.heartbeat_interval, interval) != interval {

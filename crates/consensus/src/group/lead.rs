@@ -14,7 +14,7 @@ use crate::engine::RaftEngine;
 use crate::id::ReplicaId;
 use crate::ledger::{EntryHead, LogTime, Proposal, ProposalLedger};
 use crate::plan::{Health, PlanStep, ReplicaSurvey};
-use crate::timing::{DOWN_MS, REPLACE_MS, SILENT_MS, STOPPED_MS, STOPS_MS};
+use crate::timing::{DOWN_MS, REPLACE_MS, SILENT_MS, STOPPED_MS, STOPS_MS, STUCK_MS};
 use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
 /// Maximum number of entries in flight. Proposals queue up meanwhile, so entries grow with the load.
@@ -183,7 +183,9 @@ impl<M: Machine, T> Group<M, T> {
         let survey = self.survey_replicas(engine, now);
         let step =
             if self.setup.is_placed { self.plan_move(&survey, now) } else { survey.next_step(self.setup.voters) };
-        let sync_ms = self.usual_sync_ms(now);
+        // No sync may have shown yet that the disks are slow. A move is not urgent, so it allows for two of the longest ones.
+        let is_move = self.setup.is_placed && survey.leader == Health::Fit;
+        let sync_ms = self.usual_sync_ms(now).max(if is_move { STUCK_MS / 2 } else { 0 });
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         // In a placed group, a learner may wait long for its snapshot.
         let is_near = |(health, id): &(Health, ReplicaId)| {

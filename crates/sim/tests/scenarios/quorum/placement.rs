@@ -402,3 +402,31 @@ fn a_returning_node_leads_again_only_when_it_has_applied_most_of_the_log() {
     let applied = led().unwrap().applied;
     assert!(applied >= 600 - 256, "it leads with {applied} applied entries");
 }
+
+#[test]
+fn a_hand_over_takes_one_election_although_the_disks_have_just_become_slow() {
+    let nodes = cluster_of(3, 6, |_| {});
+    absent_in_all_subgroups(&nodes[0]);
+    let mut publisher = nodes[0].client("publisher");
+    nodes[3..].iter().for_each(|node| node.join(&nodes[0]));
+    let leader = |group| nodes.iter().position(|node| node.participant(group).group.role == Role::Leader);
+    let is_nearly_moved = |group: &SessionGroup| {
+        let voters = nodes[0].participant(*group).group.voters;
+        voters.len() <= 5 && nodes[3..].iter().all(|node| voters.contains(&node.key()))
+    };
+    let next = || SessionGroups::SUBGROUPS.iter().find(is_nearly_moved);
+    nodes.until("a leader is about to hand over", || next().is_some());
+    let group = next().unwrap();
+    let old = leader(group).filter(|old| *old < 3).expect("an old node leads");
+    let (term, began) = (nodes[old].participant(group).group.term, nodes.now());
+    nodes.iter().for_each(|node| node.slow_syncs(1_500));
+    while leader(group).is_none_or(|node| node == old) {
+        // Earlier messages would tell the nodes the speed of their disks.
+        if nodes[old].participant(group).group.voters.len() == 4 {
+            publisher.send_publish("t", "load", 1);
+        }
+        nodes.wait(400);
+        assert!(nodes.iter().all(|node| node.participant(group).group.term <= term + 1), "one election suffices");
+        assert!(nodes.now() < began + 20_000, "the hand-over ends");
+    }
+}
