@@ -101,7 +101,7 @@ pub mod defects {
             UNCOMMITTED_TWICE: "A subscription with QoS 0 can get a QoS 2 message twice if its first commit has failed, and the publisher repeats it.",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
-            MISSED_CLEAN_START: "A clean start on a node without a quorum can miss the replicated session of its client id",
+            MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",
             ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
             OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
         }

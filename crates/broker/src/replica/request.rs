@@ -307,8 +307,6 @@ pub(crate) enum WillRequest<'a> {
     Reconnected { id: &'a str, stamp: u64 },
     /// The next request publishes the will of this connection.
     Follows { id: &'a str, stamp: u64 },
-    /// A node without a copy has accepted a clean start. An older session ends, and its will is published.
-    CleanStart(#[serde(borrow)] SessionParameters<'a>),
 }
 
 /// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].

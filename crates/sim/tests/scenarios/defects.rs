@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use sim::excuses::defects;
 
-use crate::harness::{Client, Cluster, Config};
+use crate::harness::{Client, Cluster, Config, Node};
 use crate::quorum::{absent, device, publish, resumed, watcher};
 
 const DEFECTS: &str = include_str!("../../../../docs/dev/defects.md");
@@ -129,5 +129,21 @@ fn a_publisher_that_changes_its_node_keeps_its_order() {
         publish(&nodes[0], 2..=2);
         nodes.heal();
         assert_eq!(subscriber.texts(2), ["1", "2"], "the order holds");
+    });
+}
+
+#[test]
+fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
+    fails(defects::MISSED_CLEAN_START.sentence, "the session has ended", || {
+        let nodes = undivided(3);
+        absent(&nodes[0], "device", "t", 1);
+        nodes.iter().for_each(Node::kill);
+        nodes[2].remove_journal();
+        nodes.start_together(&[2]);
+        nodes.wait(10_000);
+        nodes[2].client("device").close();
+        nodes.start_together(&[0, 1]);
+        nodes.is_healthy();
+        assert!(!device(&nodes[0], "device").is_present, "the session has ended");
     });
 }

@@ -38,19 +38,6 @@ impl Sessions {
         }
     }
 
-    /// Ends a session unless its client has connected again since this clean start.
-    pub(super) fn discard_older_session(&mut self, node: NodeKey, terms: SessionParameters<'_>) {
-        let Some(slot) = self.table.find(terms.id).filter(|_| self.has_version_4()) else { return };
-        let session = &self.table[slot];
-        let times = connected_at(&session.facts).zip(connected_at(terms.facts.0));
-        // A start in the future shows that the clock of its node is ahead.
-        let is_older = times.is_some_and(|(last, clean)| last < clean && clean.0 <= self.at.unix);
-        if is_older && !session.is_still_in_node_memory() && self.decide_takeover(terms) != TakeoverDecision::Refuse {
-            self.work.needs_new_version = true;
-            self.free_for_new_connection(slot, ConnectionEndCause::Discarded, (node, 0));
-        }
-    }
-
     /// Decides whether the client may take over the session. The shard has checked this before, but its replica may then
     /// have lacked the latest Raft log entries.
     fn decide_takeover(&self, terms: SessionParameters<'_>) -> TakeoverDecision {

@@ -210,7 +210,6 @@ impl Sessions {
             }
             WillRequest::Lost { node, for_ms, entry } => self.close_if_will_published(node, for_ms, entry),
             WillRequest::Reconnected { id, stamp } => self.mark_reconnect(from, id, stamp),
-            WillRequest::CleanStart(terms) => self.discard_older_session(from, terms),
             WillRequest::Follows { id, stamp } => self.skip_overtaken_will(from, id, stamp, others),
         }
     }

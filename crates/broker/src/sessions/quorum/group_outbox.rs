@@ -150,12 +150,6 @@ impl GroupOutbox {
         self.knowledge == RouteKnowledge::Unavailable
     }
 
-    /// True if this node cannot tell which sessions the group has.
-    #[inline]
-    pub fn lacks_copy(&self) -> bool {
-        matches!(self.knowledge, RouteKnowledge::Awaited | RouteKnowledge::Unavailable)
-    }
-
     pub(super) fn set_mode(&mut self, mode: ReplicaMode, now: Now) {
         match (self.is_ready(), mode == ReplicaMode::Ready) {
             // Old frames of a leader end no outage, although the replica follows that leader for a moment.

@@ -9,7 +9,7 @@ use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::replica::SessionGroup;
 use crate::replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
-use crate::replica::request::{Extension, Request, SessionProbe, SessionUpdate, WillRequest};
+use crate::replica::request::{Request, SessionProbe, SessionUpdate};
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
 use crate::sessions::durability::Durability;
@@ -95,23 +95,12 @@ impl Shard {
         let is_present = match answer {
             AttachAnswer::Attached(attached) => self.open_attached(slot, serial, &pending, (group, *attached), now, fx),
             AttachAnswer::NoSession | AttachAnswer::AskAgain { .. } | AttachAnswer::Foreign => {
-                self.report_unchecked_clean_start(slot);
                 self.open_connection(slot, &pending, None, now, fx);
                 false
             }
         };
         *if is_present { &mut self.stats.session_resumed } else { &mut self.stats.session_created } += 1;
         self.complete_connect(slot, &pending, is_present, now, fx);
-    }
-
-    /// A clean session waits for no quorum. If this node cannot look for an older session, the Raft log ends that later.
-    fn report_unchecked_clean_start(&mut self, slot: u32) {
-        let (client, outbox, mut buffer) = (&self.clients[slot], &mut self.sessions.outbox, Vec::new());
-        let group = outbox.group_of(&client.id);
-        if client.info.clean_start && outbox[group].lacks_copy() && !outbox[group].needs_backpressure() {
-            let request = WillRequest::CleanStart(client.session_terms(&mut buffer));
-            outbox.push_lazy_extension(group, &Extension::Will(request));
-        }
     }
 
     /// Repeats the attach request of a CONNECT that is still the newest, and refuses any other. If that depends on an unknown

@@ -211,9 +211,7 @@ impl RaftOutbox {
             let hash = sessions.hash(id);
             sessions.may_contain(hash) || wills.may_contain(hash)
         };
-        let group = &self[self.group_of(id)];
-        group.lacks_copy()
-            || group.ids.as_ref().is_none_or(may_contain)
+        self[self.group_of(id)].ids.as_ref().is_none_or(may_contain)
             || (!self.releasing.is_empty() && self.has_pending_release(id))
     }
 

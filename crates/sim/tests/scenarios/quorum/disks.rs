@@ -164,21 +164,3 @@ fn a_node_that_has_seen_a_voter_further_than_its_volume_snapshot_takes_its_vote(
     gets(&nodes[0], &mut resumed(&nodes[1], "device"), 1..=100);
     assert!(nodes.iter().all(|node| !node.events().contains(&Event::Diverged)));
 }
-
-#[test]
-fn a_clean_start_on_a_node_without_a_copy_ends_the_session_but_no_later_one() {
-    let nodes = Cluster::with(3, Config::undivided);
-    absent(&nodes[0], "device", "t", 1);
-    nodes.iter().for_each(Node::kill);
-    nodes[2].remove_journal();
-    nodes.start_together(&[2]);
-    nodes.wait(10_000);
-    ["device", "later"].iter().for_each(|id| nodes[2].client(id).close());
-    nodes.cut(&[2]);
-    nodes.start_together(&[0, 1]);
-    nodes[0].is_ready();
-    absent(&nodes[0], "later", "t", 1);
-    nodes.heal();
-    nodes.is_healthy();
-    assert_eq!(["device", "later"].map(|id| device(&nodes[0], id).is_present), [false, true]);
-}
