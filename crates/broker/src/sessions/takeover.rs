@@ -43,7 +43,7 @@ impl Shard {
         pending.clean_start |= !known.mountpoint().is_empty() && pending.is_other_tenant_than(known);
         match known.state.transit() {
             Some(Transit::Fetching(_)) => return self.wait_for_incoming_session(slot, pending, now, fx),
-            Some(Transit::Leaving(_)) => return self.wait_for_leaving(slot, pending, fx),
+            Some(Transit::Leaving(_)) => return self.wait_for_leaving(slot, pending, now, fx),
             Some(Transit::Adopting(_)) => return self.wait_for_adoption(slot, pending, fx),
             Some(Transit::Attaching(_)) | None => {
                 let cause =

@@ -167,11 +167,17 @@ impl Shard {
     }
 
     /// Pauses a new connection of a client whose session is being handed off, until the session has left this node.
-    pub(in crate::sessions) fn wait_for_leaving(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn wait_for_leaving(
+        &mut self,
+        slot: u32,
+        pending: PendingConn,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        let since = fx.next_stamp().advanced_past(claimed.max(leaving.stamp));
+        let since = pending.backdate(fx.next_stamp(), now).advanced_past(claimed.max(leaving.stamp));
         let last = leaving.next.replace(WaitingConn { pending, since });
         fx.pause(conn);
         self.clients.bind_conn(conn, slot);
@@ -212,6 +218,9 @@ impl Shard {
 
     /// Connects a client that has waited for a handoff of its session, after the handoff was cancelled.
     fn connect_to_kept_session(&mut self, slot: u32, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
+        if self.sessions.registry.owner(&self.clients[slot].id).is_some_and(|(_, claimed)| claimed > waiting.since) {
+            return self.refuse_replaced(Some(waiting), fx);
+        }
         let conn = waiting.pending.conn;
         self.clients.unbind_conn(conn);
         fx.resume(conn);
