@@ -34,6 +34,9 @@ impl Sessions {
         match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
                 Some(Extension::Will(WillRequest::NodeEnded(node))) => return self.end_silence(node, seen),
+                Some(Extension::Will(WillRequest::Follows { id, stamp })) => {
+                    self.skip_overtaken_will(from, seen, id, stamp, others)
+                }
                 Some(extension) => self.apply_extension(from, extension, others),
                 None => self.publish(from, seen, by, frame.0, others),
             },

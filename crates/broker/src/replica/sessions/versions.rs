@@ -129,7 +129,7 @@ impl Sessions {
                     self.table[slot].awaiting_rel.set_fingerprint(fingerprint);
                 }
             }
-            Extension::Will(request) => self.apply_will_request(from, request, others),
+            Extension::Will(request) => self.apply_will_request(from, request),
             Extension::Delayed(request) => self.apply_delayed_request(from, request, others.proposal),
             Extension::Buffer(id, request) => self.apply_buffer_request(from, id, request),
             Extension::Relay(request) => self.apply_relay_request(from, request, others.proposal),

@@ -147,12 +147,7 @@ fn will_copy_bytes(id: &str, copy: &WillCopy) -> u64 {
 }
 
 impl Sessions {
-    pub(super) fn apply_will_request(
-        &mut self,
-        from: NodeKey,
-        request: WillRequest<'_>,
-        others: &mut RequestReader<'_>,
-    ) {
+    pub(super) fn apply_will_request(&mut self, from: NodeKey, request: WillRequest<'_>) {
         let wills = &mut self.wills;
         match request {
             WillRequest::Keep { id, stamp, message, renewed_by } => match (wills.copies.get(id), renewed_by) {
@@ -189,7 +184,7 @@ impl Sessions {
                 wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_version_3 && is_kept(copy)));
                 self.ask_for_wills(node);
             }
-            WillRequest::Published(..) | WillRequest::NodeEnded(_) => {}
+            WillRequest::Published(..) | WillRequest::NodeEnded(_) | WillRequest::Follows { .. } => {}
             WillRequest::Hold(id) => {
                 let has_left = |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
                 let slot = self.table.find(id).filter(has_left);
@@ -210,7 +205,6 @@ impl Sessions {
             }
             WillRequest::Lost { node, for_ms, entry } => self.close_if_will_published(node, for_ms, entry),
             WillRequest::Reconnected { id, stamp } => self.mark_reconnect(from, id, stamp),
-            WillRequest::Follows { id, stamp } => self.skip_overtaken_will(from, id, stamp, others),
         }
     }
 
@@ -237,9 +231,17 @@ impl Sessions {
     }
 
     /// Skips the next request if it has a will that a later connection of its client has overtaken (ADR 0118).
-    fn skip_overtaken_will(&mut self, from: NodeKey, id: &str, stamp: u64, others: &mut RequestReader<'_>) {
+    pub(super) fn skip_overtaken_will(
+        &mut self,
+        from: NodeKey,
+        seen: u64,
+        id: &str,
+        stamp: u64,
+        others: &mut RequestReader<'_>,
+    ) {
         let known = [id, format!("{MARK_PREFIX}{id}").as_str()].map(|key| self.wills.copies.get(key));
-        let later = known.into_iter().flatten().filter(|it| it.node != from && it.stamp > stamp);
+        // Stamps depend on wall clocks, so they count only against a node that has missed the other connection.
+        let later = known.into_iter().flatten().filter(|it| it.node != from && it.stamp > stamp && it.kept_in > seen);
         let Some(time) = later.map(|it| it.stamp).min().filter(|_| self.has_version_4()) else { return };
         let next = RequestReader::starting_at(others.proposal, others.offset()).next_request();
         let Some(Request::Publish { frame: bytes, .. }) = next else { return };
