@@ -69,10 +69,11 @@ fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
     let mut rivals = device.attempts.iter().rev().skip(1).map(|attempt| &run.history.connections[attempt]);
     rivals.find_map(|rival| {
         let read_at = rival.read_at?;
-        let is_split = troubles.split.affects(read_at, own.sent_at) || device.second_session.is_recent(run.world.now);
+        let judged_at = own.read_at.unwrap_or(own.sent_at);
+        let is_split = troubles.split.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
         first_of([
             (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),
-            (is_split && troubles.clocks_differ.during(read_at, own.sent_at), excuses::CLOCKS_DECIDE),
+            (is_split && troubles.clocks_differ.during(read_at, judged_at), excuses::CLOCKS_DECIDE),
         ])
     })
 }
