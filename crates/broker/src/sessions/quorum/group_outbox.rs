@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mqtt::Now;
 
 use super::feed::GroupReads;
-use super::wait::CommitWait;
+use super::wait::{AfterCommit, CommitWait};
 use crate::collections::shrink::Shrink;
 use crate::drops::DropReason;
 use crate::replica::SessionGroup;
@@ -21,7 +21,7 @@ use crate::replica::request::{RequestBatch, withdraw_refused};
 use crate::routing::routes::{RouteKnowledge, Table};
 use crate::routing::subscription::Target;
 use crate::timing::replica::LAG_MS;
-use crate::timing::shard::LAZY_MS;
+use crate::timing::shard::{FETCH_LIMIT_MS, LAZY_MS};
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
 /// its own limit, so that a subgroup without a quorum slows down only its own publishers.
@@ -339,8 +339,13 @@ impl GroupOutbox {
 
     /// The serial numbers of the connections with a wait that has timed out, in ascending order.
     pub(super) fn overdue_serials(&self, now: Now) -> Vec<u64> {
+        // A claim ends before the CONNECT that waits for it on another node is refused.
+        let is_patient = |w: &CommitWait| {
+            w.is_patient
+                && !(matches!(w.then, AfterCommit::ReleaseApplied(_)) && now.since(w.since) >= FETCH_LIMIT_MS - LAG_MS)
+        };
         let is_overdue =
-            |w: &&CommitWait| w.until <= now && !(w.is_patient && self.patience.may_wait_longer(w.since, now));
+            |w: &&CommitWait| w.until <= now && !(is_patient(w) && self.patience.may_wait_longer(w.since, now));
         let mut serials: Vec<u64> = self.waits.iter().filter(is_overdue).map(|w| w.serial).collect();
         serials.sort_unstable();
         serials.dedup();

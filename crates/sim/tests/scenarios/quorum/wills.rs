@@ -226,3 +226,14 @@ fn a_merge_keeps_the_wills_of_clean_sessions_whose_node_has_crashed() {
         assert_eq!(topics(&mut resumed(&nodes[0], "monitor"), expected.len()), expected);
     }
 }
+
+#[test]
+fn a_stalled_will_does_not_get_the_next_connect_refused() {
+    let nodes = Cluster::new(3);
+    absent(&nodes[0], "archive", "wills/#", 1);
+    let old = with_will(&nodes, "device");
+    nodes.iter().for_each(Node::hold_syncs);
+    drop(old);
+    nodes.wait(100);
+    assert_eq!(nodes[1].connect("device").answer(), Reason::Success);
+}
