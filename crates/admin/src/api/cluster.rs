@@ -209,7 +209,8 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let former = node.cluster_id().await;
     match node.leave_cluster().await {
         None => {
-            let text = "the other nodes have not taken over the sessions yet: see `emqx_ctl durable status` and the log, and try again";
+            let text = "the other nodes have not taken over the sessions yet: see `emqx_ctl durable status` and the log, and try again. \
+                        If no other member runs, start one, or remove them with `force-leave`";
             Err(Refusal::new(Code::Unknown, "busy", text))
         }
         Some(Outcome::Failed(cause)) => Err(membership_refusal(cause, None)),

@@ -47,11 +47,19 @@ pub(super) async fn wait_for_consent(node: &impl LifecycleDriver, limit: Duratio
     last.1
 }
 
-/// Waits until no journal is left to import, and the replicas have moved. Returns `None` if that takes too long, or if the node stops.
+/// Waits until no journal is left to import, and the replicas have moved. Returns `None` if that takes too long, if the node stops,
+/// or if no member runs that could take its sessions.
 async fn move_replicas(node: &impl LifecycleDriver) -> Option<()> {
     let (mut last, mut since) = (LeaveProgress::default(), node.now());
     while node.service().phase() != LifecyclePhase::Stopping {
         let progress = node.ask_replica(|reply| ReplicaMessage::SetLeaving(true, reply)).await?;
+        if progress.is_last && (progress.has_sessions || has_own_sessions(node).await) {
+            tracing::warn!(
+                "the node stays in its cluster, because no member runs that could take its sessions. Start one, or remove them \
+                 with `emqx_ctl cluster force-leave`"
+            );
+            return None;
+        }
         if progress.is_done {
             return Some(());
         }

@@ -333,7 +333,14 @@ impl ReplicaDriver {
         let groups = replicas.metrics(now);
         let copied: u64 = groups.iter().flat_map(|(_, it)| &it.group.moves).map(|moving| moving.bytes).sum();
         let votes = groups.iter().filter(|(_, it)| it.group.voters.contains(&view.own)).count();
-        LeaveProgress { is_done, votes, work: copied + imported.unwrap_or(0) }
+        let has_sessions = groups.iter().any(|(_, it)| it.sessions > 0);
+        LeaveProgress {
+            is_done,
+            votes,
+            work: copied + imported.unwrap_or(0),
+            is_last: view.are_all_others_down(),
+            has_sessions,
+        }
     }
 
     /// The first view after a start or a wipe creates the replicas.

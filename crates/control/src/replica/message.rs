@@ -77,6 +77,9 @@ pub struct LeaveProgress {
     pub votes: usize,
     /// The bytes that the moves of the cluster have copied, and the messages that this node has imported.
     pub work: u64,
+    /// True if the cluster has other members, but none of them runs.
+    pub is_last: bool,
+    pub has_sessions: bool,
 }
 
 /// The access of a procedure to the replicas of its node.

@@ -22,6 +22,12 @@ pub struct OtherNode {
 }
 
 impl ClusterView {
+    /// True if the cluster has other members, but none of them runs.
+    pub fn are_all_others_down(&self) -> bool {
+        let any = |standing| self.others.iter().any(|other| other.standing == standing);
+        !any(MemberState::Running) && (any(MemberState::Down) || any(MemberState::Ended))
+    }
+
     pub fn node_name(&self, node: NodeKey) -> String {
         let other = self.others.iter().find(|other| other.key == node).map(|other| &*other.name);
         other.unwrap_or(if node == self.own { &self.name } else { "an unknown node" }).to_owned()

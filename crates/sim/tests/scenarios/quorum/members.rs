@@ -241,3 +241,22 @@ fn a_leave_is_refused_if_the_other_nodes_decline_its_sessions() {
     assert_eq!(nodes[1].running_members(), 2);
     resumed(&nodes[1], "device");
 }
+
+#[test]
+fn a_leave_is_refused_while_no_member_runs_that_could_take_its_sessions() {
+    for durability in [SessionDurability::Quorum, SessionDurability::Memory, SessionDurability::Local] {
+        let nodes = Cluster::with(2, |config| {
+            if durability != SessionDurability::Quorum {
+                config.in_memory();
+                config.zone.session_durability = durability;
+            }
+        });
+        absent(&nodes[1], "device", "t", 1);
+        nodes[0].stop();
+        publish(&nodes[1], 1..=3);
+        nodes[1].begin_leave();
+        nodes.wait(10_000);
+        nodes[0].start();
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
+}
