@@ -29,8 +29,10 @@ impl Client {
         let (info, zone) = (&self.info, &self.zone);
         let marked = self.is_mount_granted().then(|| format!("{}{GRANTED_MOUNT_MARK}", info.listener.id));
         let tenant = self.encode_tenant();
-        let reader_grant =
-            self.grant().filter(|it| zone.checks_deliveries() && !it.has_only_names()).map(Grant::encode);
+        let reader_grant = self
+            .grant()
+            .filter(|it| zone.checks_deliveries() && !it.has_only_names() && !it.is_superuser)
+            .map(Grant::encode);
         let mut facts = ConnectionFacts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
