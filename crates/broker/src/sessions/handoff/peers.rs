@@ -233,8 +233,17 @@ impl Shard {
     }
 
     /// All claims that a peer had at its return have arrived, or the peer is down again.
-    pub fn handle_peer_claims_known(&mut self, peer: Destination) {
+    pub fn handle_peer_claims_known(&mut self, peer: Destination, fx: &mut impl Effects) {
         self.sessions.registry.finish_return(peer);
+        // A third node may have passed a request on to this peer, whose answer was then lost.
+        for (_, client) in self.clients.iter() {
+            if let Some(Transit::Fetching(fetching)) = client.state.transit()
+                && fetching.from != peer
+                && self.sessions.registry.claim_of(peer, &client.id).is_some()
+            {
+                fetching.send_request(&client.id, fx);
+            }
+        }
     }
 
     /// A peer has left the cluster.

@@ -39,7 +39,7 @@ impl Harness {
         }
         self.deliver_late();
         for m in &mut self.machines {
-            (0..self.sides.len()).for_each(|other| m.shard.handle_peer_claims_known(peer(other)));
+            (0..self.sides.len()).for_each(|other| m.shard.handle_peer_claims_known(peer(other), &mut m.driver));
         }
         self.settle();
     }
