@@ -184,6 +184,12 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        let arriving = self.clients[slot].arriving.as_ref().map(|it| (it.from, it.request, it.step));
+        if session.is_none() && arriving == Some((from, request, ArrivingStep::Settled)) {
+            // The old node has taken the session back. A merge brings the messages that its copy has got since.
+            self.finish_incoming_handoff(slot, Vec::new(), now, fx);
+            return self.merge_next_older_session(slot, None, now, fx);
+        }
         if self.awaits_merge(slot, request) {
             return match session.and_then(MovingSession::decode) {
                 Some(older) => self.merge_older_session(slot, from, request, older, now, fx),

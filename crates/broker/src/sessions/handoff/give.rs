@@ -8,7 +8,6 @@ use crate::base::ending::{ConnectionEndCause, NEVER, SessionChange};
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
-use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
@@ -231,19 +230,9 @@ impl Shard {
 /// Step 6: the old node sends late messages and forgets the session.
 impl Shard {
     /// Handles the new node's report that all nodes know its routes. Messages in flight are still accepted briefly.
-    pub(super) fn session_settled(
-        &mut self,
-        slot: u32,
-        from: Destination,
-        request: u64,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
+    pub(super) fn session_settled(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
-        if (leaving.to, leaving.request) != (from, request) {
-            return;
-        }
         leaving.step = LeavingStep::Settled { done_at: now.plus(SHARD_HOP_MS) };
         if client.subscriptions().is_empty() {
             // Without subscriptions, no message can be in flight to the session.

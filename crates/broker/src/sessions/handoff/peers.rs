@@ -56,7 +56,13 @@ impl Shard {
                     self.await_new_node(slot, now, fx);
                 }
             }
-            (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
+            (HandoffMessage::Settled, Some(slot)) if self.is_leaving_for(slot, from, request) => {
+                self.session_settled(slot, now, fx)
+            }
+            // This node has given up the handoff, so no late messages will follow.
+            (HandoffMessage::Settled, _) => {
+                fx.send_handoff(from, client, &HandoffMessage::Give(None).encode(client, request))
+            }
             (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
                 self.restore_unsent_qos2(slot, unsent);
             }
@@ -90,7 +96,7 @@ impl Shard {
                     self.will_was_published(slot, now, fx);
                 }
             }
-            (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
+            (HandoffMessage::Give(_) | HandoffMessage::OfferDeclined, None) => {}
         }
     }
 
