@@ -127,6 +127,7 @@ impl<M: Machine, T> Group<M, T> {
                 outgoing.is_sent() && matched >= outgoing.index && engine.needs_snapshot(outgoing.replica);
             !is_done && !has_failed && !is_declined && !is_outdated
         });
+        let count = leadership.snapshots.len();
         for status in self.peers.recent_statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
             let is_unverified = status.group < Some(engine.group) && engine.match_index(replica) == 0;
@@ -152,6 +153,11 @@ impl<M: Machine, T> Group<M, T> {
                 let (attempt, index) = (self.journal.next_ticket(), engine.applied);
                 OutgoingSnapshot { replica, attempt, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at }
             });
+        }
+        if self.setup.is_placed && leadership.snapshots.len() > count {
+            // The receiver judges by the last status whether the state fits. That one may be from before a split.
+            self.told = None;
+            self.broadcast_status(now);
         }
     }
 
