@@ -40,8 +40,10 @@ impl Replica {
 
     /// True while this replica may still lack sessions that the cluster has.
     pub(in crate::replica) fn is_incomplete(&self, now: Now) -> bool {
-        // A node that has started without a quorum learns those sessions as soon as the quorum is back.
+        // A node that has started without a quorum learns those sessions as soon as it has a leader. The outlook alone is
+        // no proof of a quorum, as the known voters may be outdated.
         let is_about_to_learn = !self.group.has_caught_up_since_start()
+            && self.group.leader(now).is_some()
             && self.outlook == Some(CommitOutlook::Reachable)
             && !self.group.is_catching_up(now);
         ((self.is_starting(now) || is_about_to_learn) && !self.group.is_bootstrap_blocked(now))

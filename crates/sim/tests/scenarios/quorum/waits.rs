@@ -135,3 +135,17 @@ fn a_pingresp_overtakes_the_output_that_waits_for_the_session_log() {
     assert_eq!(client.packet_within(1_000), None, "the message waits for the disk");
     gets_large(&mut client, 1..=1);
 }
+
+#[test]
+fn nodes_that_start_with_outdated_voters_admit_clean_sessions_without_a_quorum() {
+    let nodes = quorum_with(4, Config::undivided);
+    nodes.stop_together(&[0, 1]);
+    [3, 2].into_iter().for_each(|n| nodes[n].kill());
+    nodes.start_together(&[0, 1, 3]);
+    nodes.wait(10_000);
+    for node in &nodes[..2] {
+        assert!(node.replica().is_waiting);
+        let answer = node.connect("clean").send().packet_within(1_000);
+        assert_eq!(answer, Some(Packet::Connack { is_present: false, reason: Reason::Success }));
+    }
+}
