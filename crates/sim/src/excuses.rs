@@ -99,6 +99,7 @@ pub mod defects {
             LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
             EARLY_DELAYED: "A delayed message is early if a wall clock jumps ahead and its node restarts or dies",
             UNCOMMITTED_TWICE: "A subscription with QoS 0 can get a QoS 2 message twice if its first commit has failed, and the publisher repeats it.",
+            QOS_0_TWICE: "A replicated session can get a message with QoS 0 again after a resume",
             LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
             SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
             MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",

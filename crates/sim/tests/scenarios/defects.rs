@@ -147,3 +147,19 @@ fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
         assert!(!device(&nodes[0], "device").is_present, "the session has ended");
     });
 }
+
+#[test]
+fn a_node_that_is_cut_off_from_the_leader_delivers_no_queued_message() {
+    fails(defects::QOS_0_TWICE.sentence, "each message comes once", || {
+        let nodes = undivided(3);
+        let (mut client, mut publisher) = (device(&nodes[2], "device"), nodes[1].client("publisher"));
+        client.subscribe("t", 0);
+        nodes.cut_link(0, 2);
+        for number in 0..60 {
+            publisher.publish("t", &number.to_string(), 0);
+            nodes.wait(100);
+        }
+        let (live, queued) = (all_texts(&mut client), all_texts(&mut resumed(&nodes[0], "device")));
+        assert!(queued.iter().all(|text| !live.contains(text)), "each message comes once");
+    });
+}

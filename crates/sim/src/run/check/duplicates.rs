@@ -42,6 +42,7 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
 fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quote> {
     let (troubles, from, now, device) = (&run.troubles, message.sent_at, run.world.now, &run.devices[n]);
     let is_repeated = message.hosts.len() > 1;
+    let is_resumed = run.is_replicated(n) && run.connection_of(n).sent_at >= from;
     let has_failed = is_repeated
         && message
             .hosts
@@ -62,6 +63,7 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
     .or((is_repeated && run.is_replicated(n) && qos == QoS::AtMostOnce).then_some(defects::UNCOMMITTED_TWICE))
+    .or((qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from)).then_some(defects::QOS_0_TWICE))
     .or(super::matching::explain_old_filters(run, n).filter(|_| {
         let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
         filters.into_iter().any(|filter| !device.session.subscriptions.contains_key(filter))
