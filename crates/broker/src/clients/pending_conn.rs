@@ -108,7 +108,11 @@ impl PendingConn {
     }
 
     /// Dates a new stamp back by that time, so that the claims which were made meanwhile are later.
-    pub(crate) fn backdate(&self, stamp: Stamp, now: Now) -> Stamp {
+    pub(crate) fn backdate(&self, stamp: Stamp, epoch: Epoch, now: Now) -> Stamp {
+        // Stamps stand still while they are ahead of the wall clock, so they do not show the wait.
+        if stamp.unix_millis() > epoch.0 + LOGIN_MS {
+            return stamp;
+        }
         Stamp { time: stamp.time.saturating_sub(self.overdue_ms(now) << 16), ..stamp }
     }
 

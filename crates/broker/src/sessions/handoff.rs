@@ -125,7 +125,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         // Renew the ownership claim, because the client may have connected to a third node between its two connections here.
-        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), now), fx);
+        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), fx.epoch(), now), fx);
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Fetching(fetching)) = client.state.transit_mut() else { return };
         let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });

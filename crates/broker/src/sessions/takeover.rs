@@ -19,7 +19,7 @@ impl Shard {
     pub(super) fn take_client_id(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let known = self.clients.find(&pending.info.client_id);
         if pending.overdue_ms(now) > 0 {
-            let since = pending.backdate(fx.next_stamp(), now);
+            let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
             let of_peer = self.sessions.registry.owner(&pending.info.client_id).map(|(_, claim)| claim);
             let latest = of_peer.max(known.map(|slot| self.clients[slot].stamp));
             if latest.is_some_and(|claim| claim.unix_millis() > since.unix_millis()) {
@@ -30,7 +30,7 @@ impl Shard {
         match known {
             Some(slot) => self.connect_known(slot, pending, now, fx),
             None => {
-                let since = pending.backdate(fx.next_stamp(), now);
+                let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
                 self.connect_unknown_client(pending, since, now, fx);
             }
         }
@@ -53,7 +53,7 @@ impl Shard {
         }
         // A session that does not outlive its connection has ended.
         let Some(slot) = self.clients.find(&pending.info.client_id) else {
-            let since = pending.backdate(fx.next_stamp(), now);
+            let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
             return self.connect_unknown_client(pending, since, now, fx);
         };
         let client = &mut self.clients[slot];
@@ -67,7 +67,7 @@ impl Shard {
         let id = Arc::clone(&client.id);
         if pending.clean_start {
             self.discard_session(slot, now, fx);
-            let since = pending.backdate(fx.next_stamp(), now);
+            let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
             self.connect_unknown_client(pending, since, now, fx);
         } else {
             self.resume_session(slot, pending, now, fx);
@@ -84,7 +84,7 @@ impl Shard {
         let id = Arc::clone(&client.id);
         let messages = if pending.clean_start { Vec::new() } else { client.non_shared_messages() };
         self.discard_session(slot, now, fx);
-        let since = pending.backdate(fx.next_stamp(), now);
+        let since = pending.backdate(fx.next_stamp(), fx.epoch(), now);
         self.connect_unknown_client(pending, since, now, fx);
         if let Some(slot) = self.clients.find(&id) {
             self.sessions.dedup.keep_in_doubt(slot, messages);
@@ -115,7 +115,7 @@ impl Shard {
 
     /// Resumes a session that this node has kept.
     fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), now), fx);
+        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), fx.epoch(), now), fx);
         self.report_session(slot, SessionChange::TakenOver, fx);
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {

@@ -176,7 +176,7 @@ impl Shard {
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        let since = pending.backdate(fx.next_stamp(), now).advanced_past(claimed.max(leaving.stamp));
+        let since = pending.backdate(fx.next_stamp(), fx.epoch(), now).advanced_past(claimed.max(leaving.stamp));
         let last = leaving.next.replace(WaitingConn { pending, since });
         fx.pause(conn);
         self.clients.bind_conn(conn, slot);
