@@ -97,6 +97,7 @@ pub mod defects {
     quotes! {
         "dev/defects.md" {
             LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
+            OLD_CONNECT_WINS: "A CONNECT that has waited through a short split can win over a newer one whose claim is still held up.",
             EARLY_DELAYED: "A delayed message is early if a wall clock jumps ahead and its node restarts or dies",
             UNCOMMITTED_TWICE: "A subscription with QoS 0 can get a QoS 2 message twice if its first commit has failed, and the publisher repeats it.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 again after a resume",

@@ -66,8 +66,6 @@ pub(crate) const SWEEP_MS: u64 = 50;
 /// Time for which a CONNECT may retry to take a session from a connection that it did not know of. After that the other
 /// connection is probably newer, unless only a slow disk has caused the delay.
 pub(crate) const ATTACH_RETRY_MS: u64 = 1_000;
-/// Time by which that other connection must be later to count as newer at once. Synchronised clocks differ by less.
-pub(crate) const RIVAL_LEAD_MS: u64 = 50;
 /// Time by which a message that has waited for a connection may seem younger than it, by the clock of another node.
 pub(crate) const CLOCK_SKEW_MS: u64 = 60_000;
 /// Time for which a work queue must have had messages before idle members of other session groups take some.

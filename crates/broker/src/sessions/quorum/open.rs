@@ -17,7 +17,7 @@ use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
-use crate::timing::shard::{ATTACH_RETRY_MS, RIVAL_LEAD_MS};
+use crate::timing::shard::ATTACH_RETRY_MS;
 
 impl Shard {
     /// True if connections wait for [`Shard::open_next_session`].
@@ -63,13 +63,6 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if let AttachAnswer::AskAgain { rival_at } = answer {
-            // The claim of a rival that has connected during the wait may still be held up by an unnoticed split.
-            if let Some(Epoch(rival)) = rival_at
-                && self.attaching_state(slot, serial).is_some()
-                && (self.clients[slot].info.connected_at + RIVAL_LEAD_MS..=fx.epoch().0).contains(&rival)
-            {
-                return self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
-            }
             let is_fresh = |it: &mut AttachingSession| {
                 it.waiting.is_some() && !it.awaits_rival && now.since(it.since) < ATTACH_RETRY_MS
             };

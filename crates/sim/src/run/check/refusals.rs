@@ -5,7 +5,7 @@ use broker::replica::SessionGroup;
 use config::OverflowPolicy;
 use mqtt::Reason;
 
-use crate::excuses::{self, Quote, first_of};
+use crate::excuses::{self, Quote, defects, first_of};
 use crate::process::Host;
 use crate::rule::Rule;
 use crate::run::Run;
@@ -69,11 +69,15 @@ fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
     let mut rivals = device.attempts.iter().rev().skip(1).map(|attempt| &run.history.connections[attempt]);
     rivals.find_map(|rival| {
         let read_at = rival.read_at?;
+        let has_waited = rival.accepted_at.is_none()
+            && troubles.slow.over_at(read_at, 500) >= own.sent_at
+            && troubles.split.affects(read_at, own.sent_at);
         let judged_at = own.read_at.unwrap_or(own.sent_at);
         let is_split = troubles.split.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
         first_of([
             (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),
             (is_split && troubles.clocks_differ.during(read_at, judged_at), excuses::CLOCKS_DECIDE),
+            (has_waited, defects::OLD_CONNECT_WINS),
         ])
     })
 }
