@@ -8,6 +8,8 @@ use crate::{JournalRead, Machine, Now};
 /// For a running replica that lags, the Raft log on disk may grow to [`crate::Setup::log_bytes`] times this factor. The log
 /// in memory, and the log kept for an absent replica, are limited to `log_bytes` divided by this factor.
 const RUNNING_FACTOR: u64 = 8;
+/// The log that even a short disk keeps for a lagging replica. A plain restart then needs no snapshot, which might not fit.
+const SHORT_DISK_BYTES: u64 = 16 << 10;
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn send_archived_entries(&mut self, now: Now) {
@@ -35,7 +37,7 @@ impl<M: Machine, T> Group<M, T> {
         let snapshot = self.machine.size().image + self.live_bytes_max();
         let Some(engine) = &mut self.engine else { return };
         let [for_absent, for_running] = match lacks_disk {
-            true => [0, unit / RUNNING_FACTOR],
+            true => [0, unit / RUNNING_FACTOR].map(|bytes| bytes.max(SHORT_DISK_BYTES)),
             false => [unit / RUNNING_FACTOR, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),
         };
         let has_replica = |node| !self.setup.is_placed || engine.log().replicas.has_node(node);
