@@ -65,8 +65,11 @@ impl<M: Machine, T> Group<M, T> {
         let others =
             self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.awaited_nodes(now));
         let [other] = <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok()?;
-        // A peer with a later history has continued alone, so the state of this node is outdated (ADR 0112).
-        self.peers.last_status(other).is_none_or(|status| status.group <= Some(engine.group)).then_some(other)
+        // A peer that leads a later history has continued alone, so the state of this node is outdated (ADR 0112).
+        self.peers
+            .last_status(other)
+            .is_none_or(|status| status.group <= Some(engine.group) || !status.has_leader)
+            .then_some(other)
     }
 
     /// False if the other node may have committed entries without this node. A node that has handed over its vote may have
