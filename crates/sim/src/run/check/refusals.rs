@@ -40,6 +40,10 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
         Refusal::Connection(Cause::Refused(Reason::ServerBusy)) if troubles.no_room.is_recent(now) => {
             Some(excuses::MEMORY_ADMISSION)
         }
+        // The driver refuses a clean start before a shard sees it.
+        Refusal::Connection(Cause::Overload) if connection.accepted_at.is_none() && troubles.no_room.is_recent(now) => {
+            Some(excuses::MEMORY_ADMISSION)
+        }
         Refusal::Connection(Cause::Refused(reason)) => for_quorum(run, n, &[]).or_else(|| {
             for_rival(run, n).filter(|_| matches!(reason, Reason::Unspecified | Reason::ServerUnavailable))
         }),
