@@ -102,7 +102,8 @@ impl WeightLimits {
         let alone = (items >> shift << shift).max(few);
         let together = (alone / shards).clamp(few, SLICES_MAX * slice);
         debug_assert!(together <= alone, "a message that fits beside others also fits alone");
-        WeightLimits { alone, together, many: together.min(SLICES_MANY * slice / replicas) }
+        // The limits may shrink between two messages of a publisher, which must be slowed before it is refused.
+        WeightLimits { alone, together, many: (together / 2).min(SLICES_MANY * slice / replicas) }
     }
 
     pub fn admits(self, weight: u64, unconfirmed: u64) -> bool {
