@@ -83,7 +83,7 @@ pub struct Client {
     pub pending: VecDeque<Pending>,
     /// Packet identifiers of received QoS 2 messages, until PUBREL.
     received: BTreeSet<u16>,
-    /// Those of them that may be of a lost session.
+    /// The identifiers in `received` that may be of a lost session.
     doubtful: BTreeSet<u16>,
     /// The filter of each SUBSCRIBE and UNSUBSCRIBE without an answer.
     pub requests: BTreeMap<u16, &'static str>,
