@@ -109,11 +109,10 @@ fn a_disk_that_hangs_for_seven_seconds_refuses_neither_a_client_nor_the_api() {
         std::thread::scope(|scope| {
             let body = r#"{"topic": "t", "payload": "2", "qos": 1}"#;
             let post = scope.spawn(|| send(&node, API, "admin:public", "POST /api/v4/mqtt/publish", body));
-            // With `local` the whole output of a connection waits.
-            let early = if mode == "quorum" { Some(publisher.packet()) } else { None };
-            let rest = publisher.packet_within(Duration::from_secs(if early.is_some() { 2 } else { 7 }));
+            let early = publisher.packet();
+            let rest = publisher.packet_within(Duration::from_secs(7));
             fs::remove_file(&switch).expect("removed");
-            assert!(early.is_none_or(|packet| packet == Packet::Pingresp) && rest.is_none(), "{mode}: {rest:?}");
+            assert!(early == Packet::Pingresp && rest.is_none(), "{mode}: {early:?}, {rest:?}");
             assert_eq!(post.join().expect("no panic").json()["code"], 0, "{mode}");
         });
         assert!(matches!(publisher.packet(), Packet::Puback { code: 0, .. }), "{mode}");
