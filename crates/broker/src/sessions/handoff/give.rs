@@ -193,7 +193,10 @@ impl Shard {
     ) {
         let client = &mut self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
-        let (late, waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
+        let (late, mut waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
+        // The claim of a lost node still shows that the client has left the waiting connection.
+        let claimed = self.sessions.registry.claim_of(leaving.to, &client.id);
+        let replaced = waiting.take_if(|it| claimed > Some(it.since));
         // If the new node has claimed the session only for an offline move, no client has got any of its messages there.
         let had_no_client = absence == Some(AbsenceReason::Ended)
             && self.sessions.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
@@ -210,6 +213,7 @@ impl Shard {
         }
         self.expire_soon_if_superseded(slot, now);
         self.clients.arm_timer(slot);
+        self.refuse_replaced(replaced, fx);
         if let Some(waiting) = waiting {
             self.connect_to_kept_session(slot, waiting, now, fx);
         }
