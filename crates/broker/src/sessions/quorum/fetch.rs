@@ -151,6 +151,17 @@ impl Shard {
         if feed.held_by.is_some() || feed.overlap.as_ref().is_some_and(|overlap| overlap.step < OverlapStep::Direct) {
             return;
         }
+        // A queue with large gaps, as after a merge, gives its items later positions. Their direct copies have to stay behind them.
+        if let Some(overlap) = &mut feed.overlap
+            && next < feed.late_until
+            && feed.late.front().is_some_and(|(until, _)| (1..next).contains(until))
+        {
+            let end = feed.late_until;
+            feed.late.iter_mut().for_each(|(until, _)| *until = end);
+            if let OverlapStep::Arrived(until) = &mut overlap.step {
+                *until = end;
+            }
+        }
         while let Some((_, queued)) = feed.late.pop_front_if(|(until, _)| *until <= next) {
             feed.late_bytes -= queued_message_bytes(&queued);
             if feed.overlap.as_mut().is_none_or(|overlap| overlap.logged.admits_direct(&queued.message)) {
