@@ -100,7 +100,7 @@ impl Run<'_> {
     /// A node that was removed begins a cluster of its own when it hears of that. The oldest cluster goes on.
     fn find_removed_nodes(&mut self) {
         let running = || (0..self.plan.hosts).filter(|n| self.world.hosts[*n].process.is_some());
-        let wiped_at = |n: usize| self.troubles.hosts[n].wiped.ends().last();
+        let wiped_at = |n: usize| self.troubles.wiped_at(self.world, n);
         let oldest = running().find(|n| (0..self.plan.hosts).all(|other| wiped_at(*n) <= wiped_at(other)));
         if let Some(oldest) = oldest.filter(|_| self.troubles.removal.since(0)) {
             for n in running() {

@@ -118,6 +118,13 @@ impl Troubles {
         }
     }
 
+    /// The time of the last wipe of a host, even if no update has seen it yet.
+    pub fn wiped_at(&self, world: &World, n: usize) -> Option<u64> {
+        let cluster = world.hosts[n].process.as_ref().map(|process| process.identity().cluster);
+        let is_unseen = cluster.zip(self.hosts[n].cluster).is_some_and(|(present, former)| present != former);
+        if is_unseen { Some(world.now) } else { self.hosts[n].wiped.ends().last() }
+    }
+
     fn are_apart(&self, world: &World, a: usize, b: usize) -> bool {
         a != b && (world.network.is_cut(a, b) || [a, b].iter().any(|n| self.hosts[*n].frozen_until > world.now))
     }
