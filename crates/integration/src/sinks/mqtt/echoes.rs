@@ -29,7 +29,7 @@ pub struct EchoListener {
     pub name: String,
     pub filters: Vec<String>,
     /// True with MQTT 5.0. Release 0.4 does not send this field.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_properties: bool,
 }
 
