@@ -14,10 +14,8 @@ use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::owners::OwnerTable;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::owner_checks::OwnerQueryTarget;
-use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
-use crate::timing::replica::RETURN_SECS;
 use crate::timing::shard::RELEASED_MS;
 
 impl Shard {
@@ -95,12 +93,6 @@ impl Shard {
                 // closes that connection itself, so that the client reconnects only once.
                 let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated());
                 if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
-                    // The Raft log may have skipped the peer's will. So this one comes unless its client returns.
-                    if !is_presumed && self.clients[slot].is_connected() && has_will_copy_in_log(&self.clients[slot]) {
-                        self.retain_published_will(slot, now, fx);
-                        self.clients[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
-                        self.hold_will(slot, now, fx);
-                    }
                     self.will_was_published(slot, now, fx);
                 }
             }

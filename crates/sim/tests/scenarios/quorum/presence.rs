@@ -468,17 +468,3 @@ fn the_will_of_a_node_that_was_cut_off_follows_no_later_announcement() {
         assert_eq!(texts, ["online", "third"][..=usize::from(moves_back)], "expiry {expiry}, {ends_first}");
     }
 }
-
-#[test]
-fn a_device_that_stays_away_after_a_skipped_will_ends_offline() {
-    let nodes = Cluster::new(3);
-    absent(&nodes[0], "monitor", "state", 1);
-    let old = online(&nodes[2], "device", 0);
-    nodes.cut(&[2]);
-    drop(old);
-    nodes.wait(3_000);
-    let mut new = online(&nodes[1], "device", 0);
-    nodes.heal();
-    assert_eq!(new.ended(), Some(Reason::ServerBusy));
-    assert_eq!(resumed(&nodes[0], "monitor").texts(3), ["online", "online", "offline"]);
-}
