@@ -51,10 +51,15 @@ impl ProgressWriter {
         *self.unwritten.lock() = Some(text);
     }
 
-    /// Removes the progress file, or leaves a warning and a failure in it.
-    pub fn end(self, warning: Option<String>, failure: Option<&str>) {
+    /// Removes the progress file, or leaves a warning and a failure in it. Only the first call counts.
+    pub fn set_last_text(&self, warning: Option<String>, failure: Option<&str>) {
         let texts = [failure.map(|text| format!("{FAILURE}{text}")), warning.map(|text| format!("WARNING: {text}"))];
         let _ = self.end.send(texts.into_iter().flatten().reduce(|first, second| format!("{first}. {second}")));
+    }
+
+    /// Sets the last text, and waits until it is written.
+    pub fn end(self, warning: Option<String>, failure: Option<&str>) {
+        self.set_last_text(warning, failure);
         let _ = self.thread.map(thread::JoinHandle::join);
     }
 }

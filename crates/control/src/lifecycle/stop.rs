@@ -50,6 +50,8 @@ pub enum StopProgress {
     TimeLimit(Duration),
     WaitsFor(&'static str),
     Text(String),
+    /// The hand-over has failed. This comes before the last steps, during which the watchdog may end the process.
+    Failed(StopOutcome),
 }
 
 /// The last texts for the operator.
@@ -129,6 +131,9 @@ pub async fn stop(
     let risk = wait_for_consent(node, node.until(send_until)).await;
     let failure = (risk >= StopRisk::NoQuorum).then_some(STILL_NEEDED);
     let warning = warning.or_else(|| (risk == StopRisk::OneCopy).then(|| ONE_COPY.to_owned()));
+    if failure.is_some() {
+        show(StopProgress::Failed(StopOutcome { warning: warning.clone(), failure }));
+    }
 
     show(WaitsFor("rules, web hooks and bridges to send their last records"));
     if node.timeout(node.until(send_until), run(StopStep::AwaitSinks)).await.is_none() {

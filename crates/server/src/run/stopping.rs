@@ -22,6 +22,7 @@ impl RunningNode {
             StopProgress::TimeLimit(limit) => stop::set_time_limit(limit),
             StopProgress::WaitsFor(what) => stop::set_current_step(what),
             StopProgress::Text(text) => progress.set_text(text),
+            StopProgress::Failed(outcome) => progress.set_last_text(outcome.warning, outcome.failure),
         };
         let (mut admin, mut control, mut disk) = (Some(self.admin), Some(self.control), Some(self.disk));
         let (mut integration, mut sending) = (Some(self.integration), None);
