@@ -37,7 +37,7 @@ use super::backlog::BlockPool;
 use super::division::DivisionState;
 use super::ended::EndedSubscriptions;
 use super::filters::{Subscriber, SubscriptionIndex};
-use super::notice::{FlushBarrier, LoggedWill, Notice, StoredProfile, WantedEvents};
+use super::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
 use super::relay::RelayProgress;
 use super::remote::audience::Audience;
 use super::request::{AttachmentToken, SessionUpdate, Subscription};
@@ -179,7 +179,7 @@ pub struct Sessions {
     fan_out: Option<FanOut>,
     due_wills: VecDeque<DueWill>,
     /// Wills that were published while this node was lost. Its shards get them when it has caught up.
-    missed_wills: Vec<LoggedWill>,
+    missed_wills: wills::MissedWills,
     /// The numbers of session timers and of will copy timers that the current entry has run.
     timers_run: (usize, usize),
 }
@@ -237,7 +237,7 @@ impl Sessions {
             applied_bytes: 0,
             fan_out: None,
             due_wills: VecDeque::new(),
-            missed_wills: Vec::new(),
+            missed_wills: wills::MissedWills::default(),
             timers_run: (0, 0),
         }
     }

@@ -29,6 +29,7 @@ use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, will_stamp};
+use crate::timing::replica::RETURN_SECS;
 use crate::timing::shard::LATE_WILL_MS;
 
 /// Wills of clients that are still connected.
@@ -127,6 +128,18 @@ impl Shard {
             self.sessions.held_wills.insert(id, HeldWill { stamp, due_at, header: header.into() });
         }
         self.clients[slot].will = None;
+    }
+
+    /// The Raft log skips the earlier will that a cut-off peer has published for this client (ADR 0118). So the will of the present
+    /// connection comes unless its client returns. If this node was the one that was cut off, the Raft log publishes that itself.
+    pub(super) fn replace_skipped_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let is_in_touch = !self.groups_out_of_touch(now).contains(self.sessions.outbox.group_of(&client.id));
+        if is_in_touch && client.is_connected() && (has_will_copy_in_log(client) || client.is_replicated()) {
+            self.retain_published_will(slot, now, fx);
+            self.clients[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
+            self.hold_will(slot, now, fx);
+        }
     }
 
     pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {

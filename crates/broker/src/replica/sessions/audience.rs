@@ -73,7 +73,7 @@ impl Sessions {
             self.audience.add_will(&will, self.at);
         }
         match self.at.own {
-            Some(own) if self.delayed.lost.contains_key(&own) && !will.is_in_charge => self.missed_wills.push(will),
+            Some(own) if self.delayed.lost.contains_key(&own) && !will.is_in_charge => self.missed_wills.all.push(will),
             Some(_) => self.give_will_to_shards(will),
             None => {}
         }

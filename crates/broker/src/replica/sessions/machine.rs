@@ -131,7 +131,7 @@ impl Machine for Sessions {
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
         self.at = position;
         self.delayed.lost.remove(&from);
-        if !self.missed_wills.is_empty() && position.own == Some(from) {
+        if !self.missed_wills.all.is_empty() && position.own == Some(from) {
             self.announce_missed_wills();
         }
         if !self.silent.is_empty() && !self.end_silence(from, seen) {

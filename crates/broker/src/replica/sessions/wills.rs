@@ -13,7 +13,7 @@ use super::{MACHINE_VERSION_3, Sessions};
 use crate::ConnectionEndCause;
 use crate::base::will_time::ConnectionEnd;
 use crate::replica::id_filter::IdFilterWriter;
-use crate::replica::notice::Notice;
+use crate::replica::notice::{LoggedWill, Notice};
 use crate::replica::paged::{PagedKey, PagedMap};
 use crate::replica::request::{CheckedMessage, CheckedMessageBytes, Extension, Request, Will, WillRequest};
 use crate::replica::run::RequestReader;
@@ -59,6 +59,14 @@ pub(in crate::replica) struct ReplicatedWills {
     pub bytes: u64,
     /// True once the shards of this node have been asked for their wills. This field is not part of the replicated state.
     pub is_renewed: bool,
+}
+
+/// The wills that were published while the Raft log counted this node as lost.
+#[derive(Default)]
+pub(super) struct MissedWills {
+    pub all: Vec<LoggedWill>,
+    /// By client id: the number of wills that precede a later, held will of that client, which replaces them.
+    replaced: BTreeMap<Box<[u8]>, usize>,
 }
 
 impl PagedKey for str {
@@ -265,8 +273,10 @@ impl Sessions {
     /// Omits the wills whose clients have connected again. The subscribers of this node have missed their announcements.
     #[cold]
     pub(super) fn announce_missed_wills(&mut self) {
-        for will in std::mem::take(&mut self.missed_wills) {
-            if !self.has_will_client_returned(CheckedMessageBytes(will.message.as_bytes())) {
+        let MissedWills { all, replaced } = std::mem::take(&mut self.missed_wills);
+        for (n, will) in all.into_iter().enumerate() {
+            let is_replaced = replaced.get(will.message.view().publisher).is_some_and(|count| n < *count);
+            if !is_replaced && !self.has_will_client_returned(CheckedMessageBytes(will.message.as_bytes())) {
                 self.give_will_to_shards(will);
             }
         }
@@ -315,6 +325,9 @@ impl Sessions {
     fn schedule_will(&mut self, node: NodeKey, id: &str, will: Will) {
         let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
         self.audience.add_id(id);
+        if !self.missed_wills.all.is_empty() {
+            self.missed_wills.replaced.insert(id.as_bytes().into(), self.missed_wills.all.len());
+        }
         // The timestamp is 0, so that publishing this will does not mark the wills of the node's other connections as
         // published.
         self.wills

@@ -93,6 +93,9 @@ impl Shard {
                 // closes that connection itself, so that the client reconnects only once.
                 let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated());
                 if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
+                    if !is_presumed {
+                        self.replace_skipped_will(slot, now, fx);
+                    }
                     self.will_was_published(slot, now, fx);
                 }
             }

@@ -32,17 +32,30 @@ impl Shard {
     /// it.
     #[cold]
     pub(in crate::sessions) fn pause_until_applied(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let (id, outbox) = (&self.clients[slot].id, &self.sessions.outbox);
-        let own = SessionGroups::from(outbox.group_of(id));
-        let others = outbox.resolve(outbox.wills.published.groups_of(id)).without(own);
+        let outbox = &self.sessions.outbox;
+        let targets = outbox.resolve(outbox.wills.published.groups_of(&self.clients[slot].id));
+        self.pause_until_will_applied(slot, (now, targets), now, fx);
+    }
+
+    /// The same for a wait that has begun at `since`. A group without a quorum holds up no connection.
+    pub(super) fn pause_until_will_applied(
+        &mut self,
+        slot: u32,
+        (since, targets): (Now, SessionGroups),
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let outbox = &self.sessions.outbox;
+        let own = SessionGroups::from(outbox.group_of(&self.clients[slot].id));
         // A group that is electing its leader would get the next message before the relayed will.
-        let may_commit =
-            |group: SessionGroup| outbox[group].is_ready() || outbox[group].patience.may_wait_longer(now, now);
-        let others: SessionGroups = others.iter().filter(|group| may_commit(*group)).collect();
+        let may_commit = |group: SessionGroup| {
+            (since == now && outbox[group].is_ready()) || outbox[group].patience.may_wait_longer(since, now)
+        };
+        let others: SessionGroups = targets.without(own).iter().filter(|group| may_commit(*group)).collect();
         if others.is_empty() || !own.iter().all(may_commit) {
             self.pause_until_applied_in(slot, own, now, fx);
-        } else {
-            self.pause_until_relayed(slot, others, None, others.union(own), now, fx);
+        } else if let Some(wait) = self.pause_until_relayed(slot, others, None, others.union(own), now, fx) {
+            wait.will = Some((since, others));
         }
     }
 

@@ -120,8 +120,8 @@ impl Shard {
         let Some(targets) = own.record_targets.as_mut().map(std::mem::take).filter(|it| !it.is_empty()) else { return };
         let (source, serial, until) = (own.group, self.clients[slot].serial, now.plus(LAG_MS));
         *ticket = Some(self.tickets.add_hold(*ticket));
-        let barriers = SessionGroups::NONE;
-        self.await_relays(targets, RelayWait { slot, serial, source, until, held: None, barriers, ticket: *ticket });
+        let (barriers, ticket) = (SessionGroups::NONE, *ticket);
+        self.await_relays(targets, RelayWait { slot, serial, source, until, will: None, held: None, barriers, ticket });
     }
 
     /// Makes the next items from `source` wait until each target has committed a batch of this shard.
@@ -200,7 +200,7 @@ impl Shard {
     }
 
     /// Stops reading from a client for two waits. First `targets` apply the items that the client's group has queued for them.
-    /// Then all nodes apply the requests to the groups in `barriers`.
+    /// Then all nodes apply the requests to the groups in `barriers`. Returns the first wait.
     pub(super) fn pause_until_relayed(
         &mut self,
         slot: u32,
@@ -209,16 +209,17 @@ impl Shard {
         barriers: SessionGroups,
         now: Now,
         fx: &mut impl Effects,
-    ) {
+    ) -> Option<&mut RelayWait> {
         let client = &self.clients[slot];
         let (serial, source) = (client.serial, self.sessions.outbox.group_of(&client.id));
         if let State::Connected { conn, .. } = client.state {
             fx.pause(conn);
         }
         let until = now.plus(LAG_MS);
-        let number =
-            self.await_relays(targets, RelayWait { slot, serial, source, until, held, barriers, ticket: None });
+        let wait = RelayWait { slot, serial, source, until, will: None, held, barriers, ticket: None };
+        let number = self.await_relays(targets, wait);
         self.sessions.outbox.pause(serial, source, number);
+        self.sessions.relays.waits.get_mut(&number)
     }
 
     /// Returns the number of the wait.

@@ -67,6 +67,9 @@ pub(super) struct RelayWait {
     pub serial: u64,
     pub source: SessionGroup,
     pub until: Now,
+    /// Set if the connection waits for the will of an earlier one: the start of that wait, and the targets of the will. It is
+    /// renewed as long as any request would wait for these groups.
+    pub will: Option<(Now, SessionGroups)>,
     pub held: Option<Box<HeldMessage>>,
     /// The groups whose requests all nodes have to apply afterwards, before the connection is read.
     pub barriers: SessionGroups,

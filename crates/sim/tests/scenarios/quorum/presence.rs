@@ -468,3 +468,22 @@ fn the_will_of_a_node_that_was_cut_off_follows_no_later_announcement() {
         assert_eq!(texts, ["online", "third"][..=usize::from(moves_back)], "expiry {expiry}, {ends_first}");
     }
 }
+
+#[test]
+fn a_device_that_stays_away_after_a_skipped_will_ends_offline() {
+    for (expiry, returns) in [(0, false), (0, true), (600, false), (600, true)] {
+        let nodes = Cluster::new(3);
+        absent(&nodes[0], "monitor", "state", 1);
+        let old = online(&nodes[2], "device", 0);
+        nodes.cut(&[2]);
+        drop(old);
+        nodes.wait(3_000);
+        let mut new = online(&nodes[1], "device", expiry);
+        nodes.heal();
+        assert_eq!(new.ended(), Some(Reason::ServerBusy));
+        let _device = returns.then(|| online(&nodes[1], "device", expiry));
+        let mut monitor = resumed(&nodes[0], "monitor");
+        let texts = Vec::from_iter(std::iter::from_fn(|| Some(monitor.message_within(SETTLE_MS)?.text)));
+        assert_eq!(texts, ["online", "online", if returns { "online" } else { "offline" }], "expiry {expiry}");
+    }
+}

@@ -556,3 +556,18 @@ fn a_session_that_moves_into_the_log_gets_a_late_relayed_message_once() {
     nodes.until("the session is replicated", || near.adopt_all() == 0);
     assert_eq!(drain(&mut [resumed(near, &to)]), numbers(1..=15));
 }
+
+#[test]
+fn a_relayed_will_precedes_the_next_announcement_although_its_relay_stalls() {
+    let (nodes, source, target) = apart();
+    let home = nodes.voters_of(source).into_iter().find(|node| *node != nodes.leader_of(source)).unwrap();
+    let (monitor, id) = (id_in(target, "monitor"), id_in(source, "sensor"));
+    absent(&nodes[home], &monitor, "state", 1);
+    let _old = nodes[home].connect(&id).expiry(600).will("state", "offline").open();
+    nodes.delay_frames(nodes.leader_of(source), nodes.leader_of(target));
+    let mut new = resumed(&nodes[home], &id);
+    new.send_publish("state", "online", 1);
+    nodes.wait(8_000);
+    nodes.release_frames();
+    assert_eq!(resumed(&nodes[home], &monitor).texts(2), ["offline", "online"]);
+}

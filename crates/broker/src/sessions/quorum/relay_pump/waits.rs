@@ -6,6 +6,7 @@ use mqtt::{Now, Reason};
 
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::replica::SessionGroups;
 use crate::sessions::quorum::relay_state::{HeldMessage, RelayWait};
 use crate::shard::Shard;
 
@@ -19,7 +20,13 @@ impl Shard {
     /// Ends the waits whose deadline is at or before `until`. Their messages may then arrive out of order.
     pub(super) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
-            let (number, wait) = first.remove_entry();
+            let (number, mut wait) = first.remove_entry();
+            if let Some(will) = wait.will.filter(|_| until == now)
+                && self.clients.conn_with_serial(wait.slot, wait.serial).is_some()
+            {
+                self.pause_until_will_applied(wait.slot, will, now, fx);
+                wait.barriers = SessionGroups::NONE;
+            }
             self.end_relay_wait(number, wait, now, fx);
         }
     }
