@@ -489,7 +489,7 @@ impl<M: Machine, T> Group<M, T> {
             self.mark_history_used();
         }
         let (Setup { node, run, .. }, count_max) = (self.setup, self.sendable_proposals(group));
-        while let Some((number, waiting)) = self.proposals.next_to_send(term, count_max, now.at) {
+        while let Some((number, waiting)) = self.proposals.next_to_send((group, term), count_max, now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
                 Some(leadership) => leadership.queue(proposal.with_bytes(waiting.bytes.clone())),

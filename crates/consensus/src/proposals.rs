@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use crate::id::GroupId;
 use crate::timing::RESEND_MS;
 
 /// Maximum number of bytes of proposals in flight to the leader.
@@ -31,8 +32,8 @@ pub(crate) struct Proposals<T> {
     pub confirmed: Vec<T>,
     /// The number of the last proposal that was applied.
     applied: u64,
-    /// The term of the leader that has got the first `sent` proposals.
-    term: u64,
+    /// The history and the term of the leader that has got the first `sent` proposals. Each history begins its terms anew.
+    leader: Option<(GroupId, u64)>,
     sent: usize,
     sent_bytes: usize,
     resend_at: u64,
@@ -52,7 +53,7 @@ impl<T> Proposals<T> {
             waiting,
             confirmed: Vec::new(),
             applied: 0,
-            term: 0,
+            leader: None,
             sent: 0,
             sent_bytes: 0,
             resend_at: 0,
@@ -92,10 +93,15 @@ impl<T> Proposals<T> {
         !self.salvaged.is_empty() || self.applied < self.last_salvaged
     }
 
-    /// The next proposal for the leader of this term, with its number. At most `count_max` are in flight.
-    pub fn next_to_send(&mut self, term: u64, count_max: usize, now: u64) -> Option<(u64, &PendingProposal<T>)> {
-        if self.sent == 0 || self.term != term || now >= self.resend_at {
-            (self.term, self.sent, self.sent_bytes, self.resend_at) = (term, 0, 0, now + RESEND_MS);
+    /// The next proposal for the leader of this history and term, with its number. At most `count_max` are in flight.
+    pub fn next_to_send(
+        &mut self,
+        leader: (GroupId, u64),
+        count_max: usize,
+        now: u64,
+    ) -> Option<(u64, &PendingProposal<T>)> {
+        if self.sent == 0 || self.leader != Some(leader) || now >= self.resend_at {
+            (self.leader, self.sent, self.sent_bytes, self.resend_at) = (Some(leader), 0, 0, now + RESEND_MS);
         }
         let next = self.waiting.get(self.sent).filter(|_| self.sent_bytes < WINDOW_BYTES && self.sent < count_max)?;
         self.sent += 1;
@@ -136,5 +142,19 @@ impl<T> Proposals<T> {
     /// True once the first proposal of this process is applied.
     pub fn is_first_proposal_applied(&self) -> bool {
         self.applied > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeKey;
+
+    #[test]
+    fn the_leader_of_a_new_history_gets_all_proposals_although_its_term_is_the_same() {
+        let history = |generation| GroupId { generation, founded_at: Default::default(), founder: NodeKey::NONE };
+        let mut proposals = Proposals::<()>::new(Vec::new());
+        let mut next = |generation| proposals.next_to_send((history(generation), 2), usize::MAX, 0).map(|it| it.0);
+        assert_eq!([next(1), next(1), next(2), next(2)], [Some(1), None, Some(1), None]);
     }
 }

@@ -272,8 +272,6 @@ impl<M: Machine, T> Group<M, T> {
         let log = Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
         self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1, self.heartbeat_ticks()));
         (self.leadership, self.own_term, self.heir_since, self.countdown) = Default::default();
-        // Resend the proposals explicitly: the terms begin anew, so the new leader may have the same term as the old leader.
-        self.proposals.resend();
         (self.ledger.time.time, self.ledger.time.unix) = (self.clock.read(now), now.unix);
         self.checkpoints.require_new(now);
     }
