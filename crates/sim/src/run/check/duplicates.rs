@@ -2,6 +2,7 @@
 //! of each shared group.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use broker::SessionDurability;
 use mqtt::QoS;
@@ -9,6 +10,7 @@ use mqtt::QoS;
 use crate::client::Delivery;
 use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
+use crate::run::device::Device;
 use crate::run::history::Published;
 use crate::run::session::matches;
 use crate::violation::{Check, violated};
@@ -49,7 +51,17 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
             .iter()
             .map(|host| &troubles.hosts[*host])
             .any(|own| own.no_leader.since(from) || own.is_apart(from, now));
-    let is_refused = is_repeated && (message.was_refused || message.has_ended_connection);
+    // A node also refuses a message whose connection has ended meanwhile. Its publisher does not hear of that.
+    let has_waited = |wait: Duration| now >= from + wait.as_millis() as u64 && troubles.slow.during(from, now);
+    let is_refused = is_repeated
+        && (message.was_refused || message.has_ended_connection || run.plan.quorum_wait.is_some_and(has_waited));
+    // A member in memory leaves its messages to the rest of its group.
+    let has_group_in_memory = |(other, it): (usize, &Device)| {
+        let is_shared = |filter: &&&str| filter.starts_with("$share/") || filter.starts_with("$queue/");
+        let mut groups = it.filters.keys().filter(is_shared).filter(|filter| matches(filter, &message.topic));
+        !run.is_replicated(other) && groups.any(|filter| device.session.subscriptions.contains_key(filter))
+    };
+    let is_direct = qos == QoS::AtMostOnce || (is_refused && run.devices.iter().enumerate().any(has_group_in_memory));
     let is_local = run.plan.replication.durability == SessionDurability::Local;
     let mut members = run.devices.iter().filter(|it| it.audience().is_some() && it.role == device.role);
     let has_second = device.second_session.since(from)
@@ -62,7 +74,7 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
         (!run.is_replicated(n) && is_refused, excuses::REFUSED_ARRIVES),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
-    .or((is_repeated && run.is_replicated(n) && qos == QoS::AtMostOnce).then_some(defects::UNCOMMITTED_TWICE))
+    .or((is_repeated && run.is_replicated(n) && is_direct).then_some(defects::UNCOMMITTED_TWICE))
     .or((qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from)).then_some(defects::QOS_0_TWICE))
     .or(super::matching::explain_old_filters(run, n).filter(|_| {
         let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
