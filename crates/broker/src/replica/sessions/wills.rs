@@ -360,7 +360,10 @@ impl Sessions {
     pub(super) fn publish_orphaned_will(&mut self) -> bool {
         let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
         let Some((copy, id)) = due.and_then(|(_, id)| Some((self.wills.remove(&id)?, id))) else { return false };
-        if id.starts_with(MARK_PREFIX) && self.has_version_4() {
+        // The node of a later connection could not cancel the will if it lacked the copy, or a leader.
+        let is_later = |mark: &WillCopy| copy.stamp != 0 && mark.stamp > copy.stamp && mark.kept_in > copy.kept_in;
+        let has_returned = self.wills.copies.get(format!("{MARK_PREFIX}{id}").as_str()).is_some_and(is_later);
+        if (id.starts_with(MARK_PREFIX) || has_returned) && self.has_version_4() {
             self.work.needs_new_version = true;
             return true;
         }

@@ -29,8 +29,8 @@ impl Shard {
         }
     }
 
-    /// Tells the groups with subscribers of a client's will about its new connection, if another node may be unable to commit the
-    /// will of an earlier one first.
+    /// Tells the group of a client, and those with subscribers of its will, about its new connection, if the will of an earlier one
+    /// may come late.
     pub(in crate::sessions) fn report_reconnect(&mut self, slot: u32, fx: &impl Effects) {
         let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
         let is_disturbed = || self.sessions.registry.has_unreachable_peer() || !outbox.is_ready(outbox.groups());
@@ -39,7 +39,8 @@ impl Shard {
         let mut targets = Targets::default();
         self.subscriptions.look_up(&mut targets, will.message.view().topic, fx.interest());
         let request = Extension::Will(WillRequest::Reconnected { id: &client.id, stamp: client.stamp.time });
-        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).iter() {
+        let own = outbox.group_of(&client.id).into();
+        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).union(own).iter() {
             if !outbox[group].needs_backpressure() {
                 outbox.push_lazy_extension(group, &request);
             }

@@ -175,3 +175,23 @@ fn a_will_precedes_the_next_announcement_although_its_node_stalls() {
     nodes.release_frames();
     assert_eq!(resumed(&nodes[0], &monitor).texts(2), ["offline", "online"]);
 }
+
+#[test]
+fn the_will_of_a_lost_node_follows_no_announcement_on_a_node_that_lacks_its_copy() {
+    let nodes = quorum_with(5, |config| (config.voters, config.session_groups) = (5, 1));
+    absent(&nodes[0], "monitor", "state", 1);
+    nodes[1].hold_syncs();
+    let _old = nodes[2].connect("sensor").will("state", "offline").open();
+    nodes.wait(200);
+    nodes.cut(&[2]);
+    nodes.wait(SILENT_MS);
+    // A shard copies its first will at once, and the next one only with its next sweep.
+    let _others = ["a", "b", "c", "d"].map(|id| nodes[1].connect(id).will("other", "").open());
+    let mut new = nodes[1].connect("sensor").will("state", "offline").open();
+    new.publish("state", "online", 0);
+    new.close();
+    nodes.wait(12_000);
+    let mut monitor = resumed(&nodes[0], "monitor");
+    assert_eq!(monitor.message().text, "online");
+    assert_eq!(monitor.message_within(1_000), None);
+}
