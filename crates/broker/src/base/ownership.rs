@@ -54,6 +54,8 @@ pub(crate) struct OwnedSubscriptions {
     pub listener: String,
     /// Each filter with its mountpoint and its group, and the packed options.
     pub filters: Vec<(String, u32)>,
+    /// See [`crate::replica::request::ConnectionFacts::is_reduced`].
+    pub is_reduced: bool,
 }
 
 /// Says whether a [`Claimant`] may take a session. Of two decisions, the greater (stricter) one applies.

@@ -48,6 +48,8 @@ pub(crate) struct PendingConn {
     arrived_at: Now,
     /// The filters of its session that a back end has denied to this login, without the mountpoint.
     pub(crate) denied_filters: Box<[String]>,
+    /// True if this login or an earlier one was denied a filter, so that its session may have messages that it must not get.
+    pub(crate) is_reduced: bool,
     /// The CONNECT packet without client id and password.
     connect: OwnedConnect,
 }
@@ -98,6 +100,7 @@ impl PendingConn {
             arrived_at,
             clean_start: connect.clean_start,
             denied_filters: Box::default(),
+            is_reduced: false,
             connect: kept,
         }
     }

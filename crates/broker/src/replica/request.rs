@@ -479,6 +479,10 @@ pub(crate) struct ConnectionFacts<'a> {
     /// Replaces `reader` if the ACL needs more of the login: see [`crate::access::Grant::encode`].
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub reader_grant: Raw<'a>,
+    /// A back end has denied a subscription of this session to a later login. That connection may have ended before the
+    /// subscription and its messages were gone, so each resume checks them again. It has no effect on the replicated state.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub is_reduced: bool,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So

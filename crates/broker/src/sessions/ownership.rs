@@ -123,8 +123,11 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        let was_reduced = check.subscriptions.iter().any(|last| last.is_reduced)
+            || self.is_session_reduced(&check.waiting.pending.info.client_id);
         let mut pending = check.waiting.pending;
         pending.clean_start |= admission == TakeoverDecision::BeginAnew;
+        pending.is_reduced = !pending.denied_filters.is_empty() || was_reduced;
         if pending.info.zone.enable_flapping_detect {
             self.sessions.owner_checks.passed.push(pending.info.client_id.clone());
         }
@@ -218,11 +221,12 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let denied = || answers.iter().filter(|answer| answer.verdict == Verdict::Deny);
-        if self.login_change(&check) != LoginChange::Tenant {
+        let change = self.login_change(&check);
+        if change >= LoginChange::Anonymous && (answers.is_empty() || denied().any(|answer| answer.failure.is_some())) {
+            return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+        } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());
             check.waiting.pending.denied_filters = certain.map(|answer| answer.topic.clone()).collect();
-        } else if answers.is_empty() || denied().any(|answer| answer.failure.is_some()) {
-            return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
         } else if denied().next().is_some() {
             // A CONNECT that ends early already makes its login the owner, which is not checked again. So the whole session ends.
             check.admission = TakeoverDecision::BeginAnew;

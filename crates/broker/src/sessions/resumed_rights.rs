@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use crate::access::{Grant, WillQuery, WillQueryKind};
+use crate::access::{Grant, SessionRights, WillQuery, WillQueryKind};
 use crate::base::ownership::OwnedSubscriptions;
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::WaitingConn;
@@ -20,8 +20,10 @@ use crate::shard::Shard;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LoginChange {
     None,
-    /// The address or the listener differs, or the last login is not wholly known. It is usually the same device.
+    /// The address or the listener differs, or the last login is not wholly known or checked. It is usually the same device.
     Place,
+    /// The address or the listener differs, and no user name or certificate shows that it is the same device.
+    Anonymous,
     /// The user name, the attributes or the names of the certificate differ.
     Tenant,
 }
@@ -46,6 +48,15 @@ impl Shard {
             address: SocketAddr::from(client.info.peer).ip(),
             listener: client.info.listener.id.clone(),
             filters: filters.collect(),
+            is_reduced: self.is_session_reduced(id),
+        })
+    }
+
+    /// See [`crate::replica::request::ConnectionFacts::is_reduced`].
+    pub(super) fn is_session_reduced(&self, id: &str) -> bool {
+        self.clients.find(id).is_some_and(|slot| match self.clients[slot].state.transit() {
+            Some(Transit::Attaching(attaching)) => attaching.is_reduced,
+            _ => self.sessions.outbox.attachment(slot).is_some_and(|own| own.rights == SessionRights::Reduced),
         })
     }
 
@@ -53,12 +64,17 @@ impl Shard {
     pub(super) fn login_change(&self, check: &OwnerCheck) -> LoginChange {
         let (pending, info) = (&check.waiting.pending, &check.waiting.pending.info);
         let tenant = info.grant.as_deref().map(Grant::encode_tenant).unwrap_or_default();
+        let is_anonymous = pending.username().is_none_or(str::is_empty)
+            && info.grant.as_ref().is_none_or(|grant| grant.certificate.is_none());
         let compare = |last: &OwnedSubscriptions| {
+            let has_moved = last.address != info.peer.ip() || last.listener != info.listener.id;
             if last.username.as_deref().unwrap_or_default() != pending.username().unwrap_or_default()
                 || last.tenant.as_ref().is_some_and(|it| *it != tenant)
             {
                 LoginChange::Tenant
-            } else if last.tenant.is_none() || last.address != info.peer.ip() || last.listener != info.listener.id {
+            } else if has_moved && is_anonymous {
+                LoginChange::Anonymous
+            } else if has_moved || last.tenant.is_none() || last.is_reduced {
                 LoginChange::Place
             } else {
                 LoginChange::None

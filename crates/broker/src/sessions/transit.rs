@@ -86,6 +86,8 @@ pub(super) struct AttachingSession {
     /// True while the request waits for the stand-in of the previous connection.
     pub(super) is_deferred: bool,
     pub(super) restriction: TakeoverRestriction,
+    /// See [`crate::replica::request::ConnectionFacts::is_reduced`].
+    pub(super) is_reduced: bool,
 }
 
 /// State of a session that is moving from memory into the Raft log.

@@ -155,3 +155,40 @@ fn a_will_that_waits_for_a_new_answer_outlives_its_node() {
         }
     }
 }
+
+#[test]
+fn an_anonymous_login_from_another_address_is_refused_while_the_back_end_fails() {
+    let anonymous: fn(&Node) -> Connect = |node| node.connect("id").expiry(600);
+    with_session_of(anonymous, |node| {
+        let mut other = connect(node, anonymous(node).address([10, 9, 9, 9]), "secret", Some(AclFailure::Final));
+        assert_eq!(other.packet(), Packet::Connack { is_present: false, reason: Reason::ServerUnavailable });
+        assert_eq!(anonymous(node).open().texts(2), ["secret", "news"]);
+    });
+}
+
+#[test]
+fn a_second_connect_from_another_address_gets_no_denied_message() {
+    for awaits_connack in [false, true] {
+        let nodes = Cluster::new(1);
+        let (node, mut owner) = (&nodes[0], login(&nodes[0], "acme").open());
+        owner.subscribe("secret", 1).subscribe("news", 1);
+        owner.close();
+        let mut publisher = node.client("publisher");
+        (0..2_000).for_each(|_| publisher.publish("news", "news", 1));
+        ["secret", "news"].iter().zip(["secret", "end"]).for_each(|(topic, text)| publisher.publish(topic, text, 1));
+        node.set_access(|| Box::new(BackEnd));
+        node.slow_syncs(20);
+        let moved = || login(node, "acme").address([10, 9, 9, 9]);
+        let mut first = connect(node, moved(), "secret", None);
+        if awaits_connack {
+            first.packet();
+        }
+        drop(first);
+        nodes.wait(1_000);
+        let mut second = moved().send();
+        nodes.wait(100);
+        node.answer_acl_queries("secret", None);
+        assert_eq!(second.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
+        assert!(second.lines_until("end").iter().all(|line| line == "news news"), "{awaits_connack}");
+    }
+}

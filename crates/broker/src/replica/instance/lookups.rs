@@ -180,6 +180,7 @@ fn encode_owner(session: &Session) -> Option<Box<[u8]>> {
         address: facts.peer.ip(),
         listener: facts.listener_id().to_owned(),
         filters,
+        is_reduced: facts.is_reduced,
     };
     codec::put(&mut bytes, &(&facts, owned));
     Some(bytes.into())

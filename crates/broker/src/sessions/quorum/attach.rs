@@ -61,6 +61,7 @@ impl Client {
             qos0_since: None,
             tenant: tenant.as_deref().map(Raw),
             reader_grant: Raw(reader_grant.as_deref().unwrap_or_default()),
+            is_reduced: matches!(self.state.transit(), Some(Transit::Attaching(it)) if it.is_reduced),
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
@@ -105,6 +106,7 @@ impl Shard {
         (client.names, client.expiry) = (pending.login_attributes().map(Box::new), pending.expiry_secs());
         client.will = pending.will(client.mountpoint(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
+        let is_reduced = pending.is_reduced && !pending.clean_start;
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
         let restriction = client.takeover_restriction(self.settings.session_owner);
         client.state = Transit::Attaching(AttachingSession {
@@ -116,6 +118,7 @@ impl Shard {
             awaits_rival: false,
             is_deferred: false,
             restriction,
+            is_reduced,
         })
         .into_state();
         if probe == SessionProbe::Session

@@ -175,6 +175,10 @@ impl Shard {
             true => backlog.end,
             false => 0,
         };
+        let (rights, screened_until) = match is_present && pending.is_reduced {
+            true => (SessionRights::Reduced, u64::MAX),
+            false => (SessionRights::Kept, screened_until),
+        };
         let attachment = Attachment {
             group,
             handle,
@@ -183,7 +187,7 @@ impl Shard {
             received: sent,
             sent,
             awaits_retained: false,
-            rights: SessionRights::Kept,
+            rights,
             screened_until,
             spared: 0,
             feed: None,

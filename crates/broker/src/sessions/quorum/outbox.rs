@@ -244,6 +244,10 @@ impl RaftOutbox {
         self.attachments.get_mut(slot as usize)
     }
 
+    pub fn attachment(&self, slot: u32) -> Option<&Attachment> {
+        self.attachments.get(slot as usize)
+    }
+
     /// Sets or removes the replicated session of a client. Returns the previous value.
     pub fn set_attachment(&mut self, slot: u32, attachment: Option<Attachment>) -> Option<Attachment> {
         let former = match attachment {
