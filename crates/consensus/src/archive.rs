@@ -53,8 +53,15 @@ impl Archive {
         self.terms.iter().rfind(|(first, _)| *first <= index).map_or(0, |(_, term)| *term)
     }
 
-    pub fn span_of(&self, index: u64) -> Option<&EntrySpan> {
-        self.spans.get(self.spans.partition_point(|span| span.entries.end <= index))
+    /// The span of an entry, joined with the spans that begin less than `ahead` bytes behind it.
+    pub fn span_of(&self, index: u64, ahead: u64) -> Option<EntrySpan> {
+        let mut spans = self.spans.range(self.spans.partition_point(|span| span.entries.end <= index)..);
+        let first = spans.next()?;
+        let last = spans.take_while(|span| span.records.start < first.records.end + ahead).last().unwrap_or(first);
+        Some(EntrySpan {
+            entries: first.entries.start..last.entries.end,
+            records: first.records.start..last.records.end,
+        })
     }
 
     /// The address range of the journal records that hold all archived entries.

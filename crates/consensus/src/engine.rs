@@ -436,8 +436,9 @@ impl RaftEngine {
         self.log_mut().unload(applied, kept);
     }
 
-    /// Sends entries that were read from disk to lagging replicas. Returns the entry ranges to read next.
-    pub fn send_archived_entries(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<EntrySpan> {
+    /// Sends entries that were read from disk to lagging replicas. Returns the entry ranges to read next, each with
+    /// about `ahead` further bytes.
+    pub fn send_archived_entries(&mut self, follows: impl Fn(NodeKey) -> bool, ahead: u64) -> Vec<EntrySpan> {
         let next_of = |raw: &RawNode<Log>, id: ReplicaId| raw.raft.prs().get(id.0).map_or(0, |own| own.next_idx);
         let is_behind = |id: &ReplicaId| self.log().is_unloaded(next_of(&self.raw, *id)) && follows(id.node());
         let mut wanted = Vec::new();
@@ -454,7 +455,7 @@ impl RaftEngine {
         let log = self.log_mut();
         log.restored.retain(|span| wanted.iter().any(|next| span_entries_from(span, *next).is_some()));
         wanted.retain(|next| log.is_unloaded(*next) && log.restored_from(*next).is_none());
-        wanted.into_iter().filter_map(|next| log.archive.span_of(next).cloned()).collect()
+        wanted.into_iter().filter_map(|next| log.archive.span_of(next, ahead)).collect()
     }
 
     /// Accepts the journal records of an entry range that was read from disk. If a record is damaged, the replicas that need

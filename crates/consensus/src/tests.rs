@@ -263,3 +263,23 @@ fn nothing_confirmed_is_lost_or_repeated_under_power_cuts_and_splits_during_move
         assert_eq!(layout(&cluster).concat().len(), 3 * SUBGROUPS, "seed {seed}");
     }
 }
+
+#[test]
+fn a_replica_catches_up_from_the_disk_while_the_log_grows_faster_than_a_span_is_read() {
+    let mut cluster = Cluster::undivided(3, 0);
+    cluster.read_ms = 2 * STEP_MS;
+    let run_busy = |cluster: &mut Cluster, steps| {
+        for _ in 0..steps {
+            (0..20).for_each(|_| cluster.propose(0, 0));
+            cluster.step();
+        }
+    };
+    let before = copies(&cluster);
+    cluster.nodes[2].is_cut_off = true;
+    run_busy(&mut cluster, 20);
+    cluster.nodes[2].is_cut_off = false;
+    run_busy(&mut cluster, 60);
+    let [leader, lagging] = [0, 2].map(|node| cluster.nodes[node].groups[0].applied_index());
+    assert!(leader - lagging <= 8, "{lagging} of {leader}");
+    assert_eq!(copies(&cluster), before);
+}

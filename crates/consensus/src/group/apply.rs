@@ -8,7 +8,7 @@ use crate::clock::LogClock;
 use crate::entry::{EntryApplier, LocalProcess, has_proposal};
 use crate::{Machine, Now, Setup, codec};
 
-/// Each range of archived entries that is read from disk at once has [`Setup::log_bytes`] divided by this number of bytes.
+/// The smallest range of archived entries that is read from disk has [`Setup::log_bytes`] divided by this number of bytes.
 const SPANS: u64 = 32;
 
 impl<M: Machine, T> Group<M, T> {

@@ -16,17 +16,24 @@ impl<M: Machine, T> Group<M, T> {
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         let is_limited = leadership.stops_since.is_none() && self.placed.copy_pace == CopyPace::Limited;
         leadership.budget.refill(self.setup.move_rate.filter(|_| is_limited), now.at, self.journal.end);
-        leadership.spans.retain(|(ticket, span)| {
-            self.reads.done.remove(ticket).map(|records| engine.restore_span(span, &records)).is_none()
+        let mut grown = 0;
+        leadership.spans.retain(|(ticket, end, span)| {
+            let Some(records) = self.reads.done.remove(ticket) else { return true };
+            engine.restore_span(span, &records);
+            grown = grown.max(self.journal.end - end);
+            false
         });
+        // Each read outpaces the growth of the log during the previous one. With reads of a fixed size, a replica would fall
+        // ever further behind a busy leader whose reads are slow.
+        let ahead = (2 * grown).min(self.setup.log_bytes);
         let group = Some(engine.group);
         let follows = |node| self.peers.status(node, now.at).is_some_and(|s| s.group == group && !s.is_stuck);
-        for span in engine.send_archived_entries(follows) {
-            let is_read = |(_, other): &(u64, EntrySpan)| other.entries.start == span.entries.start;
+        for span in engine.send_archived_entries(follows, ahead) {
+            let is_read = |(.., other): &(u64, u64, EntrySpan)| other.entries.start == span.entries.start;
             if leadership.budget.has_credit() && !leadership.spans.iter().any(is_read) {
                 leadership.budget.spend(span.records.end - span.records.start);
                 let ticket = self.reads.start(JournalRead::Records(span.records.clone()), &mut self.journal);
-                leadership.spans.push((ticket, span));
+                leadership.spans.push((ticket, self.journal.end, span));
             }
         }
     }

@@ -43,8 +43,8 @@ pub(super) struct Leadership<I> {
     /// The time since which the announced stops of nodes would break the quorum.
     pub stops_since: Option<u64>,
     pub snapshots: BTreeMap<NodeKey, OutgoingSnapshot<I>>,
-    /// Spans of the archive that are being read, with their tickets.
-    pub spans: Vec<(u64, EntrySpan)>,
+    /// Spans of the archive that are being read, each with its ticket and the end of the journal at its start.
+    pub spans: Vec<(u64, u64, EntrySpan)>,
     pub budget: SendBudget,
     /// The number of snapshots that have failed in a row, and the earliest time for the next one.
     pub snapshot_failures: u32,

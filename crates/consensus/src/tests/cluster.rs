@@ -19,6 +19,8 @@ struct Disk {
     synced: u64,
     checkpoint: Vec<Vec<u8>>,
     unfinished: Vec<Vec<u8>>,
+    /// The running reads: their end, their ticket and their records.
+    reads: Vec<(u64, u64, Vec<Bytes>)>,
 }
 
 impl Disk {
@@ -65,6 +67,8 @@ pub struct Cluster {
     pub now: Now,
     pub racks: usize,
     pub pace_ms: u64,
+    /// Milliseconds that a read of records takes.
+    pub read_ms: u64,
     /// The sender, the receiver, the subgroup (`None` for the undivided log) and the bytes.
     frames: Vec<(usize, usize, Option<usize>, Bytes)>,
     pub frames_sent: usize,
@@ -280,7 +284,8 @@ impl Cluster {
                     group.synced(address);
                 }
                 Effect::Read(ticket, JournalRead::Records(range)) => {
-                    group.complete_read(ticket, disk.records.range(range).map(|it| it.1.clone().into()).collect())
+                    let records = disk.records.range(range).map(|it| it.1.clone().into()).collect();
+                    disk.reads.push((self.now.at + self.read_ms, ticket, records));
                 }
                 Effect::Checkpoint(..) if *drops_checkpoints => {}
                 Effect::Checkpoint(ticket, step) => {
@@ -291,6 +296,9 @@ impl Cluster {
                 Effect::Event(event) => events.push(event),
                 Effect::Read(..) | Effect::Repair(..) | Effect::SetAside(_) => {}
             }
+        }
+        for (_, ticket, records) in disk.reads.extract_if(.., |(end, ..)| *end <= self.now.at) {
+            group.complete_read(ticket, records);
         }
     }
 
