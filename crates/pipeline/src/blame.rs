@@ -16,6 +16,9 @@ pub(crate) const PATIENCE_MS: u64 = 20_000;
 /// An attempt that takes at least this long to fail has probably timed out.
 pub(crate) const SLOW_MS: u64 = 1_000;
 const CONFIRMED_MIN: u32 = 2;
+/// The time of slow attempts counts towards the patience only once a record has had this many. Otherwise a single stall of
+/// the receiver could use up the patience of a record that has failed by chance before.
+const SLOW_FAILURES_MIN: u32 = 3;
 /// Time for which an ordering key (such as a client id) stays suspect after its last bad record.
 const KNOWN_MS: u64 = 60_000;
 const KNOWN_KEYS_MAX: usize = 4_096;
@@ -62,6 +65,9 @@ pub(crate) struct RecordEvidence {
     failed_at: Now,
     failures: u32,
     confirmed: u32,
+    /// Number of slow attempts among the failures, and their total duration.
+    slow_failures: u32,
+    slow_ms: u64,
     /// The first failure before which the receiver had taken a record for each failing key.
     singled_out_at: Option<Now>,
     /// True if the receiver has written another record between two failures of this key, so they do not indicate an outage.
@@ -73,7 +79,7 @@ impl RecordEvidence {
         &FailedAttempt { number, sent, now, .. }: &FailedAttempt<'_>,
         history: DeliveryCounters,
     ) -> Box<RecordEvidence> {
-        let (failures, confirmed, singled_out_at, is_proven) = Default::default();
+        let (failures, confirmed, slow_failures, slow_ms, singled_out_at, is_proven) = Default::default();
         Box::new(RecordEvidence {
             number,
             since: sent,
@@ -81,9 +87,30 @@ impl RecordEvidence {
             failed_at: now,
             failures,
             confirmed,
+            slow_failures,
+            slow_ms,
             singled_out_at,
             is_proven,
         })
+    }
+
+    fn add_failure(&mut self, &FailedAttempt { sent, now, .. }: &FailedAttempt<'_>, sign: HealthEvidence) {
+        self.failed_at = now;
+        self.failures = self.failures.saturating_add(1);
+        self.confirmed = self.confirmed.saturating_add(u32::from(sign > HealthEvidence::None));
+        self.is_proven |= sign == HealthEvidence::Writes;
+        if now.since(sent) >= SLOW_MS {
+            self.slow_failures = self.slow_failures.saturating_add(1);
+            self.slow_ms += now.since(sent);
+        }
+    }
+
+    /// The time for which the record will have failed after one more attempt like this one. See [`SLOW_FAILURES_MIN`].
+    fn age_ms(&self, &FailedAttempt { sent, now, .. }: &FailedAttempt<'_>) -> u64 {
+        match self.slow_failures {
+            1..SLOW_FAILURES_MIN => now.since(self.since).saturating_sub(self.slow_ms),
+            _ => now.since(self.since) + now.since(sent),
+        }
     }
 
     /// True if the record has failed for the whole patience while the receiver took other records. A server that recovers
@@ -178,10 +205,8 @@ impl BadRecordDetector {
         let recent_sign = sign_since(Now(sent.0.saturating_sub(MOMENT_MS)));
         let has_answered = earlier.as_ref().is_some_and(|it| health.probes.has_passed_since(it.failed_at));
         let mut evidence = earlier.unwrap_or_else(|| RecordEvidence::new(failure, health.history));
-        evidence.failed_at = now;
-        evidence.failures = evidence.failures.saturating_add(1);
-        evidence.confirmed = evidence.confirmed.saturating_add(u32::from(sign > HealthEvidence::None));
-        evidence.is_proven |= was_proven || sign == HealthEvidence::Writes;
+        evidence.add_failure(failure, sign);
+        evidence.is_proven |= was_proven;
 
         let stall = health.stall.get_or_insert_with(|| FailureStreak::new(now));
         (stall.is_slow, stall.has_room) = (now.since(sent) >= SLOW_MS, failure.has_room);
@@ -197,7 +222,7 @@ impl BadRecordDetector {
         // If the receiver itself may be faulty, wait as long as it had been suspect when this record first failed. The wait
         // then grows, so fewer and fewer records are rejected.
         let patience_ms = doubt.map_or(0, |doubt| evidence.since.since(doubt)).max(patience_ms);
-        let age_ms = now.since(evidence.since) + now.since(sent);
+        let age_ms = evidence.age_ms(failure);
         let (has_outlasted, has_bad_run) = match needs_others {
             true => (
                 evidence.has_failed_beside_others(failure, health),

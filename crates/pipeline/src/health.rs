@@ -113,7 +113,7 @@ impl ReceiverHealth {
 
     /// Records the outcome of a health probe. See [`crate::Batch::is_probe`].
     pub fn end_probe(&mut self, outcome: Option<&Outcome>, now: Now) {
-        if !self.probes.end(outcome) {
+        if !self.probes.end(outcome, now) {
             if !self.has_delivered_since(self.probes.last) {
                 self.breaker.begin_outage();
             }

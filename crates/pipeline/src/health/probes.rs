@@ -4,7 +4,7 @@ use mqtt::Now;
 
 use crate::record::Outcome;
 
-/// The state of the health probes. The times of past probes are their start times.
+/// The state of the health probes. The times of past probes are their start times, except for `failed_at`.
 #[derive(Default)]
 pub(crate) struct Probes {
     /// The time for the next probe, and the time of the latest failure that has requested it.
@@ -18,6 +18,7 @@ pub(crate) struct Probes {
     pub(super) passed_at: Option<Now>,
     /// True if the last probe has written a test record, and has not merely got an answer.
     pub(super) has_written: bool,
+    /// The end of the last probe that failed. A probe that times out ends after the retry that it was meant to judge.
     pub(super) failed_at: Option<Now>,
 }
 
@@ -51,12 +52,12 @@ impl Probes {
     }
 
     /// Records the outcome of the running probe, and returns true if the probe has passed.
-    pub fn end(&mut self, outcome: Option<&Outcome>) -> bool {
+    pub fn end(&mut self, outcome: Option<&Outcome>, now: Now) -> bool {
         self.has_written = outcome == Some(&Outcome::Delivered);
         let has_passed = self.has_written || outcome == Some(&Outcome::Skipped);
         (self.is_running, self.passed_at) = (false, has_passed.then_some(self.last));
         if !has_passed {
-            self.failed_at = Some(self.last);
+            self.failed_at = Some(now);
         }
         has_passed
     }

@@ -400,3 +400,39 @@ fn outage(world: &mut World, state: State, seconds: u64) {
     world.fates.clear();
     world.last_of_key.clear();
 }
+
+#[test]
+fn one_time_out_does_not_use_up_the_patience_of_a_record() {
+    for order in ORDERS {
+        let mut world = World::with(order, 8, None, Some(8_000));
+        world.state = State::Deceptive;
+        world.push(1, Kind::Good);
+        world.run(450);
+        world.state = State::Sluggish;
+        world.run(1_000);
+        world.state = State::Healthy;
+        world.run(60_000);
+        world.check(0, 8_000);
+    }
+}
+
+#[test]
+fn a_probe_that_times_out_after_the_next_attempt_still_clears_the_record() {
+    for order in ORDERS {
+        let mut world = World::new(order, 8);
+        world.state = State::Frozen;
+        world.push(1, Kind::Good);
+        world.run(4 * TIME_OUT_MS + 1_000);
+        // The receiver takes other records for a moment during two of the attempts.
+        for key in [2, 3] {
+            world.state = State::Healthy;
+            world.push(key, Kind::Good);
+            world.run(500);
+            world.state = State::Frozen;
+            world.run(3 * TIME_OUT_MS);
+        }
+        world.state = State::Healthy;
+        world.run(60_000);
+        world.check(0, 60_000);
+    }
+}
