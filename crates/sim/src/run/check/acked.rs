@@ -68,8 +68,15 @@ fn explain_drop(run: &Run<'_>, audience: Audience, number: u64) -> Option<Quote>
         in_fork.is_some()
             && [older.sent_at, answered_at(older)].iter().any(|at| history.forks.over_at(*at) >= message.sent_at)
     };
-    let may_be_behind =
-        |(other, it): &(u64, &Published)| *other > number || (*other < number && (is_merged(it) || it.was_refused));
+    // A queue in memory has the order of arrival, and the former node of the publisher may have been held up.
+    let is_held_up = |older: &Published| {
+        let has_moved = older.hosts.iter().any(|host| !message.hosts.contains(host));
+        let is_delayed = run.troubles.delay.over_at(older.sent_at + TRANSIT_MS, AGREE_MS) >= message.sent_at;
+        !run.plan.is_quorum() && has_moved && is_delayed && older.receivers.contains(&audience)
+    };
+    let may_be_behind = |(other, it): &(u64, &Published)| {
+        *other > number || (*other < number && (is_merged(it) || it.was_refused || is_held_up(it)))
+    };
     let behind = (0..).zip(&history.messages).filter(may_be_behind).filter(|(_, it)| audience.wants(&it.topic));
     let is_full =
         audience == Audience::Limited && limit.overflow == OverflowPolicy::DropOldest && behind.count() >= limit.len;
