@@ -149,12 +149,16 @@ impl Troubles {
             self.is_impaired = true;
         }
         self.is_impaired |= is_departing || !world.admits_clients(n) || host.frame_loss > 0.0;
-        let stage = host.replicas().map(|replicas| replicas.division_stage());
-        let is_dividing = matches!(stage, Some(DivisionStage::Closing | DivisionStage::Writing));
-        known.dividing_since = is_dividing.then(|| known.dividing_since.unwrap_or(now));
+        let stage = |host: &Host| host.replicas().map(|replicas| replicas.division_stage());
+        let divides = |host: &Host| matches!(stage(host), Some(DivisionStage::Closing | DivisionStage::Writing));
+        // A node that lags hears of the division later than it has begun.
+        let is_behind = stage(host).is_some_and(|own| own < DivisionStage::Opening)
+            && world.hosts.iter().any(|other| stage(other) >= Some(DivisionStage::Closing));
+        let since = known.dividing_since.or_else(|| world.hosts.iter().any(divides).then_some(now));
+        known.dividing_since = since.filter(|_| is_behind);
         known.slow_division.note_if(known.dividing_since.is_some_and(|since| now >= since + LONG_DIVISION_MS), now);
         let is_slow = host.sync_ms.1 >= SLOW_SYNC_MS || host.disk.journals.busy_until > now + SLOW_SYNC_MS;
-        let is_slow = is_slow || is_dividing || own.is_some_and(|own| own.turn_ends_at > now + 1);
+        let is_slow = is_slow || divides(host) || own.is_some_and(|own| own.turn_ends_at > now + 1);
         self.slow.note_if(is_slow, now);
         self.slow_commits.note_if(is_slow || host.frame_loss > 0.0 || self.delay.since(now), now);
         self.clocks_differ.note_if(host.skew.abs_diff(world.hosts[0].skew) > SKEW_MS, now);
