@@ -129,6 +129,8 @@ pub struct Group<M: Machine, T> {
     leadership: Option<Leadership<M::Image>>,
     /// The last term in which this process has led.
     own_term: u64,
+    /// The time of the last message from another leader.
+    followed_at: u64,
     incoming: Option<IncomingSnapshot<M::Loader>>,
     /// The sender and the attempt of a snapshot whose loss is not reported yet.
     lost_snapshot: Option<(NodeKey, u64)>,
@@ -197,6 +199,7 @@ impl<M: Machine, T> Group<M, T> {
             noted: notes.heard,
             leadership: None,
             own_term: 0,
+            followed_at: 0,
             incoming: None,
             lost_snapshot: None,
             heir_since: None,
@@ -385,6 +388,8 @@ impl<M: Machine, T> Group<M, T> {
             self.record_log_conflict(message.term, now);
         } else if !engine.step(message) {
             self.renew_replica_id(Event::Damaged, now);
+        } else if engine.leader().is_some_and(|leader| leader.node() == from) {
+            self.followed_at = now.at;
         }
     }
 

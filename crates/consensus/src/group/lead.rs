@@ -129,12 +129,11 @@ impl<M: Machine, T> Group<M, T> {
             // of its connections end.
             let rival = self.peers.last_status(*node).and_then(|status| status.group);
             let has_own_history = rival.is_some_and(|rival| self.lineage.is_split_brain_with(engine.group, rival));
+            // The previous leader may have heard a node that this one has not.
+            let silence_ms = self.peers.silence_ms(*node, now.at).min(now.at.saturating_sub(self.followed_at));
             if standing == MemberState::Gone {
                 head.forgotten.push(*node);
-            } else if (has_own_history || self.peers.silence_ms(*node, now.at) >= limit)
-                && !origin.is_lost
-                && hears_quorum()
-            {
+            } else if (has_own_history || silence_ms >= limit) && !origin.is_lost && hears_quorum() {
                 origin.is_lost = true;
                 head.lost.push(*node);
             }

@@ -69,6 +69,22 @@ fn a_leader_that_was_cut_off_and_leads_again_ends_no_connection_on_other_nodes()
 }
 
 #[test]
+fn a_new_leader_ends_no_connection_on_a_node_that_its_predecessor_has_just_heard() {
+    let nodes = quorum_with(3, Config::undivided);
+    let mut clients = [1, 2].map(|n| device(&nodes[n], &format!("device{n}")));
+    clients.iter_mut().for_each(|client| _ = client.subscribe("t", 1));
+    nodes.cut_link(1, 2);
+    nodes.wait(2 * SILENT_MS);
+    nodes.begin_stops(&[0]);
+    nodes.until("another node leads", || nodes[1..].iter().any(|node| node.role() == consensus::Role::Leader));
+    nodes.wait(20);
+    nodes.heal();
+    nodes.wait(5_000);
+    nodes[1].client("publisher").publish("t", "arrives", 1);
+    clients.iter_mut().for_each(|client| assert_eq!(client.message().text, "arrives"));
+}
+
+#[test]
 fn the_voters_of_a_subgroup_do_not_wait_for_a_leader_that_has_stepped_down() {
     let (nodes, group) = (quorum_with(3, Config::divided), main_group());
     let old = nodes.leader_of(group);
