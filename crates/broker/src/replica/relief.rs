@@ -42,10 +42,31 @@ pub(super) struct ReliefConditions {
     /// is left until all messages are refused, as far as this node knows it.
     pub room: Option<u64>,
     /// The [`resource_usage`] of all subgroups on this node, that of their delayed messages, and the sum of
-    /// [`ShortageRelief::kept_items`]. All three are 0 in an undivided cluster.
+    /// [`ShortageRelief::items`]. All three are 0 in an undivided cluster.
     pub node_usage: u64,
     pub node_delayed_usage: u64,
-    pub node_kept_items: u64,
+    pub node_items: BacklogItems,
+    /// True while no replica has to use its reserve of memory.
+    pub has_free_memory: bool,
+}
+
+/// The items of some backlogs, as of the last round of a memory shortage.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BacklogItems {
+    longest: u64,
+    /// The large backlogs that cannot be shortened.
+    kept: u64,
+    /// The part of `kept` that is in *short* backlogs. These have at most half the length of the longest on this node.
+    short: u64,
+}
+
+impl std::ops::Add for BacklogItems {
+    type Output = BacklogItems;
+
+    fn add(self, other: BacklogItems) -> BacklogItems {
+        let longest = self.longest.max(other.longest);
+        BacklogItems { longest, kept: self.kept + other.kept, short: self.short + other.short }
+    }
 }
 
 #[derive(Default)]
@@ -58,8 +79,7 @@ pub(super) struct ShortageRelief {
     last_cut: Option<(u64, u64)>,
     /// The lowest value of [`ReliefConditions::node_usage`] at which a cut of the current series has begun.
     node_usage_at_cut: u64,
-    /// The items of the large backlogs that cannot be shortened, as of the last round of a memory shortage.
-    pub kept_items: u64,
+    pub items: BacklogItems,
     /// The bytes of the largest backlog, as of the last round of this shortage.
     pub largest_bytes: Option<u64>,
     /// Whether a node has asked for a cut at the last turn, and the time until which the previous cut may lack its effect.
@@ -85,8 +105,8 @@ struct SecondPassResults {
     cuts: bool,
     filters: BTreeMap<Arc<str>, u32>,
     buffers: BTreeSet<Arc<str>>,
-    /// The total size of the backlogs behind `filters` and `buffers`.
-    kept: u64,
+    items: BacklogItems,
+    spares_short: bool,
 }
 
 impl ReliefConditions {
@@ -94,7 +114,16 @@ impl ReliefConditions {
     /// then, so their messages need not be refused.
     fn can_spare(&self, kept_items: u64, group_items: u64) -> bool {
         let all = self.node_usage.max(group_items);
-        (1..=all / LARGE_SHARE).contains(&kept_items) && self.node_kept_items <= all / FREED_SHARE
+        (1..=all / LARGE_SHARE).contains(&kept_items) && self.node_items.kept <= all / FREED_SHARE
+    }
+
+    /// True if short backlogs may grow. They have to stop only if the reserve is in use, cuts cannot free it, and they are
+    /// large enough together to use it up.
+    fn can_spare_short(&self, own: BacklogItems, group_items: u64) -> bool {
+        let (all, node) = (self.node_usage.max(group_items), self.node_items);
+        let is_harmless =
+            own.kept.max(node.kept) <= all / FREED_SHARE || own.short.max(node.short) <= all / LARGE_SHARE;
+        matches!(self.shortage, Shortage::Memory(_)) && (self.has_free_memory || is_harmless)
     }
 }
 
@@ -104,7 +133,7 @@ impl ShortageRelief {
     }
 
     pub fn cancel_round(&mut self) {
-        (self.round, self.kept_items, self.largest_bytes, self.overflows) = Default::default();
+        (self.round, self.items, self.largest_bytes, self.overflows) = Default::default();
     }
 
     /// Records whether a node asks for a cut. Returns true if it does so within [`EFFECT_MS`] of the previous cut.
@@ -152,7 +181,7 @@ impl ShortageRelief {
             round.last = sessions.next_queue_owner(round.last.as_ref());
             if round.last.is_some() {
                 round.visit_current_queue(sessions, out);
-            } else if let Some(SecondPassResults { mut filters, mut buffers, kept, large, .. }) = round.findings {
+            } else if let Some(SecondPassResults { mut filters, mut buffers, items, large, .. }) = round.findings {
                 self.next_at = now.at + RELIEF_PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
@@ -162,8 +191,8 @@ impl ShortageRelief {
                 let is_small_on_node = need.node_delayed_usage < need.node_usage / FREED_SHARE;
                 let has_delayed = delayed > all / FREED_SHARE && !is_small_on_node;
                 self.outdated_from = (!is_memory).then(|| all.saturating_add(large));
-                self.kept_items = if is_memory { kept } else { 0 };
-                if need.can_spare(self.kept_items, all) {
+                self.items = if is_memory { items } else { BacklogItems::default() };
+                if need.can_spare(self.items.kept, all) {
                     (filters, buffers) = Default::default();
                 }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
@@ -188,8 +217,10 @@ impl ShortageRelief {
                     }
                     _ => level.max(after_cut(on_node)).min(round.need.room.unwrap_or(u64::MAX)) / LARGE_SHARE,
                 };
+                let items = BacklogItems { longest: round.sizes.largest, ..BacklogItems::default() };
+                let spares_short = round.need.can_spare_short(self.items, total);
                 let (filters, buffers) = Default::default();
-                round.findings = Some(SecondPassResults { level, large, cuts, filters, buffers, kept: 0 });
+                round.findings = Some(SecondPassResults { level, large, cuts, filters, buffers, items, spares_short });
             }
         }
         self.round = Some(round);
@@ -231,8 +262,11 @@ impl ReliefRound {
         if (is_shortened && self.need.room.is_none()) || is_passing || size - qos0 <= findings.large {
             return;
         }
-        findings.kept += size - qos0;
+        let is_short = !is_shortened && size - qos0 <= findings.items.longest.max(self.need.node_items.longest) / 2;
+        findings.items.kept += size - qos0;
+        findings.items.short += if is_short { size - qos0 } else { 0 };
         match session {
+            _ if is_short && findings.spares_short => {}
             _ if is_buffer => _ = findings.buffers.insert(name.into()),
             _ if findings.filters.len() >= FILTERS_MAX => {}
             Some(session) => {

@@ -6,7 +6,7 @@ use consensus::{Capacity, DiskUse, Machine, Now, Shortage, StateSize};
 
 use super::admission::{DiskShare, FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use super::notice::Notice;
-use super::relief::{ReliefConditions, ShortageRelief, after_cut, resource_usage};
+use super::relief::{BacklogItems, ReliefConditions, ShortageRelief, after_cut, resource_usage};
 use crate::base::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 use crate::timing::replica::WEIGHTS_PER_MS;
@@ -41,8 +41,7 @@ pub(super) struct ParticipantLoad {
     largest_queue_bytes: u64,
     /// See [`ShortageRelief::largest_bytes`]. It is an upper bound until the first round of a shortage has ended.
     largest_backlog_bytes: u64,
-    /// See [`ShortageRelief::kept_items`].
-    kept_items: u64,
+    items: BacklogItems,
     /// The number of participants that are no guests, and of their sessions.
     replicas: u64,
     sessions: u64,
@@ -59,7 +58,7 @@ impl std::ops::Add for ParticipantLoad {
             group_memory_max: self.group_memory_max.max(other.group_memory_max),
             largest_queue_bytes: self.largest_queue_bytes.max(other.largest_queue_bytes),
             largest_backlog_bytes: self.largest_backlog_bytes.max(other.largest_backlog_bytes),
-            kept_items: self.kept_items + other.kept_items,
+            items: self.items + other.items,
             replicas: self.replicas + other.replicas,
             sessions: self.sessions + other.sessions,
         }
@@ -95,7 +94,7 @@ impl Replica {
             group_memory_max: size.backlog,
             largest_queue_bytes: self.largest_queue_bytes().min(size.blobs),
             largest_backlog_bytes: self.shortages.relief.largest_bytes.unwrap_or(size.blobs),
-            kept_items: self.shortages.relief.kept_items,
+            items: self.shortages.relief.items,
             replicas: u64::from(!self.is_guest()),
             sessions: if self.is_guest() { 0 } else { self.sessions().len() as u64 },
         }
@@ -144,7 +143,8 @@ impl Replica {
             room: self.room_for_backlogs(shortage, now),
             node_usage: resource_usage(node.size, shortage),
             node_delayed_usage: resource_usage(node.delayed, shortage),
-            node_kept_items: node.kept_items,
+            node_items: node.items,
+            has_free_memory: self.group.memory_free(now) > 0,
         };
         if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, now, &mut requests) {
             self.shortages.backlogs = Some(Arc::new(backlogs));

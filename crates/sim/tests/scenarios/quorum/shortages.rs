@@ -375,3 +375,46 @@ fn a_crowd_whose_queues_can_be_cut_causes_no_refusal_for_shorter_queues_that_dro
     node.until("the memory is short", || node.replica().group.shortage.is_some());
     publish(node, 1..=100);
 }
+
+/// Leaves a session behind whose queue drops nothing.
+fn absent_with_refuse(node: &Node, id: &str, filter: &str) {
+    let mut client = node.connect(id).expiry(600).zone(|zone| zone.mqueue_overflow = OverflowPolicy::Refuse).open();
+    client.subscribe(filter, 1);
+    drop(client);
+}
+
+#[test]
+fn a_shorter_queue_is_refused_only_if_it_could_use_up_the_memory_for_others() {
+    // With the lower limit the reserve is in use.
+    for (len, limit, of_short) in
+        [(200, 20_000, Reason::Success), (60, 13_000, Reason::Success), (200, 13_000, Reason::QuotaExceeded)]
+    {
+        let nodes = quorum_with(1, |config| config.zone.mqueue_overflow = OverflowPolicy::Refuse);
+        let topics = ["long", "short", "t"];
+        topics.iter().for_each(|topic| absent(&nodes[0], &id_in(main_group(), topic), topic, 1));
+        let mut publisher = nodes[0].client("sensor");
+        for (topic, len) in [("long", 1_000), ("short", len)] {
+            (0..len / 20).for_each(|_| assert_eq!(publisher.publish_burst(topic, 1..=20), [Reason::Success; 20]));
+        }
+        nodes[0].limit_memory_with_reserve(limit);
+        nodes.wait(500);
+        let answers = topics.map(|topic| publisher.try_publish(topic, "new", 1));
+        assert_eq!(answers, [Reason::QuotaExceeded, of_short, Reason::Success], "{len} of {limit}");
+    }
+}
+
+#[test]
+fn a_short_queue_is_not_refused_for_the_longer_ones_of_other_groups() {
+    let nodes = quorum_with(1, Config::divided);
+    let node = &nodes[0];
+    let others = SessionGroups::SUBGROUPS.without(SessionGroup::FIRST.into());
+    others.iter().for_each(|subgroup| absent(node, &id_in(subgroup, "crowd"), "all", 1));
+    (0..4).for_each(|n| absent_with_refuse(node, &id_in(SessionGroup::FIRST, &format!("reader{n}")), "t"));
+    let mut publisher = node.client("broadcaster");
+    (0..2).for_each(|_| assert_eq!(publisher.publish_burst("all", 1..=100), [Reason::Success; 100]));
+    publish(node, 1..=60);
+    node.limit_memory_with_reserve(30_000);
+    nodes.wait(500);
+    assert!(node.participant(SessionGroup::FIRST).group.shortage.is_some());
+    publish(node, 61..=70);
+}
