@@ -4,6 +4,7 @@ use mqtt::session::AckTicket;
 use mqtt::{Message, QoS};
 
 use crate::base::info::ConnId;
+use crate::base::session_group::SessionGroups;
 use crate::observers::profile::OwnedProfile;
 
 /// The decision of an external process about a message that has waited for it.
@@ -44,7 +45,9 @@ pub(crate) struct UnroutedPublish {
     pub packet: PostponedPacket,
     pub message: Message,
     pub revision: ReviewResult,
-    pub awaited: crate::base::session_group::SessionGroups,
+    pub awaited: SessionGroups,
+    /// The groups whose nodes have reported their free memory during the wait.
+    pub measured: SessionGroups,
 }
 
 impl PostponedMessage {

@@ -83,16 +83,20 @@ impl Shard {
             }
             if self.settings.is_delayed(message.topic) {
                 self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
-            } else if published.ticket.qos() != QoS::ExactlyOnce
-                || !(self.postpone_until_routed(slot, published.ticket, message, now, fx)
-                    || self.refuse_before_dispatch(
-                        (slot, conn),
-                        published.ticket,
-                        message.topic,
-                        &mut routes.targets,
-                        fx,
-                    ))
-            {
+                break 'publish;
+            }
+            let (ack, targets) = (published.ticket, &mut routes.targets);
+            let is_held = match ack.qos() {
+                QoS::AtMostOnce => false,
+                QoS::AtLeastOnce => {
+                    self.may_delay_broadcasts() && self.postpone_until_routed(slot, ack, message, targets, now, fx)
+                }
+                QoS::ExactlyOnce => {
+                    self.postpone_until_routed(slot, ack, message, targets, now, fx)
+                        || self.refuse_before_dispatch((slot, conn), ack, message.topic, targets, fx)
+                }
+            };
+            if !is_held {
                 used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
             }
         }

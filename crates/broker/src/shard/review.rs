@@ -12,6 +12,8 @@ use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::profile::OwnedProfile;
 use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
+use crate::replica::SessionGroups;
+use crate::routing::targets::Targets;
 
 impl Shard {
     /// False if no observer can want an external process to check this message before it is published.
@@ -40,22 +42,28 @@ impl Shard {
         is_postponed
     }
 
-    /// Returns true if a QoS 2 message now waits for routes. It then continues like a reviewed message.
+    /// Returns true if a message now waits for routes (QoS 2) or because of its weight. It then continues like a reviewed message.
     #[inline(never)]
     pub(super) fn postpone_until_routed(
         &mut self,
         slot: u32,
         ack: AckTicket,
         message: &MessageRef<'_>,
+        targets: &mut Targets,
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        let Some(awaited) = self.routes_awaited_by(slot, now, fx) else { return false };
+        let awaited = ack.qos2_packet_id().and_then(|_| self.routes_awaited_by(slot, now, fx));
+        if awaited.is_none() && !self.delays_broadcast(message.topic, targets, fx) {
+            return false;
+        }
         let client = &mut self.clients[slot];
         let State::Connected { conn, session } = &mut client.state else { return false };
         session.forget_publish(ack);
         let packet = PostponedPacket { conn: *conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
-        let publish = UnroutedPublish { packet, message: message.to_message(), revision: ReviewResult::Keep, awaited };
+        let (message, awaited) = (message.to_message(), awaited.unwrap_or(SessionGroups::NONE));
+        let publish =
+            UnroutedPublish { packet, message, revision: ReviewResult::Keep, awaited, measured: SessionGroups::NONE };
         self.await_routes(Box::new(publish), now, fx).is_none()
     }
 

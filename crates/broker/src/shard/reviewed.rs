@@ -10,7 +10,8 @@ use crate::clients::client::State;
 use crate::drops::DropReason;
 use crate::effects::{AllowedPackets, Effects};
 use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
-use crate::routing::targets::RouteCache;
+use crate::replica::SessionGroups;
+use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::{Changed, PublishAnswer};
 
 /// Maximum size of payload plus properties that fits into a packet with any topic.
@@ -35,7 +36,7 @@ impl Shard {
                 let message = postponed.message;
                 match packet.ack.qos2_packet_id().and_then(|_| self.routes_awaited_by(packet.slot, now, fx)) {
                     Some(awaited) => self.publish_when_routed(
-                        Box::new(UnroutedPublish { packet, message, revision, awaited }),
+                        Box::new(UnroutedPublish { packet, message, revision, awaited, measured: SessionGroups::NONE }),
                         now,
                         fx,
                     ),
@@ -80,7 +81,7 @@ impl Shard {
         Err(reason)
     }
 
-    /// Continues with a PUBLISH, unless it still has to wait for routes.
+    /// Continues with a PUBLISH, unless it still has to wait for routes or because of its weight.
     pub(crate) fn publish_when_routed(&mut self, publish: Box<UnroutedPublish>, now: Now, fx: &mut impl Effects) {
         if let Some(publish) = self.await_routes(publish, now, fx) {
             self.resume_publish(publish.packet, publish.message, publish.revision, now, fx);
@@ -110,6 +111,9 @@ impl Shard {
             Ok(message) if self.settings.is_delayed(message.topic) => {
                 self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
+            Ok(message)
+                if qos == QoS::ExactlyOnce
+                    && self.refuse_before_dispatch((slot, conn), ack, message.topic, &mut Targets::default(), fx) => {}
             Ok(message) => self.publish_reviewed_message(packet, qos, &message, now, fx),
             Err(DropReason::Intercepted) => {
                 let (reason, mark) = (Recipients::default().reason(qos), self.sessions.publish_mark());

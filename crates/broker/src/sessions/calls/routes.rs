@@ -1,12 +1,15 @@
 //! A QoS 2 message of a replicated session waits while the routes are not current (ADR 0113). Its packet identifier must be in
-//! one commit with all its deliveries, because a repeated PUBLISH delivers nothing.
+//! one commit with all its deliveries, because a repeated PUBLISH delivers nothing. A broadcast waits in the same way while it
+//! does not fit (ADR 0060).
 
 use mqtt::Now;
 
 use crate::effects::Effects;
 use crate::observers::review::{PostponedPacket, UnroutedPublish};
-use crate::replica::SessionGroups;
 use crate::replica::notice::ReplicaMode;
+use crate::replica::request::Extension;
+use crate::replica::{SessionGroup, SessionGroups};
+use crate::routing::targets::Targets;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::shard::Shard;
 
@@ -21,6 +24,40 @@ impl Shard {
         (!groups.without(own.into()).iter().any(refuses)).then_some(groups)
     }
 
+    /// False if no message has a weight.
+    #[inline(always)]
+    pub(crate) fn may_delay_broadcasts(&self) -> bool {
+        self.sessions.outbox.is_divided() || self.sessions.outbox[SessionGroup::UNDIVIDED].weights.is_some()
+    }
+
+    /// True if a message of QoS 1 or 2 has to wait because of its weight.
+    pub(crate) fn delays_broadcast(&mut self, topic: &str, targets: &mut Targets, fx: &impl Effects) -> bool {
+        self.may_delay_broadcasts() && {
+            self.look_up_targets(targets, topic, fx);
+            let outbox = &self.sessions.outbox;
+            outbox.resolve(targets.logs.plain).iter().any(|group| outbox[group].delays_broadcast(topic))
+        }
+    }
+
+    /// Prepares the next wait of a broadcast, and returns its group. `None` if the message fits, or will be refused.
+    fn prepare_broadcast_wait(&mut self, publish: &mut UnroutedPublish) -> Option<SessionGroup> {
+        let (outbox, topic) = (&mut self.sessions.outbox, publish.message.view().topic);
+        let group = outbox.groups().iter().find(|group| outbox[*group].delays_broadcast(topic))?;
+        if outbox[group].allowance.admits(outbox[group].fan_out_weight(topic), 0) {
+            let batch = outbox.next_batch();
+            if !outbox[group].admits_weight(outbox[group].fan_out_weight(topic)) {
+                outbox[group].reserved_until.get_or_insert(batch);
+            }
+        } else if publish.measured.contains(group) {
+            return None;
+        } else {
+            // The allowance may rest on old statuses. Each node confirms the barrier by a status with its free memory.
+            outbox.push_extension(group, &Extension::Barrier);
+            publish.measured.insert(group);
+        }
+        Some(group)
+    }
+
     /// Pauses the publisher until the next of the awaited groups has committed a batch, and the routes up to there are in force.
     /// Returns the message if it has no more to wait for.
     pub(crate) fn await_routes(
@@ -29,18 +66,19 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> Option<Box<UnroutedPublish>> {
-        let (PostponedPacket { conn, slot, serial, .. }, outbox) = (publish.packet, &mut self.sessions.outbox);
+        let (PostponedPacket { conn, slot, serial, ack, .. }, outbox) = (publish.packet, &mut self.sessions.outbox);
         let incomplete = outbox.resolve(fx.interest().knowledge().incomplete());
         let awaited = outbox.resolve(publish.awaited);
         // The records of the message need a leader in its own group. A division or an election may have begun during the wait.
-        let own =
-            outbox.attachment_mut(slot).map(|own| own.group).filter(|own| outbox[*own].mode == ReplicaMode::Waiting);
-        let Some(group) = awaited.iter().find(|group| incomplete.contains(*group)).or(own) else {
+        let own = ack.qos2_packet_id().and(outbox.attachment_mut(slot)).map(|own| own.group);
+        let own = own.filter(|own| outbox[*own].mode == ReplicaMode::Waiting);
+        let for_routes = awaited.iter().find(|group| incomplete.contains(*group)).or(own);
+        let Some(group) = for_routes.or_else(|| self.prepare_broadcast_wait(&mut publish)) else {
             return Some(publish);
         };
         publish.awaited = awaited.without(group.into());
         fx.pause(conn);
-        outbox.pause(serial, group, serial);
+        self.sessions.outbox.pause(serial, group, serial);
         self.wait_for_log(group, slot, serial, AfterCommit::Dispatch(publish), now);
         None
     }

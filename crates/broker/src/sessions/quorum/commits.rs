@@ -202,8 +202,15 @@ impl Shard {
             AfterCommit::Retained => return self.resume_after_retained_commit(slot, serial, fx),
             _ => {}
         }
-        if let AfterCommit::Publish { ack, ticket } = then {
-            self.tickets.cancel(ticket);
+        let ack = match then {
+            AfterCommit::Publish { ack, ticket } => {
+                self.tickets.cancel(ticket);
+                Some(ack)
+            }
+            AfterCommit::Dispatch(publish) => Some(publish.packet.ack),
+            _ => None,
+        };
+        if let Some(ack) = ack {
             let client = self.clients.get(slot).filter(|client| client.serial == serial);
             self.record_drops(client.map(|_| slot), ack.message_count(), DropReason::NoQuorum, fx);
         } else {
@@ -212,11 +219,9 @@ impl Shard {
         let Some(conn) = self.clients.conn_with_serial(slot, serial) else { return };
         let client = &mut self.clients[slot];
         client.publisher.iter_mut().for_each(|publisher| publisher.routes.trail.clear());
-        match then {
+        match ack {
             // Refuse by reason code, except QoS 2 in a replicated session: the client must resend the same packet id.
-            AfterCommit::Publish { ack, .. }
-                if client.info.version.is_v5() && !(client.is_replicated() && ack.qos2_packet_id().is_some()) =>
-            {
+            Some(ack) if client.info.version.is_v5() && !(client.is_replicated() && ack.qos2_packet_id().is_some()) => {
                 self.refuse_publish(slot, conn, ack, fx);
                 self.resume_after_ack(slot, conn, now, fx);
             }

@@ -94,6 +94,8 @@ pub(crate) struct GroupOutbox {
     /// The weight (queue insertions) of all uncommitted requests. `batch_weight` is the share of the current batch.
     weight: u64,
     batch_weight: u64,
+    /// The batch for which a broadcast waits that fits only alone. Other broadcasts wait too, or its turn might never come.
+    pub reserved_until: Option<u64>,
     pub(super) has_lagging_voter: bool,
     /// While a voter lags, the weight that has been committed since all nodes last applied a batch.
     pub(super) unapplied_weight: u64,
@@ -191,6 +193,12 @@ impl GroupOutbox {
 
     pub fn admits_weight(&self, weight: u64) -> bool {
         self.allowance.admits(weight, self.weight)
+    }
+
+    /// True if a message to this topic does not fit now, or has to let another broadcast go first.
+    pub fn delays_broadcast(&self, topic: &str) -> bool {
+        let weight = self.fan_out_weight(topic);
+        weight > 0 && !self.is_unavailable() && (self.reserved_until.is_some() || !self.admits_weight(weight))
     }
 
     /// Number of further messages with this fan-out weight that are accepted before publishers get back-pressure.

@@ -54,6 +54,7 @@ impl Shard {
             }
             Notice::Routed(batch) => {
                 self.sessions.outbox[group].unapplied_weight = 0;
+                self.sessions.outbox[group].reserved_until.take_if(|until| *until <= batch);
                 while let Some(wait) = self.sessions.outbox[group].unrouted.pop_front_if(|wait| wait.batch <= batch) {
                     self.finish_routed_wait(group, wait, now, fx);
                 }

@@ -60,7 +60,7 @@ pub(crate) enum AfterCommit {
     Read(u64),
     /// Give a message to the shared groups that it has missed, when all nodes have applied the batch.
     MissedGroups(KeptKey),
-    /// Continue with a PUBLISH, when this node has the routes of all earlier subscriptions.
+    /// Continue with a PUBLISH, when this node has the routes of all earlier subscriptions, or its weight may fit.
     Dispatch(Box<UnroutedPublish>),
     /// Continue with the stand-in in this slot, when all nodes have applied the batch.
     StandIn,

@@ -166,3 +166,64 @@ fn a_broadcast_that_fits_is_taken_although_one_group_has_most_of_its_sessions() 
     nodes.wait(500);
     nodes[0].client("publisher").publish("all", "news", 1);
 }
+
+#[test]
+fn publishers_take_turns_if_their_broadcasts_fit_only_one_by_one() {
+    let nodes = quorum_with(3, |config| (config.shards, config.slice, config.session_groups) = (1, 8, 1));
+    crowd(&nodes[0], 60);
+    let mut publishers = Vec::from_iter((0..8).map(|n| nodes[1].client(&format!("publisher{n}"))));
+    nodes[2].limit_memory(20_000);
+    nodes.wait(500);
+    let send = |publisher: &mut Client| ["1", "2"].map(|text| publisher.send_publish("all", text, 1));
+    let sent = Vec::from_iter(publishers.iter_mut().map(send));
+    for (publisher, ids) in publishers.iter_mut().zip(sent) {
+        assert_eq!(ids.map(|id| publisher.answer(id)), [Reason::Success; 2]);
+    }
+    assert_eq!(nodes[1].replica().queued, 60 * 16);
+}
+
+#[test]
+fn a_flood_of_small_broadcasts_does_not_hold_up_one_that_fits_only_alone() {
+    let nodes = quorum_with(3, |config| {
+        (config.shards, config.slice, config.session_groups) = (1, 64, 1);
+        config.zone.max_mqueue_len = Some(10);
+    });
+    crowd(&nodes[0], 16);
+    (0..200).for_each(|n| absent(&nodes[0], &format!("fleet{n}"), "fleet", 1));
+    let mut publisher = nodes[1].client("operator");
+    nodes[2].limit_memory(37_000);
+    nodes.wait(500);
+    let (answers, began) = (broadcast(&nodes[1], "flood", 800), nodes.now());
+    nodes.wait(10);
+    publisher.publish("fleet", "update", 1);
+    let waited = nodes.now() - began;
+    assert_eq!(answers(), [Reason::Success; 800]);
+    assert!(4 * waited < nodes.now() - began, "{waited} of {} ms", nodes.now() - began);
+}
+
+#[test]
+fn a_broadcast_gets_the_memory_that_another_node_has_just_gained() {
+    let nodes = quorum_with(3, |config| config.slice = 8);
+    (0..60).for_each(|n| absent(&nodes[0], &id_in(main_group(), &format!("crowd{n}")), "all", 1));
+    let (mut publisher, mut watcher) = (device(&nodes[1], "publisher"), watcher(&nodes[1], "all"));
+    nodes[2].limit_memory(5_000);
+    nodes.wait(500);
+    assert_eq!(publisher.try_publish("all", "refused", 2), Reason::QuotaExceeded);
+    nodes[2].limit_memory(1 << 20);
+    publisher.publish("all", "fits", 1);
+    assert_eq!(watcher.message().text, "fits");
+}
+
+#[test]
+fn a_broadcast_that_waits_without_a_quorum_is_refused_like_any_message() {
+    let nodes = quorum_with(3, |config| (config.slice, config.session_groups) = (8, 1));
+    crowd(&nodes[0], 60);
+    let mut publisher = nodes[1].client("publisher");
+    nodes[1].limit_memory(5_000);
+    nodes.wait(500);
+    nodes.cut(&[1]);
+    for qos in [1, 2] {
+        assert_eq!(publisher.try_publish("all", "refused", qos), Reason::QuotaExceeded);
+    }
+    publisher.ping();
+}
