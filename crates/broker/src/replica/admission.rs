@@ -18,7 +18,7 @@ use crate::routing::routes::{Member, Table};
 const WEIGHT_MIN: u64 = 16;
 const WILDCARDS_FEW: usize = 2;
 /// Replaces [`WEIGHT_MIN`] in a divided cluster, where the subscriptions of a filter are spread over twelve subgroups.
-const WEIGHT_MIN_OF_SUBGROUP: u64 = 4;
+pub(super) const WEIGHT_MIN_OF_SUBGROUP: u64 = 4;
 /// Limits for the queue insertions that a shard's uncommitted messages will cause, in work slices of the replica. Publishers
 /// are slowed at `SLICES_MANY`, and refused at `SLICES_MAX`.
 const SLICES_MANY: u64 = 32;

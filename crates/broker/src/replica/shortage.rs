@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::{Capacity, DiskUse, Machine, Now, Shortage, StateSize};
 
-use super::admission::{DiskShare, FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
+use super::admission::{DiskShare, FilterSums, ShortageRefusal, StalledBacklogs, WEIGHT_MIN_OF_SUBGROUP, WeightLimits};
 use super::notice::Notice;
 use super::relief::{BacklogItems, ReliefConditions, ShortageRelief, after_cut, resource_usage};
 use crate::base::session_group::SessionGroup;
@@ -17,6 +17,8 @@ pub(super) struct ShortageState {
     /// Says which messages the shards refuse; `None` before the first update.
     pub scarcity: Option<ShortageRefusal>,
     weights: Option<Arc<FilterSums>>,
+    /// The greatest of these weights.
+    weight_max: u32,
     allowance: Option<WeightLimits>,
     weights_at: u64,
     disk_share: Option<DiskShare>,
@@ -42,9 +44,9 @@ pub(super) struct ParticipantLoad {
     /// See [`ShortageRelief::largest_bytes`]. It is an upper bound until the first round of a shortage has ended.
     largest_backlog_bytes: u64,
     items: BacklogItems,
-    /// The number of participants that are no guests, and of their sessions.
+    /// The number of participants that are no guests, and the sum of their [`Replica::broadcast_weight`].
     replicas: u64,
-    sessions: u64,
+    weight: u64,
 }
 
 impl std::ops::Add for ParticipantLoad {
@@ -60,7 +62,7 @@ impl std::ops::Add for ParticipantLoad {
             largest_backlog_bytes: self.largest_backlog_bytes.max(other.largest_backlog_bytes),
             items: self.items + other.items,
             replicas: self.replicas + other.replicas,
-            sessions: self.sessions + other.sessions,
+            weight: self.weight + other.weight,
         }
     }
 }
@@ -96,8 +98,13 @@ impl Replica {
             largest_backlog_bytes: self.shortages.relief.largest_bytes.unwrap_or(size.blobs),
             items: self.shortages.relief.items,
             replicas: u64::from(!self.is_guest()),
-            sessions: if self.is_guest() { 0 } else { self.sessions().len() as u64 },
+            weight: if self.is_guest() { 0 } else { self.broadcast_weight() },
         }
+    }
+
+    /// The weight of the filter with the most subscriptions. A filter without a weight may have a few too.
+    fn broadcast_weight(&self) -> u64 {
+        u64::from(self.shortages.weight_max).max(WEIGHT_MIN_OF_SUBGROUP - 1)
     }
 
     /// Gives a subgroup its share of the node's capacity. `all` is the load of all subgroups, to which the limits for queued
@@ -218,6 +225,7 @@ impl Replica {
         let has_weights = !filters.weights.is_empty();
         if now.at >= self.shortages.weights_at && !std::mem::replace(&mut filters.has_told_weights, true) {
             let weights = has_weights.then(|| Arc::new(FilterSums::new(&filters.weights, now.at)));
+            self.shortages.weight_max = filters.weights.values().copied().max().unwrap_or(0);
             self.shortages.weights_at = now.at + filters.weights.len() as u64 / WEIGHTS_PER_MS;
             self.group.machine_mut().notify_everyone(|| Notice::Weights(weights.clone()));
             self.shortages.weights = weights;
@@ -225,11 +233,11 @@ impl Replica {
         if !has_weights {
             return;
         }
-        // A broadcast fills all replicas of a node at once, each by the number of its sessions.
+        // A broadcast fills all replicas of a node at once, each by its weight there.
         let replicas = if self.session_group.is_subgroup() { self.subgroups_per_node() } else { 1 };
         let (free, node) = (self.group.memory_free(now), self.shortages.node_load);
-        let percent = (100 * self.sessions().len() as u64 * node.replicas).checked_div(node.sessions);
-        // Without a limit the allowance must not change with each new session.
+        let percent = (100 * self.broadcast_weight() * node.replicas).checked_div(node.weight);
+        // Without a limit the allowance must not change with each new weight.
         let share =
             percent.filter(|_| free < u64::MAX / 2).map(|percent| (free / replicas).saturating_mul(percent) / 100);
         let items = self.sessions().items_fitting_in(share.map_or(free / replicas, |share| share.min(free)));

@@ -168,6 +168,18 @@ fn a_broadcast_that_fits_is_taken_although_one_group_has_most_of_its_sessions() 
 }
 
 #[test]
+fn a_broadcast_that_fits_is_taken_although_most_other_sessions_are_in_other_groups() {
+    let nodes = quorum_with(1, |config| (config.session_groups, config.slice) = (SessionGroup::SUBGROUPS, 8));
+    (0..20).for_each(|n| absent(&nodes[0], &id_in(SessionGroup::FIRST, &format!("crowd{n}")), "all", 1));
+    for subgroup in SessionGroups::SUBGROUPS.without(SessionGroup::FIRST.into()).iter() {
+        (0..8).for_each(|n| device(&nodes[0], &id_in(subgroup, &format!("other{n}"))).close());
+    }
+    nodes[0].limit_memory(15_000);
+    nodes.wait(500);
+    nodes[0].client("publisher").publish("all", "news", 1);
+}
+
+#[test]
 fn publishers_take_turns_if_their_broadcasts_fit_only_one_by_one() {
     let nodes = quorum_with(3, |config| (config.shards, config.slice, config.session_groups) = (1, 8, 1));
     crowd(&nodes[0], 60);
