@@ -1,7 +1,7 @@
 //! Sessions in `memory` and `local` that move between nodes, or return from a disk.
 
-use crate::harness::{Cluster, Config};
-use crate::quorum::{absent, publish, resumed};
+use crate::harness::{Cluster, Config, SILENT_MS};
+use crate::quorum::{absent, device, publish, resumed};
 
 #[test]
 fn a_moving_session_waits_for_the_messages_in_a_broken_lane() {
@@ -16,6 +16,27 @@ fn a_moving_session_waits_for_the_messages_in_a_broken_lane() {
         nodes.wait(delay);
         assert_eq!(client.texts(2), ["1", "2"]);
     }
+}
+
+#[test]
+fn a_merge_asks_again_when_the_node_returns_to_which_its_request_was_passed_on() {
+    let nodes = Cluster::with(3, Config::in_memory);
+    absent(&nodes[0], "device", "t", 1);
+    nodes.cut(&[1]);
+    nodes.wait(SILENT_MS);
+    // The session is on its way from the first node to the third when the second one asks for it.
+    nodes[2].delay_lanes(5_000);
+    nodes.break_lanes();
+    publish(&nodes[2], 1..=1);
+    let _old = resumed(&nodes[2], "device");
+    nodes.wait(100);
+    let mut new = device(&nodes[1], "device");
+    new.subscribe("t", 1);
+    nodes.heal();
+    nodes.cut_link(1, 2);
+    nodes.wait(8_000);
+    nodes.heal();
+    assert_eq!(new.message_within(5_000).map(|it| it.text).as_deref(), Some("1"));
 }
 
 fn local(count: usize) -> Cluster {

@@ -14,7 +14,7 @@ use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::owners::OwnerTable;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::owner_checks::OwnerQueryTarget;
-use crate::sessions::transit::{ArrivingStep, LeavingStep, SessionRequest, Transit};
+use crate::sessions::transit::{ArrivingSession, ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
 use crate::timing::shard::RELEASED_MS;
 
@@ -164,15 +164,20 @@ impl Shard {
             {
                 request.forward_to(peer, &client.id, fx);
             }
-            let Some(arriving) = client.arriving.as_ref().filter(|a| a.from == peer) else { continue };
-            let claimant = &client.encode_claimant(self.settings.session_owner);
-            let message = match arriving.step {
-                ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
-                ArrivingStep::TakenIn => continue,
-                ArrivingStep::Settled => HandoffMessage::Settled,
-            };
-            fx.send_handoff(peer, &client.id, &message.encode(&client.id, arriving.request));
+            if let Some(arriving) = client.arriving.as_ref().filter(|a| a.from == peer) {
+                self.repeat_arrival_step(client, arriving, fx);
+            }
         }
+    }
+
+    fn repeat_arrival_step(&self, client: &Client, arriving: &ArrivingSession, fx: &mut impl Effects) {
+        let claimant = &client.encode_claimant(self.settings.session_owner);
+        let message = match arriving.step {
+            ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
+            ArrivingStep::TakenIn => return,
+            ArrivingStep::Settled => HandoffMessage::Settled,
+        };
+        fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
     }
 
     /// A peer that has come up has release 0.4.
@@ -251,6 +256,11 @@ impl Shard {
                 && self.sessions.registry.claim_of(peer, &client.id).is_some()
             {
                 fetching.send_request(&client.id, fx);
+            }
+            if let Some(arriving) = client.arriving.as_ref().filter(|a| a.step == ArrivingStep::Asked && a.from != peer)
+                && self.sessions.registry.claim_of(peer, &client.id).is_some()
+            {
+                self.repeat_arrival_step(client, arriving, fx);
             }
         }
     }
