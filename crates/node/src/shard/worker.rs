@@ -237,9 +237,11 @@ impl Worker {
         while !self.stopping {
             let wait = if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.poll_timeout() };
             let wait = wait.filter(|wait| !timer.as_mut().is_some_and(|timer| timer.wakes_within(*wait)));
-            if let Err(error) = self.poll.poll(&mut events, wait)
-                && error.kind() != io::ErrorKind::Interrupted
-            {
+            if let Err(error) = self.poll.poll(&mut events, wait) {
+                // The end of a freeze interrupts the poll. Keep-alive timers must not run before the sockets are read.
+                if error.kind() == io::ErrorKind::Interrupted {
+                    continue;
+                }
                 tracing::error!(shard = self.number, %error, "a shard cannot wait for its sockets");
                 return;
             }

@@ -4,6 +4,7 @@ use broker::StoredSessions;
 use control::ShardInput;
 use control::replica::{REPLICA_ROUTES, ReplicaMessage};
 
+use super::event::Priority;
 use super::{Event, Report, World};
 use crate::process::Host;
 use crate::shard_io::{OUTPUT_HOLD, ShardMessage};
@@ -14,6 +15,8 @@ impl World {
             return;
         }
         let at = self.now;
+        // A real shard reads all that has arrived during a pause before it runs its timers.
+        let has_input = self.events.keys().next().is_some_and(|key| key.0 == at && key.1 != Priority::Normal);
         let Some((process, now)) = self.process(host) else { return };
         // A wake-up for an earlier time may have been scheduled after this one. It has replaced this one.
         if process.wake.is_none_or(|wake| wake > at) {
@@ -21,7 +24,9 @@ impl World {
         }
         process.wake = None;
         for n in 0..process.workers.len() {
-            if process.workers[n].shard.wake_at().is_some_and(|wake| wake.0.max(process.busy_until(n)) <= at) {
+            if !has_input
+                && process.workers[n].shard.wake_at().is_some_and(|wake| wake.0.max(process.busy_until(n)) <= at)
+            {
                 process.shard_input(n, now, |shard, now, fx| shard.expire(now, fx));
             }
         }

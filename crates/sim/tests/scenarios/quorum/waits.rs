@@ -149,3 +149,15 @@ fn nodes_that_start_with_outdated_voters_admit_clean_sessions_without_a_quorum()
         assert_eq!(answer, Some(Packet::Connack { is_present: false, reason: Reason::Success }));
     }
 }
+
+#[test]
+fn a_node_that_was_frozen_reads_its_clients_before_their_keep_alive_ends() {
+    let nodes = quorum(1);
+    let mut client = nodes[0].connect("device").keep_alive(2).open();
+    nodes[0].freeze();
+    nodes.wait(4_000);
+    let id = client.send_publish("t", "alive", 1);
+    nodes.wait(10);
+    nodes[0].thaw();
+    assert!(!client.answer(id).is_error());
+}
