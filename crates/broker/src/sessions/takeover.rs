@@ -61,7 +61,9 @@ impl Shard {
         // The node with the newer claim may still wait for the local session. Take its queued request, if there is one.
         let request =
             newer.and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
-        if newer.is_some() && request.is_none() {
+        // Without a split, that node cannot have a session yet. Its request is still in flight.
+        let follows_split = self.sessions.registry.reunited_at().is_none_or(|reunited| client.stamp < reunited);
+        if newer.is_some() && request.is_none() && follows_split {
             return self.replace_outdated_session(slot, pending, now, fx);
         }
         let id = Arc::clone(&client.id);

@@ -48,6 +48,11 @@ impl World {
         self.set_cuts(cuts);
     }
 
+    /// Ends the cuts only for the segments that this host sends.
+    pub fn end_cuts_from(&mut self, host: usize) {
+        self.set_cuts(self.network.cuts.iter().copied().filter(|(from, _)| *from != host).collect());
+    }
+
     fn set_cuts(&mut self, cuts: BTreeSet<(usize, usize)>) {
         self.network.cuts = cuts;
         let sent = self.network.release(self.now, &mut self.rng);

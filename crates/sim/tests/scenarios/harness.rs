@@ -231,6 +231,10 @@ impl Cluster {
         self.stage.act(|world| world.release_frames(self[index].number));
     }
 
+    pub fn heal_from(&self, index: usize) {
+        self.stage.act(|world| world.end_cuts_from(self[index].number));
+    }
+
     /// Ends all cuts so that the replicas hear each other again at one moment, and get no frame from before it.
     pub fn heal_at_once(&self) {
         let cuts = self.stage.world().network.cuts.clone();

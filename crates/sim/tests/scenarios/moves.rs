@@ -1,6 +1,8 @@
 //! Sessions in `memory` and `local` that move between nodes, or return from a disk.
 
-use crate::harness::{Cluster, Config, SILENT_MS};
+use mqtt::Reason;
+
+use crate::harness::{Cluster, Config, Packet, SILENT_MS};
 use crate::quorum::{absent, device, publish, resumed};
 
 #[test]
@@ -148,4 +150,25 @@ fn a_member_that_leaves_its_group_during_a_move_gets_no_later_message() {
     nodes[2].thaw();
     assert_eq!(client.message_within(5_000), None);
     assert_eq!(other.texts(20).len(), 20);
+}
+
+#[test]
+fn a_session_stays_while_its_client_changes_nodes_faster_than_they_can_answer() {
+    let nodes = Cluster::with(2, Config::in_memory);
+    absent(&nodes[1], "device", "t", 1);
+    let connect = |node: usize| nodes[node].connect("device").expiry(600).send();
+    nodes.cut_link(0, 1);
+    for node in [0, 1, 0] {
+        let _client = connect(node);
+        nodes.wait(10);
+    }
+    // Node 1 sees the last claim of node 0, but only its first request.
+    nodes.heal_from(0);
+    nodes.wait(10);
+    let mut client = connect(1);
+    nodes.wait(10);
+    nodes.heal();
+    assert_eq!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
+    nodes[0].client("publisher").publish("t", "1", 1);
+    assert_eq!(client.message().text, "1");
 }

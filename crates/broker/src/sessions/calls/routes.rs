@@ -32,7 +32,8 @@ impl Shard {
 
     /// True if a message of QoS 1 or 2 has to wait because of its weight.
     pub(crate) fn delays_broadcast(&mut self, topic: &str, targets: &mut Targets, fx: &impl Effects) -> bool {
-        self.may_delay_broadcasts() && {
+        let outbox = &self.sessions.outbox;
+        outbox.groups().iter().any(|group| outbox[group].weights.is_some()) && {
             self.look_up_targets(targets, topic, fx);
             let outbox = &self.sessions.outbox;
             outbox.resolve(targets.logs.plain).iter().any(|group| outbox[group].delays_broadcast(topic))
