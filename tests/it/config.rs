@@ -177,6 +177,33 @@ fn certificates_are_created_in_the_data_directory_if_etc_is_read_only() {
 }
 
 #[test]
+fn test_certificates_replace_only_the_files_that_a_used_directory_lacks() {
+    let mut node = Node::new();
+    let (own, made) = (node.root.join("etc/certs"), node.root.join("data/certs"));
+    std::fs::create_dir_all(&own).unwrap();
+    std::fs::create_dir_all(made.join("uploaded")).unwrap();
+    let authority = crate::authority::Authority::new(&node.root, "plant");
+    std::fs::copy(authority.file(), own.join("plant.pem")).unwrap();
+    let serves = |node: &mut Node, authority: &std::path::Path| {
+        node.emqx(&["check_conf"]).ok();
+        node.start();
+        let tcp = TcpStream::connect(("127.0.0.1", node.port(2))).expect("the listener is open");
+        tls(tcp, &client_config(authority, None)).expect("its certificate is of that authority");
+        node.stop();
+    };
+    serves(&mut node, &made.join("cacert.pem"));
+    assert_eq!(std::fs::read_dir(&own).unwrap().count(), 1);
+
+    let pair = authority.issue("server", &["localhost"]);
+    std::fs::copy(&pair.cert, own.join("cert.pem")).unwrap();
+    node.emqx(&["check_conf"]).has("etc/certs/").fails();
+    std::fs::copy(&pair.key, own.join("key.pem")).unwrap();
+    serves(&mut node, &own.join("plant.pem"));
+    node.set("listener.ssl.external.verify", "verify_peer");
+    node.emqx(&["check_conf"]).has("etc/certs/cacert.pem").fails();
+}
+
+#[test]
 fn check_conf_finds_faults_that_would_prevent_a_start() {
     let node = Node::new();
     let rules = node.conf().with_file_name("acl.conf");

@@ -186,13 +186,22 @@ impl Settings {
         [Some(etc), target].into_iter().flatten().map(|etc| etc.join("certs")).collect()
     }
 
-    /// Replaces the directory `etc/certs` by `dir` in the paths of the listeners' certificates.
+    /// Returns the missing files of a listener that test certificates replace, if `etc/certs` has other files. An empty
+    /// directory gets none, because it may be a volume whose files have not arrived yet.
+    pub fn missing_test_files(&self, tls: &ListenerTls) -> Vec<PathBuf> {
+        missing_test_files(&self.certificate_dirs(), tls)
+    }
+
+    /// Replaces the directory `etc/certs` by `dir` in the paths of the listeners' certificates. If `etc/certs` exists, that
+    /// concerns only the [missing test files](Settings::missing_test_files).
     pub fn redirect_certificate_dir(&mut self, dir: &Path) {
         self.layers.certificate_dir = Some(dir.to_owned());
         let usual = self.certificate_dirs();
+        let is_absent = !usual.iter().any(|usual| usual.exists());
         for tls in tls_settings_mut(&mut self.listeners, &mut self.gateways) {
+            let missing = missing_test_files(&usual, tls);
             let own = tls.certificates.iter_mut().flat_map(|(certificate, key)| [certificate, key]);
-            for path in own.chain(&mut tls.cacertfile) {
+            for path in own.chain(&mut tls.cacertfile).filter(|path| is_absent || missing.contains(path)) {
                 if let Some(name) = usual.iter().find_map(|usual| path.strip_prefix(usual).ok()) {
                     *path = dir.join(name);
                 }
@@ -206,6 +215,21 @@ impl DigestAlgorithm {
     pub fn from_settings(settings: &Settings) -> DigestAlgorithm {
         DigestAlgorithm::parse(&settings.access.password_hash).expect("the setting allows only these names")
     }
+}
+
+fn missing_test_files(dirs: &[PathBuf], tls: &ListenerTls) -> Vec<PathBuf> {
+    let has_files = |dir: &Path| dir.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+    let is_missing = |path: &Path, name: &str| {
+        dirs.iter().any(|dir| path == dir.join(name) && has_files(dir))
+            && path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+    };
+    let pairs =
+        tls.certificates.iter().filter(|(cert, key)| is_missing(cert, "cert.pem") && is_missing(key, "key.pem"));
+    let mut missing: Vec<_> = pairs.flat_map(|(cert, key)| [cert.clone(), key.clone()]).collect();
+    // The test authority never verifies the clients of a listener that has a certificate of the operator.
+    let takes_authority = !missing.is_empty() || !tls.verify_peer;
+    missing.extend(tls.cacertfile.clone().filter(|path| takes_authority && is_missing(path, "cacert.pem")));
+    missing
 }
 
 fn tls_settings_mut<'a>(

@@ -250,8 +250,10 @@ fn the_check_passes_with_an_empty_main_file_and_without_test_certificates() {
         write(&node, "etc/emqx.conf", text);
         node.emqx(&["check_conf"]).ok();
     }
-    write(&node, "etc/certs/own.pem", "");
+    fs::create_dir_all(node.root.join("etc/certs")).unwrap();
     node.emqx(&["check_conf"]).has("WARNING: The node starts without this listener").ok();
+    write(&node, "etc/certs/own.pem", "");
+    assert!(!node.emqx(&["check_conf"]).ok().contains("without this listener"));
     write(&node, "etc/emqx.conf", "listeners.ssl.default.ssl_options.certfile = \"etc/certs/lost.pem\"");
     node.emqx(&["check_conf"]).has("lost.pem").fails();
 }

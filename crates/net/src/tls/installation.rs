@@ -1,7 +1,7 @@
 //! Generates certificates at the first start, so that TLS listeners work at once: a CA for this installation, a server
 //! certificate and a client certificate.
 //!
-//! The certificates are created only if their directory does not exist. An operator's files are never changed.
+//! The certificates are created only where none exist. An operator's files are never changed.
 
 use std::fs;
 use std::io::{self, Write};
@@ -69,6 +69,27 @@ pub fn create_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
         let _ = fs::remove_dir_all(staging);
     }
     made.map(|()| true)
+}
+
+/// Like [`create_if_missing`], but `dir` may exist with files of other names.
+///
+/// # Errors
+/// The directory cannot be written.
+pub fn add_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
+    if create_if_missing(dir, names)? {
+        return Ok(true);
+    }
+    let staging = dir.join("test.staged");
+    let files = ["cacert.pem", "key.pem", "client-cert.pem", "client-key.pem", "cert.pem"];
+    // An interrupted start has left its remaining files in the staging directory.
+    if !staging.exists() && files.iter().any(|file| dir.join(file).symlink_metadata().is_ok()) {
+        return Ok(false);
+    }
+    create_if_missing(&staging, names)?;
+    for file in files.into_iter().filter(|file| staging.join(file).exists()) {
+        fs::rename(staging.join(file), dir.join(file))?;
+    }
+    fs::remove_dir(staging).map(|()| true)
 }
 
 fn write_certificates(dir: &Path, names: &[String]) -> io::Result<()> {

@@ -161,16 +161,20 @@ impl UnusableListeners {
     /// Checks the TLS files of the listeners. Files that the first start of the node creates may be missing.
     fn check_tls_files(settings: &Settings, listeners: &[config::Listener]) -> UnusableListeners {
         let created = settings.certificate_dirs();
-        let is_created_later = |file: &Path| created.iter().any(|dir| !dir.exists() && file.starts_with(dir));
         let mut found = UnusableListeners::default();
         for from in listeners {
-            let Some(tls) = &from.tls else { continue };
+            let Some(mut tls) = from.tls.clone() else { continue };
+            let missing = settings.missing_test_files(&tls);
+            let is_created_later = |file: &Path| {
+                missing.iter().any(|it| it == file) || created.iter().any(|dir| !dir.exists() && file.starts_with(dir))
+            };
             if tls.certificates.iter().any(|(cert, key)| is_created_later(cert) || is_created_later(key)) {
                 continue;
             }
+            tls.cacertfile.take_if(|file| missing.contains(file));
             let message =
                 |why: &dyn std::fmt::Display| format!("{} listener on {}: {why}", from.full_name(), from.address);
-            match tls_settings(tls, from.protocol).map(|tls| tls.build_config(from.protocol == Protocol::Quic)) {
+            match tls_settings(&tls, from.protocol).map(|tls| tls.build_config(from.protocol == Protocol::Quic)) {
                 Ok(Ok(_)) => {}
                 Ok(Err(why @ TlsError::File { .. })) => found.closed.push(message(&why)),
                 Ok(Err(why @ TlsError::Config(_))) => found.fatal.push(message(&why)),

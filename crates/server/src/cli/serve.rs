@@ -280,12 +280,14 @@ fn make_certificates(settings: &mut Settings) {
     // Do not create etc/ while the built-in configuration is in use, because an existing etc/ disables that configuration.
     let made = if shipped::uses_built_in_config(&settings.root) {
         Err(io::ErrorKind::NotFound.into())
+    } else if settings.all_listeners().flat_map(|it| &it.tls).any(|tls| !settings.missing_test_files(tls).is_empty()) {
+        Err(io::Error::other("etc/certs has only other files, and data/certs cannot be written"))
     } else {
         net::tls::installation::create_if_missing(&usual, &names)
     };
     let made = made.or_else(|error| {
-        // In a container, or for a user without rights, etc/ may be read-only.
-        let made = net::tls::installation::create_if_missing(&fallback, &names).map_err(|_| error)?;
+        // In a container, or for a user without rights, etc/ may be read-only. A directory of the operator is left alone.
+        let made = net::tls::installation::add_if_missing(&fallback, &names).map_err(|_| error)?;
         settings.redirect_certificate_dir(&fallback);
         dir = &fallback;
         Ok::<_, io::Error>(made)
