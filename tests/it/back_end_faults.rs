@@ -252,6 +252,21 @@ fn errors_for_all_clients_raise_the_alarm_and_those_of_one_client_do_not() {
 }
 
 #[test]
+fn an_alarm_lasts_while_another_server_than_the_first_is_in_use() {
+    let (dir, first, second) = (tempfile::tempdir().unwrap(), free_port(), free_port());
+    let spare = redis::server(dir.path(), second, "");
+    let node = start("redis", &format!("server = 127.0.0.1:{first},127.0.0.1:{second}\n{REDIS}"));
+    let is_admitted = || matches!(node.connect("c").login("a", "x").answer().1, Packet::Connack { code: 0, .. });
+    let alarms = || node.ctl(&["alarms", "list"]).out;
+    assert!(is_admitted());
+    until("the alarm is raised", || alarms().contains("login_back_end_failover/redis"));
+    assert!(alarms().contains(&format!("127.0.0.1:{first}")) && !alarms().contains("login_back_end_down"));
+    let _server = redis::server(dir.path(), first, "");
+    drop(spare);
+    until("the alarm ends", || is_admitted() && !alarms().contains("login_back_end_failover"));
+}
+
+#[test]
 fn a_long_time_limit_of_a_back_end_is_not_cut_short() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let _server = redis::server(dir.path(), port, "");

@@ -122,6 +122,11 @@ pub trait BackEnd: Send + Sync {
         None
     }
 
+    /// Returns the address of the first server of a list while another one is in use.
+    fn bypassed_server(&self) -> Option<String> {
+        None
+    }
+
     /// Returns whether a client may connect.
     fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer>;
 

@@ -45,6 +45,11 @@ trait Remote: Send + Sync {
 
     fn login<'a>(&'a self, values: Values<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>>;
 
+    /// See [`BackEnd::bypassed_server`].
+    fn bypassed_server(&self) -> Option<String> {
+        None
+    }
+
     /// See [`BackEnd::try_login_inline`].
     fn try_login_inline(&self, _values: Values<'_>) -> Option<LoginAnswer> {
         None
@@ -252,6 +257,10 @@ impl BackEnd for RemoteBackEnd {
 
     fn pool_size(&self) -> Option<usize> {
         self.pool_size
+    }
+
+    fn bypassed_server(&self) -> Option<String> {
+        self.remote.bypassed_server()
     }
 
     fn time_limit(&self) -> Duration {

@@ -65,6 +65,11 @@ impl<Connections> Failover<Connections> {
         Ok(answer)
     }
 
+    /// Returns the address of the first server while another one is in use.
+    pub fn bypassed_server(&self) -> Option<String> {
+        self.servers.first().filter(|_| self.current.lock().0 > 0).map(|(address, _)| address.to_string())
+    }
+
     /// Returns the index of the server in use, and the index of the server that the next request tries first.
     fn current_and_preferred_index(&self) -> (usize, usize) {
         let (current, since) = &mut *self.current.lock();

@@ -38,6 +38,11 @@ impl SearchClient {
         SearchClient(Failover::new(servers, |server| Multiplexed::new(server.limits, directory(server))))
     }
 
+    /// Returns the address of the first server while another one is in use.
+    pub fn bypassed_server(&self) -> Option<String> {
+        self.0.bypassed_server()
+    }
+
     pub async fn find(&self, base: &str, filter: &str, attributes: &[&str]) -> Result<SearchOutcome, Fault> {
         let found = self
             .0
@@ -126,6 +131,11 @@ impl BindClient {
     pub fn new(servers: &[Server], connections_max: usize) -> BindClient {
         let pool = |server| BindPool { directory: LdapConnector { server, account: None }, idle: Mutex::default() };
         BindClient { free: Semaphore::new(connections_max.max(1)), servers: Failover::new(servers, pool) }
+    }
+
+    /// Returns the address of the first server while another one is in use.
+    pub fn bypassed_server(&self) -> Option<String> {
+        self.servers.bypassed_server()
     }
 
     /// Returns whether the directory accepts a bind with a name and a password.

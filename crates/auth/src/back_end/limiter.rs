@@ -70,6 +70,8 @@ pub struct BackEndMetrics {
     pub in_flight: u64,
     /// The last error, while the back end does not answer, or fails for all clients.
     pub down: Option<String>,
+    /// The address of the first server, while another one of its list is in use.
+    pub bypassed_server: Option<String>,
 }
 
 impl BackEndLimiter {
@@ -144,10 +146,12 @@ impl BackEndLimiter {
     }
 
     pub fn metrics(&self) -> BackEndMetrics {
+        let bypassed_server = self.back_end.bypassed_server();
         let breaker = self.breaker.lock();
         let RequestCounters { requests, errors, microseconds } = &self.metrics;
         BackEndMetrics {
             name: self.back_end.name(),
+            bypassed_server,
             requests: requests.load(Ordering::Relaxed),
             errors: errors.load(Ordering::Relaxed),
             microseconds: microseconds.load(Ordering::Relaxed),

@@ -92,6 +92,10 @@ impl BackEnd for ReloadingBackEnd {
         self.state.lock().open.pool_size()
     }
 
+    fn bypassed_server(&self) -> Option<String> {
+        self.state.lock().open.bypassed_server()
+    }
+
     fn time_limit(&self) -> Duration {
         self.time_limit
     }

@@ -131,6 +131,10 @@ impl BackEnd for Ldap {
         self.binds.as_ref().map(|_| self.pool_size)
     }
 
+    fn bypassed_server(&self) -> Option<String> {
+        self.searches.bypassed_server().or_else(|| self.binds.as_ref()?.bypassed_server())
+    }
+
     fn time_limit(&self) -> Duration {
         request_time_limit(self.limits)
     }

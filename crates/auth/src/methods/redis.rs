@@ -94,6 +94,10 @@ impl BackEnd for Redis {
         "redis"
     }
 
+    fn bypassed_server(&self) -> Option<String> {
+        self.redis.bypassed_server()
+    }
+
     fn time_limit(&self) -> Duration {
         request_time_limit(self.limits)
     }

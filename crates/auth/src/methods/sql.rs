@@ -142,6 +142,10 @@ impl<D: Dialect> BackEnd for Sql<D> {
         Some(self.pool_size)
     }
 
+    fn bypassed_server(&self) -> Option<String> {
+        self.pool.bypassed_server()
+    }
+
     fn time_limit(&self) -> Duration {
         request_time_limit(self.limits)
     }

@@ -93,6 +93,10 @@ fn rule([topic, action]: &[Value; 2]) -> Json {
 }
 
 impl Remote for Redis {
+    fn bypassed_server(&self) -> Option<String> {
+        self.redis.bypassed_server()
+    }
+
     fn limits(&self) -> TimeLimits {
         self.limits
     }

@@ -74,6 +74,10 @@ fn to_json(value: &Value) -> Json {
 }
 
 impl<D: Database> Remote for Sql<D> {
+    fn bypassed_server(&self) -> Option<String> {
+        self.pool.bypassed_server()
+    }
+
     fn limits(&self) -> TimeLimits {
         self.limits
     }

@@ -45,6 +45,14 @@ impl Reader {
         })
     }
 
+    /// Returns the address of the first server while another one is in use.
+    pub fn bypassed_server(&self) -> Option<String> {
+        match &self.0 {
+            Topology::One(servers) => servers.bypassed_server(),
+            Topology::Cluster(_) => None,
+        }
+    }
+
     /// Runs a command, which has at least one word.
     pub async fn run(&self, words: &[&str]) -> Result<Value, Fault> {
         // Assume that the first argument is the key. If it is not, the cluster redirects the command.

@@ -46,6 +46,11 @@ impl<D: Database> Pool<D> {
         Pool { account, free: Semaphore::new(size.max(1)), servers }
     }
 
+    /// Returns the address of the first server while another one is in use.
+    pub fn bypassed_server(&self) -> Option<String> {
+        self.servers.bypassed_server()
+    }
+
     /// Runs [`Connection::look_up`] on a free connection. If this future is dropped, the connection closes, as nobody reads its answer.
     pub async fn look_up(&self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Fault> {
         let _turn = self.free.acquire().await;

@@ -312,6 +312,9 @@ export const cluster = {
     "只有该系统认识的客户端会被拒绝，已连接的客户端不受影响。",
   "Check that it runs, and that this node reaches it. The alarm has its last error.":
     "请检查该系统是否正在运行，以及本节点能否访问它。告警中有最近一次错误。",
+  "An authentication back end uses a spare server": "认证系统正在使用备用服务器",
+  "Its first server has failed or was too slow. Clients are not affected.": "其第一台服务器出现故障或响应过慢，客户端不受影响。",
+  "Check the server that the alarm names. The node returns to it by itself.": "请检查告警中指出的服务器。节点会自动切换回去。",
   "Messages between nodes are late": "节点间消息延迟",
   "They wait for more than 5 seconds.": "消息等待超过 5 秒。",
   "The other node or the network is too slow. Compare load and round trips.": "对端节点或网络过慢，请比较负载和往返时延。",

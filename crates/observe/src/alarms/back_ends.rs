@@ -1,4 +1,4 @@
-//! An alarm for each external back end that does not answer authentication and ACL requests.
+//! An alarm for each external back end that does not answer authentication and ACL requests, or only by another server.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ pub async fn watch(access_control: Arc<AccessControl>, alarms: AlarmHandle) {
     let mut active = BTreeSet::new();
     loop {
         let before = std::mem::take(&mut active);
-        let outages = access_control.back_end_metrics().into_iter().filter_map(outage_alarm);
+        let back_ends = access_control.back_end_metrics();
+        let outages = back_ends.iter().filter_map(|it| outage_alarm(it).or_else(|| failover_alarm(it)));
         for (name, details, message) in
             outages.chain(access_control.failing_default_acls().into_iter().map(unanswered_acl_alarm))
         {
@@ -32,13 +33,22 @@ pub async fn watch(access_control: Arc<AccessControl>, alarms: AlarmHandle) {
 /// The name, the details and the message of an alarm.
 type Alarm = (String, Value, String);
 
-fn outage_alarm(BackEndMetrics { name, down, .. }: BackEndMetrics) -> Option<Alarm> {
-    let error = down?;
+fn outage_alarm(BackEndMetrics { name, down, .. }: &BackEndMetrics) -> Option<Alarm> {
+    let error = down.as_ref()?;
     let message = format!(
         "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. \
          The node tries it again when a client asks"
     );
     Some((format!("login_back_end_down/{name}"), json!({ "back_end": name, "error": error }), message))
+}
+
+fn failover_alarm(BackEndMetrics { name, bypassed_server, .. }: &BackEndMetrics) -> Option<Alarm> {
+    let server = bypassed_server.as_ref()?;
+    let message = format!(
+        "{name} uses another server, because {server} has failed or was too slow. The node tries that one again once a minute, \
+         when a client asks"
+    );
+    Some((format!("login_back_end_failover/{name}"), json!({ "back_end": name, "server": server }), message))
 }
 
 fn unanswered_acl_alarm(FailingDefaultAcl { back_end, line, error }: FailingDefaultAcl) -> Alarm {

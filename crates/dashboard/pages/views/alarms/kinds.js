@@ -308,6 +308,12 @@ function kinds() {
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
       more: { view: "authentication/sources", title: t("Back ends") },
     },
+    login_back_end_failover: {
+      title: t("An authentication back end uses a spare server"),
+      text: t("Its first server has failed or was too slow. Clients are not affected."),
+      todo: t("Check the server that the alarm names. The node returns to it by itself."),
+      more: { view: "authentication/sources", title: t("Back ends") },
+    },
     hook_server_down: {
       title: t("A hook server does not answer"),
       text: t("Logins and operations that it decides may be refused. Messages are published unchanged."),
