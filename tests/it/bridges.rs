@@ -416,3 +416,35 @@ fn neither_a_bridge_nor_a_source_publishes_to_sys_or_loses_a_delayed_message() {
     assert_eq!(api(&node, "GET resource_status/s", "")["source"]["failed"], 3);
     assert_eq!(api(&node, "GET metrics", "")[0]["metrics"]["bridge.mqtt.message_failed"], 2);
 }
+
+#[test]
+fn a_change_of_one_bridge_leaves_the_others_as_they_are() {
+    let (mut node, mut hub) = (new_node(), Node::new());
+    let port = hub.start().mqtt().port();
+    let with = |topic: &str| {
+        lines("a", port, "state_topic = state")
+            + &lines("b", port, &format!("forwards = {topic}"))
+            + &lines("c", port, "forwards = unused")
+    };
+    reload(node.start(), &with("one"));
+    let (mut here, mut there) = (subscribed(node.connect("here"), "state"), subscribed(hub.connect("there"), "+"));
+    while next(&mut here).text() != "1" {}
+    let mut forwards = |topic: &str| {
+        here.publish(topic, "x", 1);
+        assert_eq!(next(&mut there).topic, topic);
+        here.publish("state", "end", 1);
+        assert_eq!(here.lines_until("end"), [""; 0], "the bridge a has reconnected");
+    };
+    reload(&node, &with("two"));
+    forwards("two");
+
+    bridges(&node, "add-forward a added").ok();
+    bridges(&node, "stop c").ok();
+    crate::live::set(&node, "bridge.mqtt.b.forwards", "three");
+    ["three", "added"].into_iter().for_each(&mut forwards);
+    bridges(&node, "show c").has("stopped");
+
+    // A reload of the plugin undoes the commands.
+    reload(&node, &with("two"));
+    assert!(!bridges(&node, "forwards a").ok().contains("added"));
+}

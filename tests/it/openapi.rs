@@ -304,6 +304,7 @@ GET buffers/bridge:b/dead_letters
 POST buffers/bridge:b/dead_letters/skip
 POST buffers/bridge:b/dead_letters/resend
 DELETE buffers/bridge:b/dead_letters
+DELETE buffers/bridge:gone
 POST nodes/SELF/bridges/b/dead_letters/skip
 POST nodes/SELF/bridges/b/dead_letters/resend
 DELETE nodes/SELF/bridges/b/dead_letters

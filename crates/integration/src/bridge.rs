@@ -79,12 +79,13 @@ impl Bridges {
                 }
             }
         }
-        self.apply(valid).await;
+        self.apply(valid, false).await;
         *self.invalid.lock() = invalid;
     }
 
-    /// Applies new settings. A running bridge reconnects, and its queue misses no message during that time.
-    pub async fn apply(&self, setups: Vec<BridgeSetup>) {
+    /// Applies new settings. A bridge whose settings have changed reconnects, and its queue misses no message during that
+    /// time. `is_reload` is true for a command about the plugin.
+    pub async fn apply(&self, setups: Vec<BridgeSetup>, is_reload: bool) {
         let mut all = self.all.lock().await;
         self.invalid.lock().drain(..).for_each(|(name, _)| self.services.set_alarm(&name, None));
         let stays = |name: &String| setups.iter().any(|setup| setup.name == *name);
@@ -93,7 +94,7 @@ impl Bridges {
         for setup in setups {
             all.entry(setup.name.clone())
                 .or_insert_with(|| Bridge::new(setup.clone(), self.services.clone(), self.shared.clone()))
-                .configure(setup)
+                .configure(setup, is_reload)
                 .await;
         }
     }

@@ -185,7 +185,7 @@ impl Delivery {
     }
 
     /// Deletes the buffers in the Raft log whose names pass a test, and returns the number of their records and dead letters.
-    pub(crate) async fn delete_replicated(
+    pub async fn delete_replicated(
         &self,
         is_wanted: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Result<usize, String> {

@@ -128,6 +128,8 @@ struct SinkCheck {
     is_running: bool,
     next_at: Now,
     result: Option<bool>,
+    /// True if an operator has stopped the sink on this node, so that it counts as failing without a check.
+    is_stopped: bool,
 }
 
 impl Consumer {
@@ -242,6 +244,14 @@ impl Consumer {
     pub fn handle_sink_check(&mut self, reaches_sink: bool) {
         if take(&mut self.check.is_running) {
             self.check.result = Some(reaches_sink);
+        }
+    }
+
+    /// Reports at once that this node does not reach the sink, until this is called with `false`.
+    pub fn set_sink_stopped(&mut self, is_stopped: bool) {
+        if std::mem::replace(&mut self.check.is_stopped, is_stopped) != is_stopped {
+            self.check.result = None;
+            self.feeds.iter_mut().for_each(|feed| feed.poll = None);
         }
     }
 
@@ -396,7 +406,8 @@ impl Consumer {
                 let cursor = feed.cursor.filter(|_| feed.known_count() > 0);
                 let (bytes_max, letter_bytes_max) =
                     (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
-                let poll = BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
+                let reaches_sink = if self.check.is_stopped { Some(false) } else { self.check.result };
+                let poll = BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink };
                 self.feeds[at].poll =
                     Some((self.send_query(at, BufferOperation::Poll(self.buffer.clone(), poll), out), room));
             }

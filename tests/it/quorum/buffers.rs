@@ -303,3 +303,54 @@ fn the_promise_is_refused_where_it_cannot_be_kept() {
     set_web_hook(&node, "http://127.0.0.1");
     node.emqx(&["check_conf"]).has("needs mqtt.session_durability").fails();
 }
+
+fn set_bridge(node: &Node, address: std::net::SocketAddr) {
+    let lines = [&format!("address = {address}"), "forwards = t", "delivery = at_least_once"];
+    configure(node, "emqx_bridge_mqtt", &lines.map(|line| format!("bridge.mqtt.far.{line}\n")).concat());
+    change(node, "load", "emqx_bridge_mqtt").ok();
+}
+
+#[test]
+fn another_node_takes_over_the_buffer_of_a_stopped_bridge_at_once() {
+    let (nodes, mut far) = (quorum(2), Node::new());
+    let mut reader = far.start().client("reader");
+    reader.subscribe("t", 1);
+    set_bridge(&nodes[0], far.mqtt());
+    publish(&nodes[0], 1..=1);
+    assert_eq!(reader.message().text(), "1");
+    set_bridge(&nodes[1], far.mqtt());
+    nodes[0].ctl(&["bridges", "stop", "far"]).ok();
+    publish(&nodes[0], 2..=2);
+    // A sink that merely fails keeps the lease for 10 s.
+    while reader.message_within(Duration::from_secs(9)).expect("the second node sends").text() != "2" {}
+}
+
+#[test]
+fn a_command_deletes_the_buffer_of_a_removed_bridge_or_web_hook() {
+    let nodes = quorum(2);
+    let closed = std::net::SocketAddr::from(([127, 0, 0, 1], nodes[0].port(6)));
+    set_bridge(&nodes[0], closed);
+    set_web_hook(&nodes[0], &format!("http://{closed}"));
+    change(&nodes[0], "load", "emqx_web_hook").ok();
+    publish(&nodes[0], 1..=3);
+    let delete = |name: &str| nodes[1].ctl(&["buffers", "delete", name]);
+    for name in ["bridge:far", "web_hook"] {
+        delete(name).has("still uses").has(&nodes[0].name).fails();
+    }
+    delete("r/a").has("rule").fails();
+
+    configure(&nodes[0], "emqx_bridge_mqtt", "");
+    change(&nodes[0], "reload", "emqx_bridge_mqtt").ok();
+    assert_eq!(delete("bridge:far").ok(), "Records deleted: 3");
+    becomes(json!(3), || replica(&nodes[0])["queued"].clone());
+    change(&nodes[0], "unload", "emqx_web_hook").ok();
+    assert_eq!(delete("web_hook").ok(), "Records deleted: 3");
+    becomes(json!(0), || replica(&nodes[0])["queued"].clone());
+
+    let receiver = Receiver::start();
+    set_web_hook(&nodes[0], &receiver.url);
+    change(&nodes[0], "load", "emqx_web_hook").ok();
+    publish(&nodes[0], 4..=4);
+    receiver.gets(&["200 POST", r#""payload":"4""#]);
+    assert_eq!(receiver.accepted().len(), 1);
+}

@@ -18,6 +18,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "buffers dead-letters <Name> resend" => |call| change_dead_letters(call, Method::POST, dead_letters_path(call) + "/resend", "resent"), "Send all of them again";
     "buffers dead-letters <Name> delete" => |call| change_dead_letters(call, Method::DELETE, dead_letters_path(call), "deleted"), "Delete all of them";
     "buffers dead-letters <Name> skip" => |call| skip_oldest_record(call, dead_letters_path(call)), "Turn the oldest waiting record into one";
+    "buffers delete <Name>" => delete_buffer, "Delete the replicated buffer of a removed bridge or web hook";
 };
 
 fn buffer_line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String {
@@ -34,6 +35,12 @@ fn buffer_line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String
         error_at.unwrap_or_default(),
         title.unwrap_or_default()
     )
+}
+
+fn delete_buffer(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/buffers/{}", percent_encode(&call.arg(0)));
+    let done: Value = call.api.send(Method::DELETE, &path, None)?;
+    call.print(&done, format!("Records deleted: {}\n", done["count"]))
 }
 
 fn dead_letters_path(call: &CommandCall<'_>) -> String {

@@ -25,7 +25,6 @@ pub(crate) fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         "pem-cache",
         "retainer",
         "delayed",
-        "buffers",
         "rule_sample",
     ];
     let mut topic = path.trim_start_matches("/api/v4").trim_start_matches('/');
@@ -43,7 +42,9 @@ pub(crate) fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     // The operator role may handle dead letters and reset the counters of a rule, but may not change where data is sent.
     let is_upkeep = matches!(
         topic.split('/').collect::<Vec<_>>()[..],
-        ["web_hook", "dead_letters", ..] | ["rules" | "bridges", _, "dead_letters", ..] | ["rules", _, "reset_metrics"]
+        ["web_hook", "dead_letters", ..]
+            | ["rules" | "bridges" | "buffers", _, "dead_letters", ..]
+            | ["rules", _, "reset_metrics"]
     ) && !topic.contains("//");
     match *method {
         // These reads need an administrator. That includes `cluster/doctor`, which connects to any node that the request
@@ -75,6 +76,8 @@ mod tests {
         assert_eq!(role(Method::DELETE, "/api/v4/buffers/bridge:b/dead_letters"), Role::Operator);
         assert_eq!(role(Method::DELETE, "/api/v4/web_hook/dead_letters"), Role::Operator);
         assert_eq!(role(Method::POST, "/api/v4/nodes/n/bridges/b/dead_letters/resend"), Role::Operator);
+        assert_eq!(role(Method::DELETE, "/api/v4/buffers/r%2Fa/dead_letters"), Role::Operator);
+        assert_eq!(role(Method::DELETE, "/api/v4/buffers/web_hook"), Role::Administrator);
         assert_eq!(role(Method::PUT, "/api/v4/nodes/n/bridges/dead_letters/stop"), Role::Administrator);
         assert_eq!(role(Method::DELETE, "/api/v4/nodes/n/bridges/b/forwards/dead_letters"), Role::Administrator);
         assert_eq!(role(Method::DELETE, "/api/v4/rules/dead_letters"), Role::Administrator);

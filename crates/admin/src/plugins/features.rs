@@ -16,7 +16,7 @@ pub(super) fn prepare_retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &
 
 pub(super) fn prepare_bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let setups = integration::bridge::Bridges::validate_settings(&change.after).collect::<Result<_, _>>()?;
-    Ok(Box::pin(admin.integration.bridges.apply(setups)))
+    Ok(Box::pin(admin.integration.bridges.apply(setups, change.is_command)))
 }
 
 pub(super) fn prepare_delayed<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {

@@ -88,8 +88,13 @@ impl Plugins {
         let of_node = admin.node.prepare_settings(after.clone()).await;
         let of_node = of_node.map_err(|faults| faults.into_iter().map(Fault::from).collect::<Faults>())?;
         let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::list_of_one)?;
-        let change =
-            |name| PluginChange { name, before: before.clone(), after: after.clone(), sources: sources.clone() };
+        let change = |name| PluginChange {
+            name,
+            before: before.clone(),
+            after: after.clone(),
+            sources: sources.clone(),
+            is_command: false,
+        };
         let concerned = ROWS.iter().filter(|row| is_plugin_affected(row, &before, &after, &keys));
         let changes: Vec<_> = concerned.map(|row| (row.prepare, change(row.name))).collect();
         let commits = changes.iter().map(|(prepare, change)| prepare(self, change));

@@ -13,7 +13,7 @@ use crate::value::{self, Secret};
 
 settings! {
     /// `bridge.mqtt.NAME.*`.
-    #[derive(Debug, Clone)]
+    #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Bridge(reader, name: &str) @ AtOnce {
         name: String = name.to_owned();
         /// The other broker, as `HOST` or `HOST:PORT`. The port is 1883 without one. The name of a node is refused.
@@ -142,7 +142,7 @@ settings! {
 }
 
 /// `bridge.mqtt.NAME.topic.ID.*`.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BridgeTopic {
     pub filter: String,
     pub is_outgoing: bool,
@@ -153,7 +153,7 @@ pub struct BridgeTopic {
 }
 
 /// The settings of an outgoing TLS connection beyond those of [`BackEndTls`].
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsOptions {
     pub accepts_any_name: bool,
     pub needs_tls13: bool,

@@ -13,7 +13,7 @@ use super::forwarder::{Forwarder, ForwarderRegistration};
 use super::link::{BridgeConnection, BridgeServices};
 use super::setup::{BridgeSetup, Connections};
 use super::shared::SharedConnection;
-use super::status::{BridgeChange, BridgeStatus, BridgeSubscription};
+use super::status::{BridgeChange, BridgeState, BridgeStatus, BridgeSubscription};
 use crate::delivery::{Queue, Sink};
 
 /// The shared connections by the names of their bridges. Peers reach them without the lock that commands hold.
@@ -35,23 +35,47 @@ pub(super) struct Bridge {
     link: Option<Link>,
     shared: SharedConnections,
     is_down: Arc<AtomicBool>,
+    /// False until `setup` has taken effect, and after an unload.
+    is_configured: bool,
 }
 
 impl Bridge {
     pub fn new(setup: BridgeSetup, services: BridgeServices, shared: SharedConnections) -> Bridge {
         setup.warn_of_old_queue();
-        Bridge { setup, services, queue: None, forwarder: None, link: None, shared, is_down: Arc::default() }
+        Bridge {
+            setup,
+            services,
+            queue: None,
+            forwarder: None,
+            link: None,
+            shared,
+            is_down: Arc::default(),
+            is_configured: false,
+        }
     }
 
-    pub async fn configure(&mut self, setup: BridgeSetup) {
+    /// Applies settings that differ from those in force. A reload of the plugin also undoes the commands, and restarts a
+    /// bridge that does not work.
+    pub async fn configure(&mut self, setup: BridgeSetup, is_reload: bool) {
+        if self.is_configured && self.setup.has_same_origin(&setup) && (!is_reload || self.works_with_topics_of(&setup))
+        {
+            return;
+        }
         let starts = setup.starts_itself || self.link.is_some();
         self.stop().await;
-        self.setup = setup;
+        (self.setup, self.is_configured) = (setup, true);
         if !starts {
             self.replace_forwarder().await;
         } else if let Err(why) = self.start().await {
+            self.is_configured = false;
             self.services.set_alarm(&self.setup.name, Some(&why));
         }
+    }
+
+    fn works_with_topics_of(&self, setup: &BridgeSetup) -> bool {
+        let BridgeStatus { status, error, .. } = self.status();
+        let has_topics = self.setup.forwards == setup.forwards && self.setup.subscriptions == setup.subscriptions;
+        has_topics && status == BridgeState::Connected && error.is_none()
     }
 
     async fn start(&mut self) -> Result<(), String> {
@@ -69,6 +93,7 @@ impl Bridge {
         };
         let queue =
             self.services.delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), sink)?;
+        queue.set_sink_stopped(false);
         self.queue = Some(queue);
         self.replace_forwarder().await;
         Ok(())
@@ -94,15 +119,23 @@ impl Bridge {
         self.services.set_alarm(&self.setup.name, None);
     }
 
-    pub async fn unload(&mut self) {
-        self.forwarder = None;
+    /// Stops the bridge for an unknown time, so that another node continues with its replicated buffer.
+    async fn stop_and_hand_over(&mut self) {
         self.stop().await;
+        if let Some(queue) = &self.queue {
+            queue.set_sink_stopped(true);
+        }
+    }
+
+    pub async fn unload(&mut self) {
+        (self.forwarder, self.is_configured) = (None, false);
+        self.stop_and_hand_over().await;
     }
 
     pub async fn apply_change(&mut self, change: &BridgeChange) -> Result<(), String> {
         match change {
             BridgeChange::Start => self.start().await?,
-            BridgeChange::Stop => self.stop().await,
+            BridgeChange::Stop => self.stop_and_hand_over().await,
             BridgeChange::AddForward(_)
             | BridgeChange::DeleteForward(_)
             | BridgeChange::AddSubscription(_)

@@ -8,6 +8,7 @@ use connectors::mqtt::{BridgeOptions, Options, Subscriptions};
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::topic::ParsedFilter;
 use mqtt::{QoS, Version};
+use platform::file_versions::FileVersions;
 
 use super::topics::TopicMap;
 use crate::delivery::{QueueOptions, Storage};
@@ -43,7 +44,8 @@ pub struct BridgeSetup {
     /// Outgoing messages with a lower QoS are dropped while the remote broker is away.
     pub(super) offline_qos_min: u8,
     pub(super) queue: QueueOptions,
-    queue_dir: Option<PathBuf>,
+    /// The settings and the versions of the TLS files from which all this was made.
+    origin: (config::Bridge, FileVersions),
 }
 
 /// The nodes that connect to the remote broker.
@@ -56,6 +58,8 @@ pub(super) enum Connections {
 impl BridgeSetup {
     pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<BridgeSetup, String> {
         let address = Address::parse(&bridge.address)?;
+        let files = bridge.tls.iter().flat_map(|tls| [&tls.cacertfile, &tls.certfile, &tls.keyfile]).flatten();
+        let origin = (bridge.clone(), FileVersions::from_paths(&files.cloned().collect::<Vec<_>>()));
         let mut server = address.server_settings(None, bridge.retry_interval)?;
         match bridge.tls.clone().map(without_missing_examples) {
             Some(tls) => server = server.with_tls(&tls, &bridge.tls_options)?,
@@ -116,13 +120,18 @@ impl BridgeSetup {
             state_topic,
             offline_qos_min: bridge.offline_qos_min,
             queue: queue_options(bridge),
-            queue_dir: bridge.queue_dir.clone(),
+            origin,
         };
         bridge.forwards.iter().try_for_each(|filter| setup.add_forward(filter))?;
         bridge.subscriptions.iter().try_for_each(|(filter, qos)| setup.add_subscription(filter, *qos))?;
         outgoing_topics.filters().try_for_each(|(filter, _)| setup.add_forward(filter))?;
         incoming_topics.filters().try_for_each(|(filter, qos)| setup.add_subscription(filter, qos as u8))?;
         Ok(setup)
+    }
+
+    /// True if both come from the same settings and TLS files. Commands may have changed their topics since.
+    pub(super) fn has_same_origin(&self, other: &BridgeSetup) -> bool {
+        self.origin == other.origin
     }
 
     pub(super) fn add_forward(&mut self, filter: &str) -> Result<(), String> {
@@ -151,8 +160,14 @@ impl BridgeSetup {
     /// Warns if queue files of EMQ X 4.4 still hold messages. 4.4 keeps them in a subdirectory with the name of the node.
     pub(super) fn warn_of_old_queue(&self) {
         let entries = |dir: &Path| dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut files =
-            self.queue_dir.as_deref().into_iter().flat_map(entries).flat_map(|path| entries(&path).chain([path]));
+        let mut files = self
+            .origin
+            .0
+            .queue_dir
+            .as_deref()
+            .into_iter()
+            .flat_map(entries)
+            .flat_map(|path| entries(&path).chain([path]));
         let has_messages = |file: &PathBuf| {
             file.extension() == Some("replaylog".as_ref()) && file.metadata().is_ok_and(|it| it.len() > 0)
         };

@@ -142,6 +142,11 @@ impl Queue {
         }
     }
 
+    /// While the sink is stopped on this node, the lease of a replicated buffer goes to any node that reaches the sink.
+    pub fn set_sink_stopped(&self, is_stopped: bool) {
+        self.0.change(|_| self.0.shared.replicated.consumer.lock().set_sink_stopped(is_stopped));
+    }
+
     pub fn options(&self) -> QueueOptions {
         self.0.shared.setup().options.clone()
     }

@@ -79,6 +79,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("buffers dead-letters r/a resend", 0, "Dead letters resent: 2\n"),
     ("buffers dead-letters r/a skip", 0, "Dead letters made: 1\n"),
     ("buffers dead-letters r/a delete", 0, "Dead letters deleted: 2\n"),
+    ("buffers delete web_hook", 0, "Records deleted: 3\n"),
     ("cluster status", 0, STATUS_LINE),
     ("cluster join emqx@s1.emqx.io", 0, "Ignore.\n"),
     ("cluster join emqx", 0, "Ignore.\n"),
