@@ -23,9 +23,11 @@ read -r _ version built < <("$INSTALLATION/bin/emqx" versions) || die "there is 
 
 # The licence of libgcc-s1 is in another package, whose name has the version of the compiler.
 packages=(base-files libc6 libgcc-s1 "$(basename "$(readlink /usr/share/doc/libgcc-s1)")" busybox-static ca-certificates tzdata)
-libraries=()
+# A build without the default features links the OpenSSL of the system.
+mapfile -t libraries < <(ldd "$INSTALLATION/bin/emqx" | awk '/lib(ssl|crypto)\./ { print $1 }')
+((${#libraries[@]} == 0)) || packages+=(libssl3)
 if [[ -n $suffix ]]; then
-	mapfile -t libraries < <(ldd /bin/bash /usr/bin/curl | awk '/=>/ { print $1 }' | sort -u)
+	mapfile -t libraries < <(ldd /bin/bash /usr/bin/curl "$INSTALLATION/bin/emqx" | awk '/=>/ { print $1 }' | sort -u)
 	owners=$(dpkg --search "${libraries[@]/#/*lib/$(uname -m)-linux-gnu/}" | cut -d : -f 1)
 	mapfile -t packages < <(printf '%s\n' "${packages[@]}" bash curl "$owners" | sort -u)
 fi
