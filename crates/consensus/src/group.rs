@@ -42,7 +42,7 @@ use crate::lineage::{Lineage, LogEnd, Usage};
 use crate::notes::ReportedProgress;
 use crate::peers::Peers;
 use crate::placed::PlacedState;
-use crate::proposals::{ProposalTag, Proposals};
+use crate::proposals::{LeaderLink, ProposalTag, Proposals};
 use crate::timing::{STATUS_MS, TICK_MS};
 use crate::{Effect, Event, Fork, Machine, MemberState, NodeKey, Now, Recovery, Uptime};
 use checkpoints::Checkpoints;
@@ -494,7 +494,8 @@ impl<M: Machine, T> Group<M, T> {
             self.mark_history_used();
         }
         let (Setup { node, run, .. }, count_max) = (self.setup, self.sendable_proposals(group));
-        while let Some((number, waiting)) = self.proposals.next_to_send((group, term), count_max, now.at) {
+        let link = LeaderLink { history: group, term, is_up: self.is_up(leader) };
+        while let Some((number, waiting)) = self.proposals.next_to_send(link, count_max, now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
                 Some(leadership) => leadership.queue(proposal.with_bytes(waiting.bytes.clone())),

@@ -26,14 +26,24 @@ pub(crate) struct PendingProposal<T> {
     is_for_client: bool,
 }
 
+/// A leader, as the receiver of proposals. They are sent again when any of this changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LeaderLink {
+    /// Each history begins its terms anew.
+    pub history: GroupId,
+    pub term: u64,
+    /// After a split, old frames name a leader before a link can take anything to it.
+    pub is_up: bool,
+}
+
 pub(crate) struct Proposals<T> {
     pub waiting: VecDeque<PendingProposal<T>>,
     /// Tags of applied proposals that the user has not taken yet.
     pub confirmed: Vec<T>,
     /// The number of the last proposal that was applied.
     applied: u64,
-    /// The history and the term of the leader that has got the first `sent` proposals. Each history begins its terms anew.
-    leader: Option<(GroupId, u64)>,
+    /// The leader that has got the first `sent` proposals.
+    leader: Option<LeaderLink>,
     sent: usize,
     sent_bytes: usize,
     resend_at: u64,
@@ -93,10 +103,10 @@ impl<T> Proposals<T> {
         !self.salvaged.is_empty() || self.applied < self.last_salvaged
     }
 
-    /// The next proposal for the leader of this history and term, with its number. At most `count_max` are in flight.
+    /// The next proposal for a leader, with its number. At most `count_max` are in flight.
     pub fn next_to_send(
         &mut self,
-        leader: (GroupId, u64),
+        leader: LeaderLink,
         count_max: usize,
         now: u64,
     ) -> Option<(u64, &PendingProposal<T>)> {
@@ -151,10 +161,13 @@ mod tests {
     use crate::NodeKey;
 
     #[test]
-    fn the_leader_of_a_new_history_gets_all_proposals_although_its_term_is_the_same() {
+    fn proposals_are_repeated_for_a_new_history_with_the_same_term_and_for_a_new_link() {
         let history = |generation| GroupId { generation, founded_at: Default::default(), founder: NodeKey::NONE };
         let mut proposals = Proposals::<()>::new(Vec::new());
-        let mut next = |generation| proposals.next_to_send((history(generation), 2), usize::MAX, 0).map(|it| it.0);
-        assert_eq!([next(1), next(1), next(2), next(2)], [Some(1), None, Some(1), None]);
+        for (generation, is_up) in [(1, false), (1, true), (2, true)] {
+            let leader = LeaderLink { history: history(generation), term: 2, is_up };
+            let mut next = || proposals.next_to_send(leader, usize::MAX, 0).map(|(number, _)| number);
+            assert_eq!([next(), next()], [Some(1), None]);
+        }
     }
 }
