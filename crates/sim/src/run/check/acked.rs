@@ -38,7 +38,11 @@ pub fn explain_loss(run: &Run<'_>, n: usize, number: u64, debt: Debt) -> Option<
     let is_unknown = message.hosts.iter().map(|host| &troubles.hosts[*host]).any(|own| {
         let is_new = |time| troubles.split.over_at(time, AGREE_MS) >= from;
         let has_started = || own.down.ends().any(|at| at <= to && is_new(at));
-        own.is_apart(from, to) && (is_new(debt.subscribed_at) || (!run.is_replicated(n) && has_started()))
+        // A node that has missed a subscription in a split learns of it only from a node with a quorum.
+        let has_missed =
+            own.is_apart(debt.subscribed_at, debt.subscribed_at) && own.no_leader.over_at(debt.subscribed_at, 0) >= to;
+        (own.is_apart(from, to) && (is_new(debt.subscribed_at) || (!run.is_replicated(n) && has_started())))
+            || (run.is_replicated(n) && has_missed)
     });
     let in_fork = run.history.forks.explain(debt.subscribed_at, debt.subscribed_at, troubles, excuses::SPLIT_SESSIONS);
     first_of([
@@ -78,8 +82,14 @@ fn explain_drop(run: &Run<'_>, audience: Audience, number: u64) -> Option<Quote>
         *other > number || (*other < number && (is_merged(it) || it.was_refused || is_held_up(it)))
     };
     let behind = (0..).zip(&history.messages).filter(may_be_behind).filter(|(_, it)| audience.wants(&it.topic));
-    let is_full =
-        audience == Audience::Limited && limit.overflow == OverflowPolicy::DropOldest && behind.count() >= limit.len;
+    // A merge may have queued a message twice.
+    let copies = |it: &Published| match history.forks.any_since(it.sent_at) {
+        true => it.receivers.iter().filter(|other| **other == audience).count().clamp(1, 2),
+        false => 1,
+    };
+    let is_full = audience == Audience::Limited
+        && limit.overflow == OverflowPolicy::DropOldest
+        && behind.map(|(_, it)| copies(it)).sum::<usize>() >= limit.len;
     let is_oldest = || !queued().any(|it| answered_at(it) < message.sent_at && it.receivers.contains(&audience));
     let has_grown = || {
         let mut later =

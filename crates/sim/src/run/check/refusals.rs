@@ -76,7 +76,9 @@ fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
         let has_waited = rival.accepted_at.is_none()
             && troubles.slow.over_at(read_at, 500) >= own.sent_at
             && troubles.split.affects(read_at, own.sent_at);
-        let judged_at = own.read_at.unwrap_or(own.sent_at);
+        // A CONNECT that waits for the Raft log meets its rival only with the answer.
+        let waits = run.is_replicated(n) && own.accepted_at.is_none() && rival.accepted_at.is_none();
+        let judged_at = if waits { run.world.now } else { own.read_at.unwrap_or(own.sent_at) };
         let is_split = troubles.split.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
         first_of([
             (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),

@@ -58,10 +58,14 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     };
     // A DISCONNECT has no acknowledgement, so it is lost with a node that has not committed it.
     let (own, until) = (&run.troubles.hosts[connection.host], run.troubles.slow.over_at(ended_at + COPY_MS, COPY_MS));
+    let is_overtaken = run
+        .plan
+        .quorum_wait
+        .is_some_and(|wait| own.no_leader.over_at(ended_at, 0) >= ended_at + wait.as_millis() as u64);
     let explanation = first_of([
         (own.is_apart(ended_at, until), excuses::FALSE_WILL),
         (connection.is_clean && is_uncopied(run, connection, ended_at), excuses::UNCOPIED_WILL),
-        (run.plan.is_quorum() && own.lost.during(ended_at, until), defects::LOST_DISCONNECT),
+        (run.plan.is_quorum() && (own.lost.during(ended_at, until) || is_overtaken), defects::LOST_DISCONNECT),
     ]);
     violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
 }
