@@ -48,6 +48,8 @@ pub(crate) struct UnroutedPublish {
     pub awaited: SessionGroups,
     /// The groups whose nodes have reported their free memory during the wait.
     pub measured: SessionGroups,
+    /// The number of commits for which it has held up other broadcasts.
+    pub turns: u8,
 }
 
 impl PostponedMessage {

@@ -62,8 +62,14 @@ impl Shard {
         session.forget_publish(ack);
         let packet = PostponedPacket { conn: *conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
         let (message, awaited) = (message.to_message(), awaited.unwrap_or(SessionGroups::NONE));
-        let publish =
-            UnroutedPublish { packet, message, revision: ReviewResult::Keep, awaited, measured: SessionGroups::NONE };
+        let publish = UnroutedPublish {
+            packet,
+            message,
+            revision: ReviewResult::Keep,
+            awaited,
+            measured: SessionGroups::NONE,
+            turns: 0,
+        };
         self.await_routes(Box::new(publish), now, fx).is_none()
     }
 

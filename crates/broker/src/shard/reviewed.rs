@@ -36,7 +36,14 @@ impl Shard {
                 let message = postponed.message;
                 match packet.ack.qos2_packet_id().and_then(|_| self.routes_awaited_by(packet.slot, now, fx)) {
                     Some(awaited) => self.publish_when_routed(
-                        Box::new(UnroutedPublish { packet, message, revision, awaited, measured: SessionGroups::NONE }),
+                        Box::new(UnroutedPublish {
+                            packet,
+                            message,
+                            revision,
+                            awaited,
+                            measured: SessionGroups::NONE,
+                            turns: 0,
+                        }),
                         now,
                         fx,
                     ),

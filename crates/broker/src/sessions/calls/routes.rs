@@ -13,6 +13,9 @@ use crate::routing::targets::Targets;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::shard::Shard;
 
+/// Number of commits for which one broadcast holds up the others. Wills and QoS 0 do not wait, so it may never fit.
+const TURNS_MAX: u8 = 8;
+
 impl Shard {
     /// The groups for whose routes a QoS 2 message of this client has to wait. There are none if the message will be refused.
     #[inline(never)]
@@ -46,8 +49,13 @@ impl Shard {
         let group = outbox.groups().iter().find(|group| outbox[*group].delays_broadcast(topic))?;
         if outbox[group].allowance.admits(outbox[group].fan_out_weight(topic), 0) {
             let batch = outbox.next_batch();
-            if !outbox[group].admits_weight(outbox[group].fan_out_weight(topic)) {
-                outbox[group].reserved_until.get_or_insert(batch);
+            let outbox = &mut outbox[group];
+            if outbox.reserved_until.is_none() && !outbox.admits_weight(outbox.fan_out_weight(topic)) {
+                publish.turns += 1;
+                if publish.turns > TURNS_MAX {
+                    return None;
+                }
+                outbox.reserved_until = Some(batch);
             }
         } else if publish.measured.contains(group) {
             return None;

@@ -239,3 +239,24 @@ fn a_broadcast_that_waits_without_a_quorum_is_refused_like_any_message() {
     }
     publisher.ping();
 }
+
+#[test]
+fn a_broadcast_whose_turn_never_comes_is_refused_and_lets_the_others_go_on() {
+    let nodes = quorum_with(3, |config| {
+        (config.shards, config.slice, config.session_groups) = (1, 64, 1);
+        config.zone.max_mqueue_len = Some(10);
+    });
+    crowd(&nodes[0], 16);
+    (0..200).for_each(|n| absent(&nodes[0], &format!("fleet{n}"), "fleet", 1));
+    let [mut operator, mut sensor] = ["operator", "sensor"].map(|id| nodes[1].client(id));
+    nodes[2].limit_memory(37_000);
+    nodes.wait(500);
+    nodes.iter().for_each(|node| node.slow_syncs(30));
+    sensor.publish("all", "reading", 0);
+    let id = operator.send_publish("fleet", "update", 1);
+    let answer = (0..100).find_map(|_| {
+        sensor.publish("all", "reading", 0);
+        operator.packet_within(15)
+    });
+    assert!(answer.is_some(), "message {id} still waits");
+}
