@@ -56,6 +56,8 @@ pub(crate) struct OwnedSubscriptions {
     pub filters: Vec<(String, u32)>,
     /// See [`crate::replica::request::ConnectionFacts::is_reduced`].
     pub is_reduced: bool,
+    /// False only if the session surely has no queued message.
+    pub has_messages: bool,
 }
 
 /// Says whether a [`Claimant`] may take a session. Of two decisions, the greater (stricter) one applies.

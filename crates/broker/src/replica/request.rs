@@ -480,7 +480,7 @@ pub(crate) struct ConnectionFacts<'a> {
     #[serde(borrow, deserialize_with = "codec::or_default")]
     pub reader_grant: Raw<'a>,
     /// A back end has denied a subscription of this session to a later login. That connection may have ended before the
-    /// subscription and its messages were gone, so each resume checks them again. It has no effect on the replicated state.
+    /// subscription and its messages were gone, so each resume checks them again, until one finds neither. It has no effect on the replicated state.
     #[serde(deserialize_with = "codec::or_default")]
     pub is_reduced: bool,
 }

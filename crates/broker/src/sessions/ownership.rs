@@ -123,11 +123,11 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let was_reduced = check.subscriptions.iter().any(|last| last.is_reduced)
+        let was_reduced = check.subscriptions.iter().any(|last| last.is_reduced && last.has_messages)
             || self.is_session_reduced(&check.waiting.pending.info.client_id);
         let mut pending = check.waiting.pending;
         pending.clean_start |= admission == TakeoverDecision::BeginAnew;
-        pending.is_reduced = !pending.denied_filters.is_empty() || was_reduced;
+        pending.is_reduced |= !pending.denied_filters.is_empty() || was_reduced;
         if pending.info.zone.enable_flapping_detect {
             self.sessions.owner_checks.passed.push(pending.info.client_id.clone());
         }
@@ -222,7 +222,9 @@ impl Shard {
     ) {
         let denied = || answers.iter().filter(|answer| answer.verdict == Verdict::Deny);
         let change = self.login_change(&check);
-        if change >= LoginChange::Anonymous && (answers.is_empty() || denied().any(|answer| answer.failure.is_some())) {
+        let has_failed = answers.is_empty() || denied().any(|answer| answer.failure.is_some());
+        check.waiting.pending.is_reduced = has_failed && check.subscriptions.iter().any(|last| last.is_reduced);
+        if change >= LoginChange::Anonymous && has_failed {
             return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());

@@ -22,7 +22,7 @@ pub(super) enum LoginChange {
     None,
     /// The address or the listener differs, or the last login is not wholly known or checked. It is usually the same device.
     Place,
-    /// The address or the listener differs, and no user name or certificate shows that it is the same device.
+    /// The address or the listener may differ, and no user name or certificate shows that it is the same device.
     Anonymous,
     /// The user name, the attributes or the names of the certificate differ.
     Tenant,
@@ -49,6 +49,7 @@ impl Shard {
             listener: client.info.listener.id.clone(),
             filters: filters.collect(),
             is_reduced: self.is_session_reduced(id),
+            has_messages: true,
         })
     }
 
@@ -72,7 +73,7 @@ impl Shard {
                 || last.tenant.as_ref().is_some_and(|it| *it != tenant)
             {
                 LoginChange::Tenant
-            } else if has_moved && is_anonymous {
+            } else if (has_moved || last.is_reduced) && is_anonymous {
                 LoginChange::Anonymous
             } else if has_moved || last.tenant.is_none() || last.is_reduced {
                 LoginChange::Place

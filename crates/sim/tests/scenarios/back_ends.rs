@@ -190,5 +190,15 @@ fn a_second_connect_from_another_address_gets_no_denied_message() {
         node.answer_acl_queries("secret", None);
         assert_eq!(second.packet(), Packet::Connack { is_present: true, reason: Reason::Success });
         assert!(second.lines_until("end").iter().all(|line| line == "news news"), "{awaits_connack}");
+        // The first resume with an empty queue is the last that needs the back end.
+        second.close();
+        nodes.wait(1_000);
+        let mut third = connect(node, moved(), "secret", None);
+        third.packet();
+        third.close();
+        nodes.wait(1_000);
+        let _fourth = moved().send();
+        nodes.wait(100);
+        assert_eq!(node.answer_acl_queries("secret", None), 0);
     }
 }

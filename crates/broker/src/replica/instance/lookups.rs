@@ -181,6 +181,7 @@ fn encode_owner(session: &Session) -> Option<Box<[u8]>> {
         listener: facts.listener_id().to_owned(),
         filters,
         is_reduced: facts.is_reduced,
+        has_messages: session.queue().len() > 0,
     };
     codec::put(&mut bytes, &(&facts, owned));
     Some(bytes.into())

@@ -176,7 +176,7 @@ impl Shard {
             false => 0,
         };
         let (rights, screened_until) = match is_present && pending.is_reduced {
-            true => (SessionRights::Reduced, u64::MAX),
+            true => (SessionRights::Reduced, screened_until.max(backlog.end)),
             false => (SessionRights::Kept, screened_until),
         };
         let attachment = Attachment {
