@@ -227,7 +227,7 @@ fn missing_test_files(dirs: &[PathBuf], tls: &ListenerTls) -> Vec<PathBuf> {
         tls.certificates.iter().filter(|(cert, key)| is_missing(cert, "cert.pem") && is_missing(key, "key.pem"));
     let mut missing: Vec<_> = pairs.flat_map(|(cert, key)| [cert.clone(), key.clone()]).collect();
     // The test authority never verifies the clients of a listener that has a certificate of the operator.
-    let takes_authority = !missing.is_empty() || !tls.verify_peer;
+    let takes_authority = (!missing.is_empty() && missing.len() == 2 * tls.certificates.len()) || !tls.verify_peer;
     missing.extend(tls.cacertfile.clone().filter(|path| takes_authority && is_missing(path, "cacert.pem")));
     missing
 }

@@ -642,6 +642,8 @@ export const descriptions = {
   "Lists the buffers of each running node, with backlog, delay and last error.":
     "列出各运行节点的缓冲区及其积压、延迟和最近错误。",
   "Returns a buffer on each running node that has it.": "返回某个缓冲区在各运行节点上的状态。",
+  "Deletes the replicated buffer of a removed bridge or web hook, with its dead letters.":
+    "删除已移除的桥接或 WebHook 的复制缓冲区及其死信。",
   "Lists the refused records of a buffer, the newest of each node first.": "列出缓冲区中被拒绝的记录，各节点最新的在前。",
   "Sends all refused records of a buffer again.": "重发缓冲区中所有被拒绝的记录。",
   "Turns the oldest waiting record of a buffer into a dead letter.": "将缓冲区中等待最久的记录转为死信。",

@@ -230,6 +230,8 @@ export const reports = {
   "{used} of {limit} bytes of memory are used": "已用内存 {used} 字节，上限 {limit} 字节",
   "{name} does not answer ({+error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":
     "{name} 无响应（{+error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",
+  "{name} uses another server, because {server} has failed or was too slow. The node tries that one again once a minute, when a client asks":
+    "{name} 正在使用另一台服务器，因为 {server} 出现故障或响应过慢。有客户端请求时，节点每分钟重试一次该服务器",
   "The certificate for connections between nodes {+verb}: {end}. Replace the files that node.ssl_dist_optfile names":
     "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件",
   "The certificate of {user} {+verb}: {end}. Replace its files": "{user} 的证书{+verb}：{end}。请更换文件",
