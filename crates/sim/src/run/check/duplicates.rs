@@ -11,7 +11,7 @@ use crate::client::Delivery;
 use crate::excuses::{self, Quote, defects, first_of};
 use crate::run::Run;
 use crate::run::device::Device;
-use crate::run::history::Published;
+use crate::run::history::{Connection, Published};
 use crate::run::session::matches;
 use crate::violation::{Check, violated};
 
@@ -52,14 +52,19 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
             .map(|host| &troubles.hosts[*host])
             .any(|own| own.no_leader.since(from) || own.is_apart(from, now));
     // A node also refuses a message whose connection has ended meanwhile. Its publisher does not hear of that.
-    let has_waited = |wait: Duration| now >= from + wait.as_millis() as u64 && troubles.slow.during(from, now);
+    let answered_at = message.acknowledged_at.unwrap_or(now);
+    let has_waited = |wait: Duration| answered_at >= from + wait.as_millis() as u64 && troubles.slow.during(from, now);
     let is_refused = is_repeated
         && (message.was_refused || message.has_ended_connection || run.plan.quorum_wait.is_some_and(has_waited));
     // A member in memory leaves its messages to the rest of its group.
     let has_group_in_memory = |(other, it): (usize, &Device)| {
         let is_shared = |filter: &&&str| filter.starts_with("$share/") || filter.starts_with("$queue/");
         let mut groups = it.filters.keys().filter(is_shared).filter(|filter| matches(filter, &message.topic));
-        !run.is_replicated(other) && groups.any(|filter| device.session.subscriptions.contains_key(filter))
+        let was_connected =
+            |it: &Connection| it.device == other && it.sent_at <= from && it.ended_at.is_none_or(|at| at >= from);
+        !run.is_replicated(other)
+            && run.history.connections.values().any(was_connected)
+            && groups.any(|filter| device.session.subscriptions.contains_key(filter))
     };
     let is_direct = qos == QoS::AtMostOnce || (is_refused && run.devices.iter().enumerate().any(has_group_in_memory));
     let is_local = run.plan.replication.durability == SessionDurability::Local;
