@@ -1,13 +1,17 @@
 //! The queue of an absent client keeps its limit. `acked.rs` checks that it has the right messages.
 
 use config::OverflowPolicy;
+use mqtt::QoS;
 
 use crate::excuses;
 use crate::run::Run;
-use crate::run::history::Audience;
+use crate::run::history::{Audience, Published};
 use crate::run::periods::AGREE_MS;
 use crate::run::traffic::PENDING_MAX;
 use crate::violation::{Check, Verdict, violated};
+
+/// Milliseconds in which a message passes a relay queue, if nothing delays it.
+const RELAY_MS: u64 = 100;
 
 pub fn is_kept(run: &Run<'_>) -> Verdict {
     let (history, limit) = (&run.history, run.plan.queue_limit);
@@ -18,11 +22,22 @@ pub fn is_kept(run: &Run<'_>) -> Verdict {
         return Ok(());
     }
     let relayed = queued.iter().filter(|it| run.is_divided() && run.troubles.slow.is_recent(it.sent_at)).count();
-    let max = limit.len + if limit.overflow == OverflowPolicy::Refuse { 2 * PENDING_MAX + relayed } else { 0 };
+    let max = limit.len
+        + match limit.overflow {
+            OverflowPolicy::Refuse => 2 * PENDING_MAX + relayed,
+            OverflowPolicy::DropOldest => queued.iter().filter(|it| may_still_be_relayed(run, it)).count(),
+        };
     let merged = history.forks.explain(0, u64::MAX, &run.troubles, excuses::MERGED_SESSION);
     let merged = merged.filter(|_| queued.len() <= max * (1 + history.counts.merges as usize));
     let explanation = (queued.len() <= max).then_some(excuses::BEYOND_LIMIT).or(merged);
     violated(Check::QueueLimit, explanation, format!("a queue has kept {} messages with {limit:?}", queued.len()))
+}
+
+/// True if a message may still have waited in a relay queue when the client returned: the network was disturbed from
+/// its acknowledgement on.
+fn may_still_be_relayed(run: &Run<'_>, message: &Published) -> bool {
+    let relayed_at = message.acknowledged_at.map(|at| run.troubles.delay.over_at(at + RELAY_MS, AGREE_MS));
+    run.is_divided() && message.qos == QoS::ExactlyOnce && relayed_at >= run.history.limited_returns_at
 }
 
 /// True if a message may still have been between two nodes when the client returned, as its session was moving.
