@@ -58,13 +58,13 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     };
     // A DISCONNECT has no acknowledgement, so it is lost with a node that has not committed it.
     let (own, until) = (&run.troubles.hosts[connection.host], run.troubles.slow.over_at(ended_at + COPY_MS, COPY_MS));
-    let leaderless_until = own.no_leader.over_at(ended_at, 0);
+    let stalled_until = run.troubles.slow_commits.over_at(own.no_leader.over_at(ended_at, 0), 0);
     let is_elsewhere = |next: &Connection| {
         next.device == connection.device
             && next.host != connection.host
-            && (connection.sent_at..=leaderless_until).contains(&next.sent_at)
+            && (connection.sent_at..=stalled_until).contains(&next.sent_at)
     };
-    let is_overtaken = run.plan.quorum_wait.is_some_and(|wait| leaderless_until >= ended_at + wait.as_millis() as u64)
+    let is_overtaken = run.plan.quorum_wait.is_some_and(|wait| stalled_until >= ended_at + wait.as_millis() as u64)
         && run.history.connections.values().any(is_elsewhere);
     let explanation = first_of([
         (own.is_apart(ended_at, until), excuses::FALSE_WILL),
