@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
-# passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=rules,
+# passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=shipped, ONLY=rules,
 # ONLY=gateways and ONLY=sinks run the commands of these names, which a full run includes. ONLY=operations runs that command, which it does not.
 # ONLY=compare runs all loads and nothing else. EMQX44=DIR adds an installation of EMQ X 4.4.
 set -euo pipefail
@@ -20,6 +20,11 @@ fi
 if [[ ${ONLY:-} == operations ]]; then
 	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh)}
 	exec "$(target_dir)/release/emqx_bench" operations --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} "$@"
+fi
+if [[ ${ONLY:-shipped} == shipped ]]; then
+	"$(target_dir)/release/emqx_bench" shipped --ours _rel/emqx --peer mosquitto --peer flashmq ${AGAINST:+--against "$AGAINST"} \
+		${ROUNDS:+--rounds "$ROUNDS"} ${ONLY:+${PARTS:+--parts "$PARTS"}} ${ONLY:+"$@"}
+	[[ -z ${ONLY:-} ]] || exit 0
 fi
 for command in rules gateways; do
 	[[ ${ONLY:-$command} == "$command" ]] || continue

@@ -17,7 +17,8 @@ use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
 use crate::{
-    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, sinks, tables, tls, transports,
+    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, shipped, sinks, tables, tls,
+    transports,
 };
 use commands::command;
 
@@ -42,6 +43,7 @@ pub fn main() -> ExitCode {
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
         Some(("durable", m)) => run_parts(m, durable::PARTS),
+        Some(("shipped", m)) => run_shipped(m),
         Some(("operations", m)) => run_parts(m, operations::PARTS),
         Some(("devices", m)) => run_devices(m),
         Some(("sinks", m)) => run_parts(m, sinks::PARTS),
@@ -67,6 +69,10 @@ fn count_instructions(m: &ArgMatches) -> Fallible<()> {
 
 fn text<'m>(m: &'m ArgMatches, name: &str) -> Option<&'m str> {
     m.get_one::<String>(name).map(String::as_str)
+}
+
+fn texts(m: &ArgMatches, name: &str) -> Vec<String> {
+    m.get_many(name).into_iter().flatten().cloned().collect()
 }
 
 fn number(m: &ArgMatches, name: &str) -> u64 {
@@ -261,25 +267,31 @@ fn run_chaos(m: &ArgMatches) -> Fallible<()> {
 }
 
 fn run_parts(m: &ArgMatches, all: &[(&str, durable::Part)]) -> Fallible<()> {
+    durable::run(&part_options(m)?, all, &texts(m, "parts"))
+}
+
+fn run_shipped(m: &ArgMatches) -> Fallible<()> {
+    shipped::run(&part_options(m)?, &texts(m, "set"), &texts(m, "parts"))
+}
+
+fn part_options(m: &ArgMatches) -> Fallible<durable::Options> {
     let path = |name| {
         let path = text(m, name).unwrap_or_default();
         std::fs::canonicalize(path).map_err(|e| format!("--{name} {path}: {e}"))
     };
     let program = |name| path(name).map(|path| if path.is_dir() { path.join("bin/emqx") } else { path });
-    let options = durable::Options {
+    Ok(durable::Options {
         ours: program("ours")?,
         against: text(m, "against").map(|_| program("against")).transpose()?,
         rounds: number(m, "rounds"),
         backlog_bytes: number(m, "backlog") * 1_000_000,
-        peers: m.get_many("peer").into_iter().flatten().cloned().collect(),
+        peers: texts(m, "peer"),
         dir: path("dir")?,
         measure: Duration::try_from_secs_f64(m.get_one("secs").copied().unwrap_or(2.0))?,
         payload_bytes: usize::try_from(number(m, "size"))?,
         windows: m.get_many("windows").into_iter().flatten().copied().collect(),
         scale: m.get_one("scale").copied().unwrap_or(1.0),
-    };
-    let parts: Vec<String> = m.get_many("parts").into_iter().flatten().cloned().collect();
-    durable::run(&options, all, &parts)
+    })
 }
 
 fn compare_brokers(m: &ArgMatches) -> Fallible<()> {
@@ -294,7 +306,7 @@ fn compare_brokers(m: &ArgMatches) -> Fallible<()> {
     let counts = ["size", "window", "filters"].map(|name| (name, number(m, name).to_string()));
     compare::run(&compare::Comparison {
         ours: text(m, "ours").map(Into::into),
-        peers: m.get_many("peer").into_iter().flatten().cloned().collect(),
+        peers: texts(m, "peer"),
         scenarios,
         rounds: match m.get_one::<u64>("rounds") {
             Some(&count) => compare::Rounds::Exactly(count.try_into()?),

@@ -1,9 +1,9 @@
 //! The speed of a disk, and the bytes that a broker puts on it.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::Fallible;
@@ -87,6 +87,25 @@ pub(crate) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
         fs::File::open(program)?.sync_all()?;
     }
     Ok(())
+}
+
+/// A private directory, which is removed when this value is dropped.
+pub(crate) struct ScratchDir {
+    pub path: PathBuf,
+}
+
+impl ScratchDir {
+    pub fn create(parent: &Path, name: &str) -> Fallible<ScratchDir> {
+        let path = parent.join(format!("emqx_bench-{}-{name}", std::process::id()));
+        DirBuilder::new().mode(0o700).create(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+        Ok(ScratchDir { path })
+    }
+}
+
+impl Drop for ScratchDir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.path);
+    }
 }
 
 /// Copies a directory, and follows symbolic links.

@@ -19,6 +19,7 @@ pub(crate) use clean::PUBLISHES;
 pub(crate) use clients::{await_packets, open};
 pub(crate) use cluster::{Cluster, retry};
 pub(crate) use options::Options;
+pub(crate) use rate::connect_pairs;
 pub(crate) use setup::{Kind, Setup};
 
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {

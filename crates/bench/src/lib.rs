@@ -26,6 +26,7 @@ mod results;
 mod rules;
 pub mod scenarios;
 mod series;
+mod shipped;
 mod sinks;
 mod socket_options;
 pub mod stream;

@@ -1,7 +1,7 @@
 //! The loads of the broker comparison. Each connects its own clients, measures one thing and verifies every payload.
 
 mod clients;
-mod devices;
+pub(crate) mod devices;
 mod flow;
 mod metrics;
 mod options;
@@ -27,11 +27,13 @@ use clients::connect_clean;
 use flow::{FAN_64K, Flow, PAIRS_4K, PAIRS_256K, Shape};
 pub use metrics::{FAULTS, Goal, Metric, Metrics, figures};
 use metrics::{faults, higher, lower, noted, ratio};
+pub(crate) use metrics::{micros, throughput};
 pub use options::RunOptions;
 use retained::retained;
 pub use rounds::await_request;
 use scenario::load;
 pub use scenario::{Needs, Scenario, Topic};
+pub(crate) use state::queues;
 
 /// Time after which a broker has no more background work, so that its memory can be measured.
 const SETTLE: Duration = Duration::from_millis(1500);

@@ -58,6 +58,11 @@ impl Series {
         Series(self.0.iter().zip(&other.0).filter(|(a, b)| **a >= 0.0 && **b > 0.0).map(|(a, b)| a / b).collect())
     }
 
+    /// Returns the sums with another series in the rounds that both have.
+    pub fn plus(&self, other: &Series) -> Series {
+        Series(self.0.iter().zip(&other.0).map(|(a, b)| a + b).collect())
+    }
+
     pub fn map(&self, change: impl Fn(f64) -> f64) -> Series {
         Series(self.0.iter().copied().map(change).collect())
     }

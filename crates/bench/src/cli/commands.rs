@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command, value_parser};
 
-use crate::{durable, gateways, operations, rules, sinks};
+use crate::{durable, gateways, operations, rules, shipped, sinks};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -112,6 +112,7 @@ pub(super) fn command() -> Command {
         .subcommand(compare_command())
         .subcommand(chaos_command())
         .subcommand(durable_command())
+        .subcommand(shipped_command())
         .subcommand(rules_command())
         .subcommand(gateways_command())
         .subcommand(sinks_command())
@@ -164,6 +165,24 @@ fn sinks_command() -> Command {
             "peer" | "against" | "windows" => arg.hide(true),
             _ => arg,
         })
+}
+
+fn shipped_command() -> Command {
+    durable_command()
+        .name("shipped")
+        .about("Measures the shipped settings beside other brokers, which it starts on this host")
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "parts" => arg.default_values(shipped::part_names()).value_parser(shipped::part_names()),
+            "ours" => arg.help("the directory of an installation"),
+            "against" => arg.help("another installation, which is measured in every part"),
+            "peer" => arg.help("mosquitto or flashmq; or NAME=PROGRAM"),
+            "rounds" => arg.value_parser(value_parser!(u64).range(1..)),
+            "secs" => arg.default_value("3"),
+            "scale" => arg.help("multiplies users, devices and queued messages"),
+            "backlog" | "windows" => arg.hide(true),
+            _ => arg,
+        })
+        .arg(option("set", None, "", "KEY=VALUE for the emqx.conf of --ours").num_args(1..).action(ArgAction::Append))
 }
 
 fn operations_command() -> Command {

@@ -26,28 +26,32 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the nodes, and waits until each accepts a persistent session.
-    pub fn start(options: &Options, setup: &Setup) -> Fallible<Cluster> {
+    /// Starts the processes, and neither joins them nor waits for them.
+    pub fn spawn(options: &Options, setup: &Setup) -> Fallible<Cluster> {
         let all = (0..setup.nodes).map(|_| Ports::free()).collect::<Fallible<Vec<_>>>()?;
         let mut cluster = Cluster { nodes: Vec::new() };
         for &ports in &all {
             cluster.nodes.push(Node::spawn(options, setup, ports, &all)?);
         }
+        Ok(cluster)
+    }
+
+    /// Starts the nodes, and waits until each accepts a persistent session.
+    pub fn start(options: &Options, setup: &Setup) -> Fallible<Cluster> {
+        let cluster = Cluster::spawn(options, setup)?;
         // A start under callgrind is slow.
         let limit = if setup.is_counted { 10 * READY_LIMIT } else { READY_LIMIT };
         if matches!(setup.kind, Kind::Memory | Kind::Quorum) {
             for node in &cluster.nodes[1..] {
-                retry(|| node.control(&["cluster", "join", &node_name(all[0])]))?;
+                retry(|| node.control(&["cluster", "join", &cluster.nodes[0].name()]))?;
             }
         }
         if setup.kind == Kind::Quorum && !setup.is_counted {
             cluster.await_replicas()?;
         }
         for (index, node) in cluster.nodes.iter().enumerate() {
-            clients::resume(node.address(), &format!("probe{index}"), 0, limit).map_err(|e| {
-                let output = fs::read_to_string(node.home.join("output.txt")).unwrap_or_default();
-                format!("{e}; its last line: {}", output.lines().last().unwrap_or_default())
-            })?;
+            clients::resume(node.address(), &format!("probe{index}"), 0, limit)
+                .map_err(|e| format!("{e}; its last line: {}", node.last_line()))?;
         }
         Ok(cluster)
     }
@@ -100,14 +104,19 @@ impl Cluster {
         self.nodes.iter().map(Node::address).collect()
     }
 
-    /// Returns a load generator for MQTT 3.1.1, the only version of NATS. Its addresses provide ports for a million connections.
+    /// Returns a load generator for the nodes.
     pub fn connections(&self) -> io::Result<Connections> {
-        Connections::new(Target {
+        Connections::new(self.target())
+    }
+
+    /// Returns a target with MQTT 3.1.1, the only version of NATS. Its addresses provide ports for a million connections.
+    pub fn target(&self) -> Target {
+        Target {
             addresses: self.addresses(),
             version: Version::V4,
             layers: Layers::default(),
             sources: (1..200).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect(),
-        })
+        }
     }
 }
 
@@ -162,6 +171,12 @@ impl Node {
 
     pub fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    /// Returns the last line that the process has printed.
+    pub fn last_line(&self) -> String {
+        let output = fs::read_to_string(self.home.join("output.txt")).unwrap_or_default();
+        output.lines().last().unwrap_or_default().to_owned()
     }
 
     pub fn data_dir(&self) -> PathBuf {

@@ -119,7 +119,7 @@ fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<Rate>> {
 }
 
 /// Connects clean publishers, each with a persistent subscriber on the next node.
-pub(super) fn connect_pairs(options: &Options, cluster: &Cluster, pairs: usize) -> Fallible<(Connections, Traffic)> {
+pub(crate) fn connect_pairs(options: &Options, cluster: &Cluster, pairs: usize) -> Fallible<(Connections, Traffic)> {
     let mut connections = cluster.connections()?;
     let mut traffic = Traffic::new(options.payload_bytes, 1, 1, Pace::Window(1));
     let receivers = subscribe(&mut connections, 0..pairs, |n| n + 1, own_topic)?;

@@ -7,7 +7,7 @@ use std::process::Command;
 use super::Options;
 use crate::Fallible;
 use crate::contender::{MOSQUITTO, version_of};
-use crate::disk::place_program;
+use crate::disk::{copy_tree, place_program};
 use crate::ports::{Ports, node_name};
 
 /// A broker with one choice of settings.
@@ -16,12 +16,14 @@ pub(crate) struct Setup {
     pub kind: Kind,
     pub nodes: usize,
     pub program: PathBuf,
-    /// More lines for `emqx.conf`.
+    /// More lines for `emqx.conf`, or for the settings of a peer.
     pub settings: &'static str,
     /// It runs under callgrind.
     pub is_counted: bool,
     /// The HTTP API listens on the port that is meant for WebSocket.
     pub has_api: bool,
+    /// FlockMQ runs with the `etc` of its installation. `{port}` in `settings` then stands for the MQTT port of each node.
+    pub is_shipped: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +64,7 @@ impl Setup {
             settings: "",
             is_counted: false,
             has_api: false,
+            is_shipped: false,
         }
     }
 
@@ -88,6 +91,7 @@ impl Setup {
             settings: "",
             is_counted: false,
             has_api: false,
+            is_shipped: false,
         };
         // Older versions of NATS cannot sync each write.
         let can_sync = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([2, 10]);
@@ -109,7 +113,8 @@ impl Setup {
         }
     }
 
-    /// Writes the files of one node, and returns the command that starts it. All brokers get unlimited queues, and windows of 100.
+    /// Writes the files of one node, and returns the command that starts it. All brokers get unlimited queues, and windows of 100
+    /// unless they have their shipped settings.
     pub fn install(&self, home: &Path, own: Ports, all: &[Ports]) -> Fallible<Command> {
         for part in ["bin", "etc", "data", "log"] {
             fs::create_dir_all(home.join(part))?;
@@ -126,7 +131,7 @@ impl Setup {
             Kind::NatsAlways => nats(own, all, &data, ", sync_interval: always"),
         };
         let file = home.join("etc/broker.conf");
-        fs::write(&file, settings)?;
+        fs::write(&file, settings + self.settings)?;
         let mut command = Command::new(&self.program);
         command.arg("-c").arg(file);
         Ok(command)
@@ -136,6 +141,20 @@ impl Setup {
         let program = home.join("bin/emqx");
         place_program(&self.program, &program)?;
         std::os::unix::fs::symlink("emqx", home.join("bin/emqx_ctl"))?;
+        if self.is_shipped {
+            self.write_shipped_settings(home, own)?;
+        } else {
+            self.write_minimal_settings(home, own)?;
+        }
+        let mut command = Command::new(if self.is_counted { Path::new("valgrind") } else { &program });
+        if self.is_counted {
+            command.args(["--tool=callgrind", "--callgrind-out-file=callgrind"]).arg(&program);
+        }
+        command.arg("foreground").current_dir(home);
+        Ok(command)
+    }
+
+    fn write_minimal_settings(&self, home: &Path, own: Ports) -> Fallible<()> {
         let (name, port, durability) = (node_name(own), own.plain, self.kind.mode());
         let settings = format!(
             "node.name = {name}\n\
@@ -158,12 +177,39 @@ impl Setup {
             let line = format!("management.listener.http = 127.0.0.1:{}\n", own.web);
             fs::write(home.join("etc/plugins/emqx_management.conf"), line)?;
         }
-        let mut command = Command::new(if self.is_counted { Path::new("valgrind") } else { &program });
-        if self.is_counted {
-            command.args(["--tool=callgrind", "--callgrind-out-file=callgrind"]).arg(&program);
+        Ok(())
+    }
+
+    /// Copies the settings of the installation, and moves all listeners to free ports on loopback. The shipped limit of the
+    /// connect rate would only delay the start of a load.
+    fn write_shipped_settings(&self, home: &Path, own: Ports) -> Fallible<()> {
+        let release = self.program.ancestors().nth(2).ok_or("the program is in no installation")?;
+        copy_tree(&release.join("etc"), &home.join("etc"))?;
+        // The last line for a key wins.
+        let append = |file: &str, lines: &str| {
+            let file = home.join("etc").join(file);
+            fs::write(&file, fs::read_to_string(&file)? + "\n" + lines)
+        };
+        let (name, Ports { plain, tls, web }) = (node_name(own), own);
+        let Ports { plain: internal, web: secure_web, .. } = Ports::free()?;
+        let settings = format!(
+            "node.name = {name}\n\
+             node.cookie = bench\n\
+             node.data_dir = data\n\
+             node.dist_use_interface = 127.0.0.1\n\
+             cluster.discovery = manual\n\
+             listener.tcp.external = 127.0.0.1:{plain}\n\
+             listener.tcp.external.max_conn_rate = 100000\n\
+             listener.tcp.internal = 127.0.0.1:{internal}\n\
+             listener.ssl.external = 127.0.0.1:{tls}\n\
+             listener.ws.external = 127.0.0.1:{web}\n\
+             listener.wss.external = 127.0.0.1:{secure_web}\n"
+        );
+        append("emqx.conf", &(settings + &self.settings.replace("{port}", &plain.to_string())))?;
+        for plugin in ["management", "dashboard"] {
+            append(&format!("plugins/emqx_{plugin}.conf"), &format!("{plugin}.listener.http = 127.0.0.1:0\n"))?;
         }
-        command.arg("foreground").current_dir(home);
-        Ok(command)
+        Ok(())
     }
 }
 

@@ -18,12 +18,12 @@ const OTHER_FILES: u64 = 2_000;
 const PAIRS: usize = 2_000;
 
 /// Each device has a subscriber of its own.
-pub(super) fn pairs(options: &RunOptions, qos: u8, rate: f64) -> Fallible<Metrics> {
+pub(crate) fn pairs(options: &RunOptions, qos: u8, rate: f64) -> Fallible<Metrics> {
     Devices::connect(options, options.count(PAIRS), qos, rate)?.run_in_pairs(ClientSpec::clean)
 }
 
 /// The same with QoS 1 and persistent subscribers.
-pub(super) fn durable(options: &RunOptions, rate: f64) -> Fallible<Metrics> {
+pub(crate) fn durable(options: &RunOptions, rate: f64) -> Fallible<Metrics> {
     let count = options.count(PAIRS);
     let metrics = Devices::connect(options, count, 1, rate)?.run_in_pairs(ClientSpec::persistent)?;
     delete_sessions(options, "s", count)?;

@@ -60,11 +60,11 @@ pub(super) fn faults(metrics: &mut Metrics, faults: Faults) {
     metrics.extend(FAULTS.into_iter().zip(counts.map(|count| count as f64)));
 }
 
-pub(super) fn micros(time: Duration) -> f64 {
+pub(crate) fn micros(time: Duration) -> f64 {
     time.as_secs_f64() * 1e6
 }
 
-pub(super) fn throughput(measure: &Measurement) -> Metrics {
+pub(crate) fn throughput(measure: &Measurement) -> Metrics {
     let seconds = measure.time.as_secs_f64();
     let mut metrics = vec![
         ("per_cpu_second", measure.per_cpu_second()),

@@ -1,5 +1,7 @@
 //! Loads that make a broker hold state: idle connections, subscriptions and queued messages.
 
+use std::time::Duration;
+
 use super::SETTLE;
 use super::clients::{AT_ONCE, connect_clean, delete_sessions, names, one_filter_each, spread};
 use super::metrics::{Metrics, faults};
@@ -61,34 +63,45 @@ pub(super) fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> 
 }
 
 pub(super) fn queue(options: &RunOptions) -> Fallible<Metrics> {
+    queues(options, 10, 10_000, SETTLE)
+}
+
+/// Fills the queues of absent sessions with `length` messages each, and drains them. The broker gets a pause before both steps.
+pub(crate) fn queues(options: &RunOptions, sessions: usize, length: usize, pause: Duration) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
-    let sessions = 10;
-    let count = options.count(100_000) as u64;
+    let count = options.count(sessions * length) as u64;
     let specs: Vec<ClientSpec> = names("q", sessions).into_iter().map(ClientSpec::persistent).collect();
     let publishers = connect_clean(&mut connections, "p", sessions)?;
     let subscribers = connect_all(&mut connections, &specs, AT_ONCE)?;
     subscribe_all(&mut connections, &one_filter_each(&subscribers, |n| format!("bench/queue/{n}")), 1, 1, 1)?;
     disconnect_all(&mut connections, &subscribers)?;
-    wait_idle(&mut connections, SETTLE)?;
+    wait_idle(&mut connections, pause)?;
     let mut traffic = Traffic::new(options.payload, 1, 0, Pace::Window(options.window));
     for (n, &id) in publishers.iter().enumerate() {
         traffic.add_sender(&connections, id, &format!("bench/queue/{n}"), false);
     }
     let growth = options.watch_memory()?;
     let inward = traffic.run(&mut connections, &options.brokers, RunLength::Count(count))?;
-    wait_idle(&mut connections, SETTLE)?;
+    wait_idle(&mut connections, pause)?;
     let bytes = growth()?;
     for (n, &id) in (0..).zip(&subscribers) {
         traffic.add_receiver(id, n, 1);
     }
     traffic.set_fan_out(1);
     let back: Vec<(usize, ClientSpec)> = subscribers.into_iter().zip(specs).collect();
+    let before = options.cpu()?;
     traffic.resume(&mut connections, &back)?;
     let outward = traffic.run(&mut connections, &options.brokers, RunLength::Count(0))?;
+    // The broker still has to process the last PUBACKs.
+    wait_idle(&mut connections, Duration::from_millis(20))?;
+    process::await_quiet(&options.brokers)?;
+    let settled = (options.cpu()? - before).as_secs_f64();
     delete_sessions(options, "q", sessions)?;
     let mut metrics = vec![
         ("in_per_cpu_second", inward.per_cpu_second()),
         ("drained_per_cpu_second", outward.per_cpu_second()),
+        ("settled_per_cpu_second", count as f64 / settled.max(1e-9)),
+        ("drain_ms", outward.time.as_secs_f64() * 1e3),
         ("bytes_per_message", bytes / count as f64),
         ("refused", inward.refused as f64),
     ];
