@@ -16,10 +16,12 @@ use crate::back_end::shipped_acl::{self, DefaultAclProbe, FailingDefaultAcl};
 use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
 use crate::lists::{Kind, Lists, User};
+use crate::login_key::LoginKey;
 use crate::method::Method;
 use crate::named::OpenSource;
 use crate::scram::{Mechanism, ScramExchange, ScramKeys};
 use crate::sources::Sources;
+use crate::verified::VerifiedPasswords;
 use crate::worker_pool::WorkerPool;
 
 /// The module of EMQ X 4.4 that applies the rules of `acl_file`.
@@ -35,6 +37,7 @@ pub const LUA_REPLACEMENT: &str =
 pub struct AccessControl {
     pub(crate) sources: ArcSwap<Sources>,
     pub(crate) lists: Arc<RwLock<Lists>>,
+    pub(crate) verified: Arc<VerifiedPasswords>,
     /// Worker threads for CPU-heavy authentication, such as password hashing.
     pub(crate) workers: WorkerPool,
     /// The thread for requests to back ends. It starts when the first back end is opened.
@@ -58,7 +61,8 @@ impl AccessControl {
     ) -> Result<AccessControl, String> {
         check_plugins(settings)?;
         check_ban_file(settings)?;
-        let none = Sources { lists, version, ..Sources::default() };
+        let key = LoginKey::from_settings(settings).inspect_err(|why| tracing::warn!("{why}"));
+        let none = Sources { lists, verified: Arc::new(VerifiedPasswords::new(key)), version, ..Sources::default() };
         let access = AccessControl::new(none, settings.node.cookie.clone());
         access.install_sources(access.prepare_rules(settings)?);
         access.install_sources(access.prepare_back_ends(settings, back_ends)?);
@@ -68,6 +72,7 @@ impl AccessControl {
     pub(crate) fn new(sources: Sources, cookie: Secret) -> AccessControl {
         AccessControl {
             lists: sources.lists.clone(),
+            verified: sources.verified.clone(),
             sources: ArcSwap::from_pointee(sources),
             workers: WorkerPool::default(),
             thread: OnceLock::new(),
@@ -118,7 +123,9 @@ impl AccessControl {
             .find(|known| known.config.has_same_server_as(source) && may_stay(known))
         {
             Some(known) => Ok(known.clone()),
-            None => OpenSource::open(source, &self.lists, |back_end| Ok(self.back_end_thread()?.open_named(back_end))),
+            None => OpenSource::open(source, &self.lists, &self.verified, |back_end| {
+                Ok(self.back_end_thread()?.open_named(back_end))
+            }),
         };
         settings.back_ends.named.iter().map(open).collect()
     }
@@ -214,6 +221,15 @@ impl AccessControl {
         })
     }
 
+    pub fn verified_passwords(&self) -> &VerifiedPasswords {
+        &self.verified
+    }
+
+    /// Returns the number of passwords that were found wrong without a slow hash, and whose refusal was delayed.
+    pub fn unhashed_refusals(&self) -> u64 {
+        self.workers.unhashed()
+    }
+
     /// Returns a read guard for the bans, users and ACL entries. Writers block until the guard is dropped.
     pub fn lists(&self) -> parking_lot::RwLockReadGuard<'_, Lists> {
         self.lists.read()
@@ -241,6 +257,11 @@ pub fn check_plugins(settings: &Settings) -> Result<(), String> {
         "{names} {are} switched on and not available: clients would be let in without that check. Take it out of {list} and of \
          the variable EMQX_LOADED_PLUGINS. {instead}"
     ))
+}
+
+/// Returns the reason why `node.login_key_file` cannot be used. The node starts without it.
+pub fn login_key_warning(settings: &Settings) -> Option<String> {
+    LoginKey::from_settings(settings).err()
 }
 
 /// Checks that `ban_bootstrap_file` can be read: a node must not start without its bans.

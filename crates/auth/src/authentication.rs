@@ -9,8 +9,8 @@ use platform::Clock;
 
 use crate::access_control::AccessControl;
 use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
-use crate::method::{Answer, Callback, CheckOutcome, CheckWork, Denial, LoginRequest, Method};
-use crate::methods::built_in::password_check_work;
+use crate::method::{Answer, Callback, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
+use crate::methods::built_in::refusal;
 use crate::sources::Sources;
 use crate::worker_pool::LoginCheckJob;
 
@@ -29,6 +29,7 @@ pub struct SlowCheck {
     /// The position of the check's authentication method in the zone's order of methods.
     index: usize,
     work: CheckWork,
+    comparison: Comparison,
     /// Name of the external back end that is queried; `None` for a local password comparison.
     asked: Option<&'static str>,
     /// The result if no further method knows the client.
@@ -47,9 +48,9 @@ pub struct SlowAnswer {
 }
 
 impl SlowCheck {
-    /// Runs a comparison of passwords on this thread. `None` if it is one with a dummy hash, which refuses the client.
+    /// Runs a comparison of passwords on this thread. `None` if it only delays a refusal.
     pub(crate) fn run_here(self, sources: &Sources) -> Option<SlowAnswer> {
-        let SlowCheck { generation, index, work, asked, fallback } = self;
+        let SlowCheck { generation, index, work, asked, fallback, .. } = self;
         let (reply, answer) = std::sync::mpsc::channel();
         if index < sources.methods.len() {
             work(Box::new(move |answer| drop(reply.send(answer))));
@@ -90,7 +91,7 @@ impl AccessControl {
         is_wanted: Weak<()>,
         done: impl FnOnce(SlowAnswer) + Send + 'static,
     ) -> bool {
-        let SlowCheck { generation, index, work, asked, fallback } = check;
+        let SlowCheck { generation, index, work, asked, fallback, comparison } = check;
         let is_asked = asked.is_some();
         let callback: Callback =
             Box::new(move |answer| done(SlowAnswer { generation, is_asked, index, answer, fallback }));
@@ -98,7 +99,7 @@ impl AccessControl {
             work(callback);
             return true;
         }
-        self.workers.submit(LoginCheckJob { address, is_wanted, run: Box::new(move || work(callback)) })
+        self.workers.submit(LoginCheckJob { address, is_wanted, comparison, work, callback })
     }
 }
 
@@ -231,7 +232,7 @@ impl Sources {
                 if self.asks_back_end(zone) {
                     self.refuse_bad_credentials(request, zone)
                 } else {
-                    self.compare_with_dummy_hash(request)
+                    self.refuse_later(request)
                 }
             }
         }
@@ -277,15 +278,22 @@ impl Sources {
     fn refuse_bad_credentials(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
         let has_users = self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
         if has_users && request.password.is_some() && zone.allow_anonymous != AnonymousPolicy::Allow {
-            return self.compare_with_dummy_hash(request);
+            return self.refuse_later(request);
         }
         Decision::Deny(Denial::NotAuthorized)
     }
 
-    /// Compares the password with a dummy hash that never matches, so that the refusal takes as long as a real check.
-    fn compare_with_dummy_hash(&self, request: &LoginRequest<'_>) -> Decision {
-        let (generation, index, work) = (self.generation, self.methods.len(), password_check_work(Vec::new(), request));
-        Decision::Later(SlowCheck { generation, index, work, asked: None, fallback: Answer::Unknown })
+    /// Refuses by way of the workers, so that the refusal takes as long as that of a real check.
+    fn refuse_later(&self, request: &LoginRequest<'_>) -> Decision {
+        let (generation, index, comparison) = (self.generation, self.methods.len(), Comparison::without_hash(request));
+        Decision::Later(SlowCheck {
+            generation,
+            index,
+            work: refusal(),
+            comparison,
+            asked: None,
+            fallback: Answer::Unknown,
+        })
     }
 
     /// Tries the authentication methods in order until one knows the client. A slow method interrupts the search with `Err`;
@@ -312,7 +320,7 @@ impl Sources {
             if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_for_real_client()) {
                 check = usage.instrument_check(check);
             }
-            let (work, asked) = match check {
+            let (work, comparison, asked) = match check {
                 CheckOutcome::Done(answer @ (Answer::Allow(_) | Answer::Deny(_) | Answer::FailedClosed(_))) => {
                     return Ok(answer);
                 }
@@ -320,10 +328,10 @@ impl Sources {
                     fallback = self.next_fallback(fallback, answer);
                     continue;
                 }
-                CheckOutcome::Slow(work) => (work, None),
-                CheckOutcome::Asked(work) => (work, Some(method.name())),
+                CheckOutcome::Slow(work, comparison) => (work, comparison, None),
+                CheckOutcome::Asked(work) => (work, Comparison::default(), Some(method.name())),
             };
-            return Err(SlowCheck { generation: self.generation, index, work, asked, fallback });
+            return Err(SlowCheck { generation: self.generation, index, work, comparison, asked, fallback });
         }
         Ok(fallback)
     }
@@ -462,7 +470,7 @@ pub(crate) mod tests {
     }
 
     fn unknown_later() -> CheckOutcome {
-        CheckOutcome::Slow(Box::new(|callback| callback(Answer::Unknown)))
+        CheckOutcome::Slow(Box::new(|callback| callback(Answer::Unknown)), Comparison::default())
     }
 
     fn allow() -> CheckOutcome {
@@ -470,7 +478,10 @@ pub(crate) mod tests {
     }
 
     fn allow_later() -> CheckOutcome {
-        CheckOutcome::Slow(Box::new(|callback| drop(std::thread::spawn(|| callback(Answer::Allow(None))))))
+        CheckOutcome::Slow(
+            Box::new(|callback| drop(std::thread::spawn(|| callback(Answer::Allow(None))))),
+            Comparison::default(),
+        )
     }
 
     fn failed() -> CheckOutcome {
@@ -543,7 +554,7 @@ pub(crate) mod tests {
         assert_eq!(
             decide(&none_knows, &request(Some(b"x")), &zone(AnonymousPolicy::Deny)),
             refused,
-            "a stand-in is compared"
+            "the refusal is delayed"
         );
     }
 

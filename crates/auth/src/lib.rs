@@ -13,6 +13,7 @@ mod explain;
 pub mod expression;
 mod hook;
 mod lists;
+mod login_key;
 mod method;
 mod methods;
 mod named;
@@ -22,9 +23,12 @@ mod restriction;
 mod scram;
 mod sources;
 mod usage;
+mod verified;
 mod worker_pool;
 
-pub use access_control::{AccessControl, FILE_MODULE, LUA_PLUGIN, LUA_REPLACEMENT, acl_file, check_plugins};
+pub use access_control::{
+    AccessControl, FILE_MODULE, LUA_PLUGIN, LUA_REPLACEMENT, acl_file, check_plugins, login_key_warning,
+};
 pub use accounts::{Account, AccountKind, Role};
 pub use acl_file::read as read_rules;
 pub use authentication::{Decision, SlowAnswer, SlowCheck};
@@ -48,3 +52,4 @@ pub use restriction::Restriction;
 pub use scram::{Mechanism, ScramExchange, ScramKeys};
 pub use sources::{Authorizer, Sources};
 pub use usage::{SourceAnswers, SourceState, SourceStatus};
+pub use verified::VerifiedPasswords;

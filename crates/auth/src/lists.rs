@@ -6,6 +6,7 @@ mod acl;
 mod acl_list;
 pub mod ban_file;
 mod bans;
+mod digests;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,8 @@ use acl_list::{ACL_LIST, StoredEntry, StoredList};
 pub use acl_list::{AclList, AclRule};
 use bans::{BAN, Bans};
 pub use bans::{Ban, BanTarget};
+pub(crate) use digests::StoredDigest;
+use digests::{DIGEST, Digests};
 pub use table::FileError;
 pub use users::User;
 use users::{USER, Users};
@@ -196,6 +199,7 @@ pub struct Lists {
     accounts: ByName<Account>,
     bans: Bans,
     users: Users,
+    digests: Digests,
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
 }
@@ -297,7 +301,7 @@ impl Lists {
     /// True if the lists are built from records with this key.
     pub fn owns_key(key: &[u8]) -> bool {
         let first_word = key.split(|byte| *byte == 0).next();
-        [BAN, ACCOUNT, USER, ACL_ENTRY, ACL_LIST].iter().any(|word| Some(word.as_bytes()) == first_word)
+        [BAN, ACCOUNT, USER, DIGEST, ACL_ENTRY, ACL_LIST].iter().any(|word| Some(word.as_bytes()) == first_word)
     }
 
     /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
@@ -317,8 +321,15 @@ impl Lists {
                 None
             }
             (USER, [] | [_]) if rest != [""] => {
-                self.users.set(rest.first().copied().unwrap_or_default(), kind, name, decode_json_value(value));
+                let group = rest.first().copied().unwrap_or_default();
+                self.users.set(group, kind, name, decode_json_value(value));
+                self.review_digest(group, kind, name);
                 None
+            }
+            (DIGEST, [] | [_]) if rest != [""] => {
+                self.set_digest(key, value);
+                self.review_digest(rest.first().copied().unwrap_or_default(), kind, name);
+                Some(ListChange::Digest)
             }
             (ACL_LIST, []) => {
                 self.acl_lists.set(kind, name, decode_json_value(value).and_then(StoredList::new));
@@ -345,6 +356,8 @@ pub enum ListChange {
     Banned(Kind, String),
     /// The permissions of all clients must be checked again.
     Acl,
+    /// The digest of a password has changed. Cached permissions stay valid.
+    Digest,
 }
 
 fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {

@@ -1,5 +1,6 @@
 //! The interface between the login decision and the authentication methods: built-in users and back ends.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -122,9 +123,28 @@ pub trait Method: Send + Sync {
 pub enum CheckOutcome {
     Done(Answer),
     /// The check is CPU-heavy: the work runs on one of a few worker threads.
-    Slow(CheckWork),
+    Slow(CheckWork, Comparison),
     /// The check needs an external server: the work starts the request and returns at once.
     Asked(CheckWork),
+}
+
+/// The facts by which the workers queue a comparison of passwords. Equal comparisons wait behind one another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Comparison {
+    user: u64,
+    /// False if the password is known to be wrong, so that the work takes no time.
+    pub needs_hash: bool,
+}
+
+impl Comparison {
+    pub fn with_hash(user: &[u8]) -> Comparison {
+        Comparison { user: BuildHasherDefault::<DefaultHasher>::new().hash_one(user), needs_hash: true }
+    }
+
+    pub fn without_hash(request: &LoginRequest<'_>) -> Comparison {
+        let name = request.username.unwrap_or(request.client_id);
+        Comparison { needs_hash: false, ..Comparison::with_hash(name.as_bytes()) }
+    }
 }
 
 /// The slow part of an authentication check, as a closure that passes its answer to the given callback.

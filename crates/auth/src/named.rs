@@ -32,6 +32,7 @@ use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, reques
 use crate::lists::Lists;
 use crate::method::{Answer, CheckOutcome, Denial, LoginRequest, Method};
 use crate::methods::built_in::BuiltInUsers;
+use crate::verified::VerifiedPasswords;
 
 /// Maximum number of different names that the sources of a process may have over time.
 const NAMES_MAX: usize = 10_000;
@@ -84,13 +85,16 @@ impl OpenSource {
     pub fn open(
         source: &NamedSource,
         lists: &Arc<RwLock<Lists>>,
+        verified: &Arc<VerifiedPasswords>,
         wrap: impl FnOnce(Arc<dyn BackEnd>) -> Result<Arc<OpenBackEnd>, String>,
     ) -> Result<OpenSource, String> {
         let (name, config) = (intern(source.key())?, Arc::new(source.clone()));
         let engine = match source.is_enabled.then(|| read_settings(source)).transpose()? {
             None => Engine::Off,
             Some(SourceSettings::BuiltIn(_)) if source.purpose == SourcePurpose::Acl => Engine::BuiltInRules,
-            Some(SourceSettings::BuiltIn(users)) => Engine::Users(Arc::new(BuiltInUsers::named(lists.clone(), &users))),
+            Some(SourceSettings::BuiltIn(users)) => {
+                Engine::Users(Arc::new(BuiltInUsers::named(lists.clone(), verified.clone(), &users)))
+            }
             Some(SourceSettings::File(file)) => {
                 let rules = read_rules(&file).map_err(|why| format!("{name}: {why}"))?;
                 rules.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

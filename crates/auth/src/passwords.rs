@@ -17,6 +17,8 @@ use scheme::{StoredHash, digest};
 
 /// Longest accepted password, in bytes.
 pub const PASSWORD_BYTES_MAX: usize = 4_096;
+/// Shortest password that may be declared random, and so gets no slow hash: 128 bits as hexadecimal digits.
+pub const RANDOM_PASSWORD_BYTES_MIN: usize = 32;
 /// First word of a hash in a format of EMQ X 4.4: `emqx4:ALGORITHM:HEX`.
 const LEGACY: &str = "emqx4";
 /// Length of the salt that precedes a digest of EMQ X 4.4. Digests from version 4.0 have no salt.

@@ -19,6 +19,7 @@ use crate::method::Method;
 use crate::methods::built_in::BuiltInUsers;
 use crate::named::{Engine, OpenSource};
 use crate::usage::{ShardAnswers, SourceState, SourceStatus, SourceUsage};
+use crate::verified::VerifiedPasswords;
 
 /// The usage metrics of each source, by source name.
 type UsageBySource = BTreeMap<&'static str, Arc<SourceUsage>>;
@@ -30,6 +31,7 @@ pub struct Sources {
     /// start.
     pub(crate) generation: u32,
     pub(crate) lists: Arc<RwLock<Lists>>,
+    pub(crate) verified: Arc<VerifiedPasswords>,
     /// A counter that changes whenever the ACL entries in `lists` change.
     pub(crate) version: Arc<AtomicU32>,
     pub(crate) rules: Arc<RuleFile>,
@@ -96,7 +98,7 @@ impl Sources {
         let (mut methods, mut acl_sources) = (Vec::<Arc<dyn Method>>::new(), Vec::new());
         let has_built_in = settings.modules.plugins.is_on("emqx_auth_mnesia");
         if has_built_in {
-            methods.push(Arc::new(BuiltInUsers::new(self.lists.clone())));
+            methods.push(Arc::new(BuiltInUsers::new(self.lists.clone(), self.verified.clone())));
             acl_sources.push(("mnesia", AclSource::BuiltIn));
         }
         for (number, open) in back_ends.iter().enumerate() {

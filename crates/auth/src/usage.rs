@@ -116,7 +116,7 @@ impl SourceUsage {
                 self.count_outcome(outcome_of(&answer));
                 CheckOutcome::Done(answer)
             }
-            CheckOutcome::Slow(work) => CheckOutcome::Slow(timed(work)),
+            CheckOutcome::Slow(work, comparison) => CheckOutcome::Slow(timed(work), comparison),
             CheckOutcome::Asked(work) => CheckOutcome::Asked(timed(work)),
         }
     }

@@ -103,6 +103,8 @@ impl Metrics {
             disk_bytes_waiting: node.disk_bytes_waiting() as u64,
             is_disk_failing: is_disk_stuck,
             back_ends: node.access_control().back_end_metrics(),
+            slow_hashes: node.access_control().verified_passwords().slow_hashes(),
+            unhashed_refusals: node.access_control().unhashed_refusals(),
             problems: node.problems(),
             drops: node.drops().totals(),
         }

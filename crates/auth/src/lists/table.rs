@@ -86,6 +86,21 @@ pub fn load(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 
 /// Reads a file. Other columns than the wanted ones are ignored.
 pub(super) fn read<const N: usize>(bytes: &[u8], columns: Columns<'_, N>) -> Result<Table<N>, FileError> {
+    read_with(bytes, columns, find_head)
+}
+
+/// Like [`read`], for a file that may have only the first column.
+pub(super) fn read_list<const N: usize>(bytes: &[u8], columns: Columns<'_, N>) -> Result<Table<N>, FileError> {
+    read_with(bytes, columns, |text, columns| find_head(text, columns).or_else(|| find_head_of_list(text, columns)))
+}
+
+type FindHead<const N: usize> = for<'a> fn(&'a str, Columns<'_, N>) -> Option<CsvReader<'a>>;
+
+fn read_with<const N: usize>(
+    bytes: &[u8],
+    columns: Columns<'_, N>,
+    find_head: FindHead<N>,
+) -> Result<Table<N>, FileError> {
     if bytes.len() > BYTES_MAX {
         return Err(FileError::of_file(format!("it is larger than {} MB; split it", BYTES_MAX >> 20)));
     }
@@ -94,7 +109,7 @@ pub(super) fn read<const N: usize>(bytes: &[u8], columns: Columns<'_, N>) -> Res
     let start = text.trim_start();
     let is_json = start.starts_with('{')
         || start.strip_prefix('[').is_some_and(|rest| !rest.starts_with(|next: char| next.is_alphabetic()));
-    let rows = if is_json { read_json(&text, columns)? } else { read_csv(&text, columns)? };
+    let rows = if is_json { read_json(&text, columns)? } else { read_csv(&text, columns, find_head)? };
     Ok(Table { rows, notes })
 }
 
@@ -192,7 +207,11 @@ fn json_row<const N: usize>(line: usize, item: &str, columns: Columns<'_, N>) ->
     Ok(Row { line, cells, is_literal: columns.map(|aliases| names.iter().any(|name| name == aliases[0])) })
 }
 
-fn read_csv<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<Row<N>>, FileError> {
+fn read_csv<const N: usize>(
+    text: &str,
+    columns: Columns<'_, N>,
+    find_head: FindHead<N>,
+) -> Result<Vec<Row<N>>, FileError> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
@@ -244,6 +263,23 @@ fn find_head<'a, const N: usize>(text: &'a str, columns: Columns<'_, N>) -> Opti
             found.len() > 1 && found.contains(&0) && (*separator != ' ' || found.len() == names.len())
         };
         if let Some(separator) = separators.iter().copied().find(is_head) {
+            return Some(CsvReader { rest, line, separator });
+        }
+        rest = &rest[content.len()..];
+    }
+    None
+}
+
+/// Returns a reader that stands at the first line with the first column. The separator is the one that gives it the most cells.
+fn find_head_of_list<'a, const N: usize>(text: &'a str, columns: Columns<'_, N>) -> Option<CsvReader<'a>> {
+    let mut rest = text;
+    for (line, content) in (1..=HEAD_LINES_MAX).zip(text.split_inclusive('\n')) {
+        let width = |separator: char| {
+            let names = CsvReader { rest: content, line, separator }.next_row().ok()?;
+            names.iter().any(|name| column_of(name, columns) == Some(0)).then_some((names.len(), separator))
+        };
+        let widths = SEPARATORS.into_iter().rev().filter(|separator| *separator != ' ').filter_map(width);
+        if let Some((_, separator)) = widths.max_by_key(|(cells, _)| *cells) {
             return Some(CsvReader { rest, line, separator });
         }
         rest = &rest[content.len()..];

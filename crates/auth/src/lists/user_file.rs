@@ -18,6 +18,8 @@ pub enum SecretColumn {
     Any,
     Password,
     Hash,
+    /// The file has only names, for which passwords will be generated. Each row gets an empty password.
+    Absent,
 }
 
 /// The way in which a file marks its superusers.
@@ -81,8 +83,9 @@ pub enum RowSecret {
 /// The first mistake in the file.
 pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
     let names = ["user_id", format.kind.as_str()];
+    let read = if format.column == SecretColumn::Absent { table::read_list } else { table::read };
     let mut table =
-        table::read(bytes, [&names, &["password"], &["password_hash"], &["salt"], &["is_superuser", "superuser"]])?;
+        read(bytes, [&names, &["password"], &["password_hash"], &["salt"], &["is_superuser", "superuser"]])?;
     if format.superusers == SuperuserWords::OnlyTrue {
         let mut first = None;
         for Row { line, cells: [.., word], is_literal: [.., is_literal] } in &mut table.rows {
@@ -127,6 +130,8 @@ fn read_row(line: usize, cells: [String; 5], format: Format) -> Result<UserRow, 
         }
     }
     let secret = match format.column {
+        SecretColumn::Absent if password.is_empty() && hash.is_empty() => RowSecret::Password(password),
+        SecretColumn::Absent => return Err("it has a password already, so none is generated".to_owned()),
         SecretColumn::Any | SecretColumn::Hash if !hash.is_empty() => {
             RowSecret::Hash(import_hash(&hash, &salt, format.hash)?)
         }
@@ -194,6 +199,23 @@ mod tests {
         assert!(matches!(&rows[0], UserRow { secret: RowSecret::Password(it), is_superuser: true, .. } if it == "x"));
         assert!(matches!(&rows[1].secret, RowSecret::Hash(hash) if passwords::verify(hash, b"sha")));
         assert!(!rows[1].is_superuser && rows[1].line == 3);
+    }
+
+    #[test]
+    fn a_list_of_names_needs_no_second_column() {
+        for text in [
+            "user_id\na b\n",
+            "Plant 7\r\nUser Name;\r\na b;\r\n",
+            "site\tuser_id\nx,y\ta b",
+            "user_id,password\na b,",
+            r#"[{"user_id":"a b"}]"#,
+        ] {
+            let rows = users(text, SecretColumn::Absent, "argon2id").expect(text);
+            assert!(rows.iter().map(|row| &row.name).eq(["a b"]), "{text}");
+        }
+        for text in ["a\nb\n", "user_id\na,b", "user_id,password\na,x"] {
+            assert!(users(text, SecretColumn::Absent, "argon2id").is_err(), "{text}");
+        }
     }
 
     #[test]

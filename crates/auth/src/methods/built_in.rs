@@ -1,26 +1,22 @@
 //! Authentication of the built-in users, which `emqx_ctl users` and the settings define, each with a password hash.
 
-mod verified;
-
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use broker::access::Grant;
 use config::BuiltInSource;
 use parking_lot::RwLock;
 
 use crate::lists::{Kind, Lists, User};
-use crate::method::{Answer, CheckOutcome, CheckWork, Denial, LoginRequest, Method};
+use crate::method::{Answer, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
 use crate::passwords::{is_fast, verify};
-use verified::VerifiedPasswordCache;
-
-/// A dummy hash that no password matches. Comparing with it takes as long as comparing with a newly created hash.
-const STAND_IN: &str = "$argon2id$v=19$m=19456,t=2,p=1$c3RhbmRpbnN0YW5kaW4$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+use crate::verified::VerifiedPasswords;
 
 const WRONG_PASSWORD: Answer = Answer::Deny(Denial::BadUserNameOrPassword);
 
 /// The authentication method for the built-in users, which are replicated in the cluster.
 pub(crate) struct BuiltInUsers {
     lists: Arc<RwLock<Lists>>,
+    verified: Arc<VerifiedPasswords>,
     group: String,
     /// The only name by which a named source finds a user. `None`: the client id and the user name both count.
     only: Option<Kind>,
@@ -28,13 +24,13 @@ pub(crate) struct BuiltInUsers {
 
 impl BuiltInUsers {
     /// Returns the method of the plugin, whose refusals do not reveal whether a user exists.
-    pub fn new(lists: Arc<RwLock<Lists>>) -> BuiltInUsers {
-        BuiltInUsers { lists, group: String::new(), only: None }
+    pub fn new(lists: Arc<RwLock<Lists>>, verified: Arc<VerifiedPasswords>) -> BuiltInUsers {
+        BuiltInUsers { lists, verified, group: String::new(), only: None }
     }
 
-    /// Returns the method of a named source. Its reason codes tell unknown users apart, so it compares no dummy hashes.
-    pub fn named(lists: Arc<RwLock<Lists>>, source: &BuiltInSource) -> BuiltInUsers {
-        BuiltInUsers { lists, group: source.group.clone(), only: Some(Kind::of_users(source)) }
+    /// Returns the method of a named source. Its reason codes tell unknown users apart.
+    pub fn named(lists: Arc<RwLock<Lists>>, verified: Arc<VerifiedPasswords>, source: &BuiltInSource) -> BuiltInUsers {
+        BuiltInUsers { lists, verified, group: source.group.clone(), only: Some(Kind::of_users(source)) }
     }
 }
 
@@ -45,74 +41,67 @@ impl Method for BuiltInUsers {
 
     fn check(&self, request: &LoginRequest<'_>, zone: &config::Zone) -> CheckOutcome {
         let group = if self.only.is_some() { &self.group } else { &zone.user_group };
-        // Another client id fails like a wrong password, in the same time.
-        let hash_of = |user: &User| match &user.client_id {
-            Some(bound) if bound != request.client_id => STAND_IN.to_owned(),
-            _ => user.hash.clone(),
-        };
-        let names = [(Kind::ClientId, Some(request.client_id)), (Kind::Username, request.username)];
         let lists = self.lists.read();
-        let (hashes, superusers): (Vec<String>, Vec<bool>) = (names.into_iter())
-            .filter(|(kind, _)| self.only.is_none_or(|only| only == *kind))
-            .filter_map(|(kind, name)| lists.user_in(group, kind, name?))
-            .map(|user| (hash_of(user), user.is_superuser))
-            .unzip();
-        drop(lists);
-        if hashes.is_empty() {
+        let mut users =
+            [(Kind::ClientId, Some(request.client_id)), (Kind::Username, request.username)].map(|(kind, name)| {
+                let name = name.filter(|_| self.only.is_none_or(|only| only == kind))?;
+                Some((kind, name, lists.user_in(group, kind, name)?))
+            });
+        if users.iter().all(Option::is_none) {
             return CheckOutcome::Done(Answer::Unknown);
         }
         let Some(password) = request.password else { return CheckOutcome::Done(WRONG_PASSWORD) };
+        let is_for_client = |user: &User| user.client_id.as_ref().is_none_or(|bound| bound == request.client_id);
         // A digest costs less than a hand-over to a worker, and the workers' queue would refuse a part of a large fleet.
-        if let Some(index) = hashes.iter().position(|hash| is_fast(hash) && verify(hash, password)) {
-            return CheckOutcome::Done(answer_for(Some(index), &superusers));
+        for found in &mut users {
+            if let Some((.., user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
+                && verify(&user.hash, password)
+            {
+                return CheckOutcome::Done(allow(user.is_superuser));
+            }
         }
-        match self.only {
-            None => CheckOutcome::Slow(compare_later(pad_for(hashes, request), superusers, password)),
-            Some(_) if hashes.iter().all(|hash| is_fast(hash)) => CheckOutcome::Done(WRONG_PASSWORD),
-            Some(_) => CheckOutcome::Slow(compare_later(hashes, superusers, password)),
+        if self.only.is_some() && users.iter().all(Option::is_none) {
+            return CheckOutcome::Done(WRONG_PASSWORD);
         }
+        let mut undecided = Vec::new();
+        // Another client id fails like a wrong password, in the same time.
+        for (kind, name, user) in users.into_iter().flatten().filter(|(.., user)| is_for_client(user)) {
+            let record = User::digest_key(group, kind, name);
+            match self.verified.look_up(&lists, &record, &user.hash, password) {
+                Some(true) => return CheckOutcome::Done(allow(user.is_superuser)),
+                Some(false) => {}
+                None => undecided.push((record, user.hash.clone(), user.is_superuser)),
+            }
+        }
+        let Some((record, ..)) = undecided.last() else {
+            return CheckOutcome::Slow(refusal(), Comparison::without_hash(request));
+        };
+        let (comparison, verified, password) =
+            (Comparison::with_hash(record), self.verified.clone(), password.to_vec());
+        let work: CheckWork = Box::new(move |callback| {
+            let matching = undecided.iter().find(|(record, hash, _)| verified.verify(record, hash, &password));
+            callback(matching.map_or(WRONG_PASSWORD, |(.., is_superuser)| allow(*is_superuser)));
+        });
+        CheckOutcome::Slow(work, comparison)
     }
 }
 
-/// Returns the work that compares the client's password with the hashes. The login succeeds if any hash matches.
-pub(crate) fn password_check_work(hashes: Vec<String>, request: &LoginRequest<'_>) -> CheckWork {
-    compare_later(pad_for(hashes, request), Vec::new(), request.password.unwrap_or_default())
-}
-
-fn compare_later(hashes: Vec<String>, superusers: Vec<bool>, password: &[u8]) -> CheckWork {
-    let password = password.to_vec();
-    Box::new(move |callback| callback(answer_for(matching_hash(&hashes, &password), &superusers)))
+/// Returns the work for a password that is known to be wrong. The workers delay its answer like that of a slow hash.
+pub(crate) fn refusal() -> CheckWork {
+    Box::new(|callback| callback(WRONG_PASSWORD))
 }
 
 /// Returns the answer for the user whose password has matched. The other name of the client grants nothing.
-fn answer_for(matching: Option<usize>, superusers: &[bool]) -> Answer {
-    let Some(index) = matching else { return WRONG_PASSWORD };
-    let is_superuser = superusers.get(index) == Some(&true);
+fn allow(is_superuser: bool) -> Answer {
     Answer::Allow(is_superuser.then(|| Arc::new(Grant { is_superuser, ..Grant::default() })))
-}
-
-fn pad_for(hashes: Vec<String>, request: &LoginRequest<'_>) -> Vec<String> {
-    pad_with_dummy_hashes(hashes, 1 + usize::from(request.username.is_some()))
-}
-
-/// Adds dummy hashes until there is an argon2id hash for each name that the client gave. So the duration of a failed login
-/// reveals neither whether the user exists nor which algorithm made its hash.
-fn pad_with_dummy_hashes(mut hashes: Vec<String>, names: usize) -> Vec<String> {
-    let costly = hashes.iter().filter(|hash| !is_fast(hash)).count();
-    hashes.extend(std::iter::repeat_n(STAND_IN.to_owned(), names.saturating_sub(costly)));
-    hashes
-}
-
-fn matching_hash(hashes: &[String], password: &[u8]) -> Option<usize> {
-    static VERIFIED: LazyLock<VerifiedPasswordCache> = LazyLock::new(VerifiedPasswordCache::new);
-    VERIFIED.matching_hash(hashes, password)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::authentication::tests::request;
-    use crate::passwords::{LegacyHash, hash, import_legacy_hash, quick_hash};
+    use crate::login_key::LoginKey;
+    use crate::passwords::{hash, quick_hash};
 
     #[test]
     fn a_source_knows_one_group_and_one_kind_and_verifies_a_digest_at_once() {
@@ -127,7 +116,7 @@ mod tests {
         }
         let lists = Arc::new(RwLock::new(lists));
         let answer = |group: &str, only, password: &str| {
-            let method = BuiltInUsers { lists: lists.clone(), group: group.to_owned(), only };
+            let method = BuiltInUsers { lists: lists.clone(), verified: Arc::default(), group: group.to_owned(), only };
             match method.check(&request(Some(password.as_bytes())), &config::Zone::default()) {
                 CheckOutcome::Done(answer) => Some(answer),
                 _ => None,
@@ -136,7 +125,7 @@ mod tests {
         let superuser = Answer::Allow(Some(Arc::new(Grant { is_superuser: true, ..Grant::default() })));
         assert_eq!(answer("", None, "of-user"), Some(superuser));
         assert_eq!(answer("", None, "of-client"), Some(Answer::Allow(None)), "the user name is not proved");
-        assert_eq!(answer("", None, "of-other"), None, "dummy hashes are compared");
+        assert_eq!(answer("", None, "of-other"), None, "the refusal is delayed");
         assert_eq!(answer("", Some(Kind::Username), "of-client"), Some(WRONG_PASSWORD));
         assert_eq!(answer("other", Some(Kind::Username), "of-other"), Some(Answer::Allow(None)));
         assert_eq!(answer("other", Some(Kind::ClientId), "of-client"), Some(Answer::Unknown));
@@ -147,13 +136,13 @@ mod tests {
         let mut lists = Lists::default();
         let user = User { client_id: Some("c".into()), ..User::new(quick_hash("secret"), 1) };
         lists.apply(&User::key_in("plant", Kind::Username, "u"), Some(&serde_json::to_vec(&user).expect("JSON")));
-        let method = BuiltInUsers::new(Arc::new(RwLock::new(lists)));
+        let method = BuiltInUsers::new(Arc::new(RwLock::new(lists)), Arc::default());
         let answer = |group: &str, client_id| {
             let zone = config::Zone { user_group: group.into(), ..config::Zone::default() };
             let (sender, answers) = std::sync::mpsc::channel();
             match method.check(&LoginRequest { client_id, ..request(Some(b"secret")) }, &zone) {
                 CheckOutcome::Done(answer) => return answer,
-                CheckOutcome::Slow(work) | CheckOutcome::Asked(work) => {
+                CheckOutcome::Slow(work, _) | CheckOutcome::Asked(work) => {
                     work(Box::new(move |answer| sender.send(answer).expect("the test waits")));
                 }
             }
@@ -164,23 +153,83 @@ mod tests {
         assert_eq!(answer("", "c"), Answer::Unknown);
     }
 
-    #[test]
-    fn a_failed_login_takes_the_same_time_for_known_and_unknown_users() {
-        let new = hash(b"public").expect("short enough");
-        let old = import_legacy_hash(LegacyHash::Sha256, b"salt0123").expect("long enough");
-        let cost = |hash: &String| hash.rsplitn(3, '$').nth(2).unwrap_or_default().to_owned();
-        let unknown: Vec<String> = pad_with_dummy_hashes(vec![], 2).iter().map(cost).collect();
-        assert_eq!(unknown, [cost(&new), cost(&new)], "the stand-in has the parameters of a new hash");
-        for known in [vec![new.clone()], vec![old.clone()], vec![new.clone(), old], vec![new.clone(), new.clone()]] {
-            let argon2 = |hashes: Vec<String>| {
-                let costly = hashes.iter().filter(|hash| hash.starts_with("$argon2id$"));
-                costly.map(cost).collect::<Vec<_>>()
-            };
-            assert_eq!(argon2(pad_with_dummy_hashes(known.clone(), 2)), unknown, "{known:?}");
+    /// Starts a node of the cluster that has these lists.
+    fn node(lists: &Arc<RwLock<Lists>>, key: Option<&str>) -> BuiltInUsers {
+        let key = key.map(|key| LoginKey::new(key.as_bytes()));
+        BuiltInUsers::new(lists.clone(), Arc::new(VerifiedPasswords::new(Ok(key))))
+    }
+
+    fn set_password(lists: &RwLock<Lists>, password: &str) {
+        let user = User { client_id: Some("c".into()), ..User::new(hash(password.as_bytes()).expect("short"), 1) };
+        lists.write().apply(&User::key(Kind::Username, "u"), Some(&serde_json::to_vec(&user).expect("JSON")));
+    }
+
+    /// Logs in, writes the learned digest, and returns the steps.
+    fn log_in(node: &BuiltInUsers, client_id: &str, password: &str) -> String {
+        let request = LoginRequest { client_id, ..request(Some(password.as_bytes())) };
+        let (way, answer) = match node.check(&request, &config::Zone::default()) {
+            CheckOutcome::Done(answer) => ("at once", answer),
+            CheckOutcome::Slow(work, comparison) => {
+                let (sender, answers) = std::sync::mpsc::channel();
+                work(Box::new(move |answer| sender.send(answer).expect("the test waits")));
+                (if comparison.needs_hash { "by hash" } else { "later" }, answers.recv().expect("an answer"))
+            }
+            CheckOutcome::Asked(_) => panic!("there is no back end"),
+        };
+        let mut steps = format!("{} {way}", if answer == Answer::Allow(None) { "allowed" } else { "refused" });
+        for (record, value) in node.verified.take_learned() {
+            node.lists.write().apply(&record, Some(&value));
+            steps += ", written";
         }
-        assert_eq!(matching_hash(&pad_with_dummy_hashes(vec![new], 2), b"public"), Some(0));
-        assert_eq!(matching_hash(&pad_with_dummy_hashes(vec![], 2), b"public"), None);
-        let stand_in = argon2::password_hash::PasswordHash::new(STAND_IN);
-        assert!(stand_in.is_ok(), "a hash that cannot be parsed would cost nothing");
+        steps
+    }
+
+    #[test]
+    fn without_a_key_each_process_hashes_once_and_writes_nothing() {
+        let lists = Arc::new(RwLock::default());
+        set_password(&lists, "right");
+        for node in [node(&lists, None), node(&lists, None)] {
+            let steps = ["wrong", "right", "right", "wrong"].map(|password| log_in(&node, "c", password));
+            assert_eq!(steps, ["refused by hash", "allowed by hash", "allowed at once", "refused later"]);
+        }
+    }
+
+    #[test]
+    fn a_digest_counts_on_other_nodes_but_only_for_its_hash_and_client_id() {
+        let lists = Arc::new(RwLock::default());
+        let [first, second] = [Some("a"); 2].map(|key| node(&lists, key));
+        let stale = || lists.read().stale_digests().len();
+        set_password(&lists, "old");
+        assert_eq!(log_in(&first, "c", "old"), "allowed by hash, written");
+        assert_eq!(log_in(&second, "c", "old"), "allowed at once");
+        assert_eq!([log_in(&second, "other", "old"), log_in(&second, "c", "new")], ["refused later"; 2]);
+        set_password(&lists, "new");
+        assert_eq!((&*log_in(&first, "c", "old"), stale()), ("refused by hash", 1));
+        assert_eq!((&*log_in(&first, "c", "new"), stale()), ("allowed by hash, written", 0));
+        lists.write().apply(&User::key(Kind::Username, "u"), None);
+        assert_eq!((&*log_in(&first, "c", "new"), stale()), ("refused at once", 1));
+        lists.write().apply(&User::digest_key("", Kind::Username, "u"), None);
+        assert!(stale() == 0 && lists.read().digest_counts().is_empty());
+    }
+
+    #[test]
+    fn nodes_with_different_keys_write_once_each() {
+        let lists = Arc::new(RwLock::default());
+        set_password(&lists, "right");
+        let nodes = ["a", "b"].map(|key| node(&lists, Some(key)));
+        for steps in ["allowed by hash, written", "allowed at once", "allowed at once"] {
+            assert_eq!(nodes.each_ref().map(|node| log_in(node, "c", "right")), [steps; 2]);
+        }
+    }
+
+    #[test]
+    fn the_record_keeps_its_format_and_no_import_can_bring_one() {
+        let verified = node(&Arc::default(), Some("a")).verified;
+        let (key, value) =
+            verified.record_for(User::digest_key("g", Kind::Username, "u"), "hash", "secret").expect("a key");
+        assert_eq!(key, b"user_digest1\0username\0u\0g");
+        assert_eq!(value, b"512d24812bfeb3fd d04b98f48e8f8bcc15c6ae5ac050801c d63f6cf5142bc83cf2c827faa9f6bd03");
+        assert!(!Lists::is_valid_record(&key, &value));
+        assert_eq!(verified.record_for(key, &quick_hash("secret"), "secret"), None);
     }
 }

@@ -77,7 +77,8 @@ impl AccessControl {
                 return Ok(TrialOutcome::of_acl((Some(Verdict::Deny), "the client has no password".into())));
             }
             (SourceSettings::BuiltIn(users), TrialQuestion::Login { password }) => {
-                return ask_users(&BuiltInUsers::named(self.lists.clone(), &users), client, password.as_deref()).await;
+                let users = BuiltInUsers::named(self.lists.clone(), self.verified.clone(), &users);
+                return ask_users(&users, client, password.as_deref()).await;
             }
             (
                 settings @ (SourceSettings::BuiltIn(_) | SourceSettings::File(_)),
@@ -153,7 +154,7 @@ async fn ask_users(
     };
     let answer = match users.check(&request, &Zone::default()) {
         CheckOutcome::Done(answer) => answer,
-        CheckOutcome::Slow(work) | CheckOutcome::Asked(work) => {
+        CheckOutcome::Slow(work, _) | CheckOutcome::Asked(work) => {
             let (reply, answer) = oneshot::channel();
             tokio::task::spawn_blocking(move || work(Box::new(move |answer| drop(reply.send(answer)))));
             answer.await.map_err(|_| "the node stops")?

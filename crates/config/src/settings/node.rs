@@ -23,6 +23,9 @@ settings! {
         cookie: Secret = secret, ["node.cookie": Text = "emqxsecretcookie"];
         /// Additional cookies that peers may have, separated by commas. They allow a change of the cookie node by node.
         cookie_accept: Vec<Secret> = |it| list(it).into_iter().map(Secret::new).collect(), ["node.cookie_accept": Text];
+        /// File with at least 32 random bytes, the same on all nodes. With it, built-in users need no slow hash after a restart or on
+        /// another node. Keep it apart from data and backups: with both, passwords can be guessed quickly.
+        login_key_file: Option<PathBuf> = optional(path), ["node.login_key_file": File];
         /// Directory of all data that must survive a restart.
         data_dir: PathBuf = path, ["node.data_dir": Text = "data"];
         /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its

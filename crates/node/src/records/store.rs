@@ -191,11 +191,12 @@ impl RecordStore {
         out
     }
 
-    /// Returns all records except those that belong to sessions.
+    /// Returns all records except those that belong to sessions, and the digests of passwords.
     fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
         let [start, end] = self.session_keys.each_ref().map(Vec::as_slice);
         let before = self.records.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)));
-        before.chain(self.records.range::<[u8], _>((Bound::Included(end), Bound::Unbounded)))
+        let after = self.records.range::<[u8], _>((Bound::Included(end), Bound::Unbounded));
+        before.chain(after).filter(|(key, _)| !Lists::is_digest_key(key))
     }
 
     fn insert(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>) {
@@ -220,6 +221,7 @@ impl RecordStore {
         match self.lists.write().apply(key, value) {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(ListChange::Acl) => self.acl_changed = true,
+            Some(ListChange::Digest) => return,
             None => {}
         }
         self.version.fetch_add(1, Ordering::Release);
@@ -318,6 +320,8 @@ mod tests {
         let mut records = open(&store, thread.disk());
         let (stamp, features) = (Stamp { time: 5 << 16, node: 7 }, records.feature_records());
         records.apply(&OF_SESSIONS.key("c"), stamp, Some(b"12"), Origin::Peer);
+        records.apply(&User::digest_key("", Kind::Username, "u"), stamp, Some(b"1 2 3"), Origin::Peer);
+        assert!(records.dump().is_empty());
         assert!(records.has_no_operator_writes());
         assert_eq!(features.read()["ids"].bytes, 256 + 3);
         for key in [&b"rule\0all\0r"[..], b"rule\0all\0r\0later", b"rule\0someone\0s", b"rule\0all\0\xff"] {

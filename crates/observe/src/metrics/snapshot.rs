@@ -21,6 +21,8 @@ pub struct Snapshot {
     pub traffic: Traffic,
     pub gauges: Gauges,
     pub(super) back_ends: Vec<BackEndMetrics>,
+    pub(super) slow_hashes: u64,
+    pub(super) unhashed_refusals: u64,
     pub(crate) cluster: ClusterMetrics,
     pub(super) lanes: LaneMetrics,
     pub(crate) replica: Option<ReplicaStatus>,
@@ -236,6 +238,12 @@ impl Snapshot {
     fn add_counters(&self, all: &mut Vec<Metric>) {
         let stats = &self.stats;
         let derived = [
+            ("client.auth.slow_hashes", "Slow hashes that logins of built-in users have needed.", self.slow_hashes),
+            (
+                "client.auth.unhashed_refusals",
+                "Logins whose refusal was delayed in place of a slow hash, also if the client did not wait.",
+                self.unhashed_refusals,
+            ),
             ("client.auth.success.anonymous", "The same as client.auth.anonymous.", stats.client_auth_anonymous),
             ("client.authenticate", "Logins that were checked.", stats.client_auth_success + stats.client_auth_failure),
             (

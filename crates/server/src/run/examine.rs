@@ -40,6 +40,7 @@ pub fn check_start_files(settings: &Settings) -> Result<StartCheckResults, Strin
         Ok(more) => warnings.extend(more),
         Err(why) => wrong.push(why),
     }
+    warnings.extend(auth::login_key_warning(settings));
     warnings.extend(integration::bridge::Bridges::validate_settings(settings).filter_map(Result::err));
     if wrong.is_empty() {
         Ok(StartCheckResults {
