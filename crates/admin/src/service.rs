@@ -103,6 +103,8 @@ impl Service {
         tasks.spawn_local(crate::rule_engine::declared::run(admin.clone()));
         tasks.spawn_local(crate::v5::cluster_files::run(admin.clone()));
         tasks.spawn_local(crate::access::shipped_acl::run(node.clone()));
+        tasks.spawn_local(crate::api::login_keys::write_learned_digests(admin.clone()));
+        tasks.spawn_local(crate::api::login_keys::sweep_digests(admin.clone()));
         tasks.spawn_local(admin.donor.clone().run());
         tasks.spawn_local(coordinator::run(admin.clone()));
         tasks.spawn_local(cluster_traces::run_trace_schedule(admin.clone()));

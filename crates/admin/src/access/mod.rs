@@ -4,6 +4,7 @@ pub mod accounts;
 pub mod acl;
 pub mod bans;
 mod configured_passwords;
+pub mod import_jobs;
 pub mod records;
 pub mod shipped_acl;
 pub mod user_import;

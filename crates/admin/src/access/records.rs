@@ -47,7 +47,8 @@ pub async fn create(node: &Node, records: Vec<(Vec<u8>, Vec<u8>)>) -> usize {
     created
 }
 
-async fn write_batch(node: &Node, records: Vec<RecordWrite>) -> Result<()> {
+/// Like [`write`], for a few encoded records.
+pub(super) async fn write_batch(node: &Node, records: Vec<RecordWrite>) -> Result<()> {
     let written = node.write_records(records);
     match tokio::time::timeout(DISK_TIMEOUT, written).await {
         Ok(Ok(true)) => Ok(()),

@@ -1,11 +1,11 @@
 //! Imports the users of a CSV or JSON file. No user is written before the whole file is read and all passwords are hashed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::thread;
 
 use auth::user_file::{self, Format, RowSecret, SecretColumn, SuperuserWords, UserRow};
-use auth::{FileError, ScramKeys, User, passwords};
+use auth::{FileError, Lists, ScramKeys, User, passwords};
 use config::{BuiltInSource, HashScheme, UserHash};
 use node::Node;
 use platform::{Clock, background};
@@ -13,9 +13,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+use super::import_jobs::{ImportJob, ListedJob};
 use super::records;
-use super::users::UserStore;
-use crate::rest::refusal::{Refusal, Result, run_blocking};
+use super::users::{Record, UserStore};
+use crate::rest::refusal::{Code, Refusal, Result, run_blocking};
 
 /// Maximum number of threads that hash passwords. Each needs 19 MB for argon2id.
 const THREADS_MAX: usize = 8;
@@ -33,6 +34,8 @@ pub struct ImportOptions {
     pub overwrite: bool,
     /// True if the file is only checked.
     pub is_dry_run: bool,
+    /// True if the passwords come from a random generator.
+    pub has_random_passwords: bool,
 }
 
 /// `POST /auth_import`: the numbers of rows.
@@ -45,10 +48,17 @@ pub struct ImportedUsers {
     pub kept: usize,
     /// Remarks about the file.
     pub notes: Vec<String>,
+    /// With `names_only`: the users that an import would write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<PlannedUser>,
 }
 
-/// The key and value of a user's record.
-type Record = (Vec<u8>, Vec<u8>);
+/// A user that still needs its password.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedUser {
+    pub user_id: String,
+    pub is_superuser: bool,
+}
 
 /// Imports a file. `file` is its name in messages.
 pub async fn import(
@@ -57,9 +67,13 @@ pub async fn import(
     file: &str,
     bytes: Vec<u8>,
     options: ImportOptions,
+    job: ListedJob,
 ) -> Result<ImportedUsers> {
-    let _turn = TURN.lock().await;
-    let (records, report) = prepare(node, store, file, bytes, options).await?;
+    let _turn = tokio::select! {
+        turn = TURN.lock() => turn,
+        () = job.0.cancelled() => return Err(cancelled()),
+    };
+    let (records, report) = prepare(node, store, file, bytes, options, &job).await?;
     if report.total == 0 {
         return Err(Refusal::bad_parameter(FileError::of_file("it has no user").in_file(file)));
     }
@@ -67,18 +81,33 @@ pub async fn import(
     Ok(report)
 }
 
+fn cancelled() -> Refusal {
+    Refusal::new(Code::Unknown, "cancelled", "the import was cancelled, and no user is imported")
+}
+
 /// Creates the users of a source's bootstrap file that do not exist. A mistake is logged: it can only keep clients out.
 pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
     let Some(path) = source.bootstrap_file.clone() else { return };
     let file = path.display().to_string();
     let Format { column, superusers, .. } = Format::of_bootstrap_file(source);
-    let options = ImportOptions { column, superusers, hash: None, overwrite: false, is_dry_run: false };
+    let options = ImportOptions {
+        column,
+        superusers,
+        hash: None,
+        overwrite: false,
+        is_dry_run: false,
+        has_random_passwords: false,
+    };
     let created = async {
         let bytes = run_blocking(move || user_file::load(&path)).await?;
         let Some(bytes) = bytes.map_err(|error| Refusal::bad_parameter(error.in_file(&file)))? else { return Ok(None) };
-        let (records, report) = prepare(node, UserStore::of_source(source), &file, bytes, options).await?;
+        let job = ListedJob::new(None);
+        let (records, report) = prepare(node, UserStore::of_source(source), &file, bytes, options, &job).await?;
         report.notes.iter().for_each(|note| tracing::warn!(file, note, "a remark about a bootstrap file"));
-        Ok::<_, Refusal>(Some(records::create(node, records).await))
+        let (digests, users) = records.into_iter().partition(|(key, _)| Lists::is_digest_key(key));
+        let created = records::create(node, users).await;
+        records::create(node, digests).await;
+        Ok::<_, Refusal>(Some(created))
     };
     match created.await {
         Ok(Some(created)) => tracing::info!(file, created, "read the users of a bootstrap file"),
@@ -87,16 +116,16 @@ pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
     }
 }
 
-/// Returns the records to write. The hashing ends early if this future is dropped, so it cannot delay a stop.
+/// Returns the records to write: users, and the digests of their passwords.
 async fn prepare(
     node: &Arc<Node>,
     store: UserStore,
     file: &str,
     bytes: Vec<u8>,
     options: ImportOptions,
+    listed: &ListedJob,
 ) -> Result<(Vec<Record>, ImportedUsers)> {
-    let (node, caller) = (node.clone(), Arc::new(()));
-    let is_wanted = Arc::downgrade(&caller);
+    let (node, job) = (node.clone(), listed.0.clone());
     let prepared = run_blocking(move || {
         let format = Format {
             kind: store.kind,
@@ -110,10 +139,25 @@ async fn prepare(
             warn_of_kept_password(&read.users, |name| store.find(&node, name));
         }
         let rows = select_rows(read.users, |name| store.find(&node, name), options, &mut report);
+        if options.column == SecretColumn::Absent {
+            let mut rows = Vec::from_iter(rows.into_iter().map(|(row, _)| row));
+            rows.sort_unstable_by_key(|row| row.line);
+            report
+                .users
+                .extend(rows.into_iter().map(|row| PlannedUser { user_id: row.name, is_superuser: row.is_superuser }));
+            return Ok((Vec::new(), report));
+        }
         let rows = if options.is_dry_run { &[] } else { &rows[..] };
-        Ok((hash_rows(&store, rows, &is_wanted)?, report))
+        let is_short = |(row, _): &Selected| matches!(&row.secret, RowSecret::Password(it) if it.len() < passwords::RANDOM_PASSWORD_BYTES_MIN);
+        let hash =
+            if options.has_random_passwords && !rows.iter().any(is_short) { UserHash::Sha256 } else { store.hash };
+        Ok((hash_rows(&node, &UserStore { hash, ..store }, rows, &job)?.into_iter().flatten().collect(), report))
     });
-    prepared.await?.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
+    let prepared = prepared.await?;
+    if !listed.0.begin_writing() {
+        return Err(cancelled());
+    }
+    prepared.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
 }
 
 /// Logs the first row whose user exists with another password. Slow hashes are not compared, as that would delay each start.
@@ -167,16 +211,27 @@ fn select_rows(
     selected.into_values().collect()
 }
 
+/// Returns the records of each row.
 fn hash_rows(
+    node: &Node,
     store: &UserStore,
     rows: &[Selected],
-    is_wanted: &Weak<()>,
-) -> std::result::Result<Vec<Record>, FileError> {
+    job: &ImportJob,
+) -> std::result::Result<Vec<Vec<Record>>, FileError> {
     let now = Clock::epoch().0;
+    job.begin_hashing(rows.iter().filter(|(row, _)| matches!(row.secret, RowSecret::Password(_))).count());
     let record = |(row, known): &Selected| {
-        let user = (is_wanted.strong_count() > 0).then(|| to_user(row, known.as_ref(), store.hash, now)).flatten();
-        let value = user.and_then(|user| serde_json::to_vec(&user).ok());
-        Ok((store.key(&row.name), value.ok_or_else(|| FileError::at(row.line, "the password cannot be hashed"))?))
+        let failed = || FileError::at(row.line, "the password cannot be hashed");
+        let user = (!job.is_cancelled())
+            .then(|| to_user(row, known.as_ref(), store.hash, now))
+            .flatten()
+            .ok_or_else(failed)?;
+        let mut records = vec![(store.key(&row.name), serde_json::to_vec(&user).map_err(|_| failed())?)];
+        if let RowSecret::Password(password) = &row.secret {
+            records.extend(store.digest(node, &row.name, &user, password));
+            job.count_hash();
+        }
+        Ok(records)
     };
     if matches!(store.hash, UserHash::Sha256 | UserHash::Scheme(HashScheme::Digest(..))) {
         return rows.iter().map(record).collect();

@@ -30,6 +30,9 @@ pub enum Secret {
     Exported(Vec<u8>),
 }
 
+/// The key and the value of a record.
+pub(super) type Record = (Vec<u8>, Vec<u8>);
+
 /// The users of one group and kind, and the hash of their new passwords.
 #[derive(Debug, Clone)]
 pub struct UserStore {
@@ -66,6 +69,12 @@ impl UserStore {
         User::key_in(&self.group, self.kind, name)
     }
 
+    /// Returns the record with the keyed digest of a new password, if it needs one (ADR 0124).
+    pub(super) fn digest(&self, node: &Node, name: &str, user: &User, password: &str) -> Option<Record> {
+        let key = User::digest_key(&self.group, self.kind, name);
+        node.access_control().verified_passwords().record_for(key, &user.hash, password)
+    }
+
     pub fn find(&self, node: &Node, name: &str) -> Option<User> {
         node.access_control().lists().user_in(&self.group, self.kind, name).cloned()
     }
@@ -78,12 +87,12 @@ impl UserStore {
         if self.find(node, name).is_some() {
             return Ok(false);
         }
-        let user = User { is_superuser, ..self.hash_secret(node, secret).await? };
+        let user = User { is_superuser, ..self.hash_secret(node, secret.clone()).await? };
         let _turn = TURN.lock().await;
         if self.find(node, name).is_some() {
             return Ok(false);
         }
-        self.write(node, name, &user).await.map(|()| true)
+        self.write(node, name, &user, Some(&secret)).await.map(|()| true)
     }
 
     /// Changes the secret of a user, or whether it is a superuser. Returns the changed user, or `None` if there is none.
@@ -95,7 +104,7 @@ impl UserStore {
         is_superuser: Option<bool>,
     ) -> Result<Option<User>> {
         let Some(known) = self.find(node, name) else { return Ok(None) };
-        let hashed = match secret {
+        let hashed = match secret.clone() {
             Some(Secret::Password(password)) if known.scram.is_some() => {
                 Some(self.hash_secret(node, Secret::Scram(password)).await?)
             }
@@ -106,17 +115,27 @@ impl UserStore {
         let Some(known) = self.find(node, name) else { return Ok(None) };
         let (is_superuser, client_id) = (is_superuser.unwrap_or(known.is_superuser), known.client_id.clone());
         let user = User { is_superuser, client_id, ..hashed.unwrap_or(known) };
-        self.write(node, name, &user).await.map(|()| Some(user))
+        self.write(node, name, &user, secret.as_ref()).await.map(|()| Some(user))
     }
 
     /// Removes a user. Returns `false` if there is none.
     pub async fn delete(&self, node: &Node, name: &str) -> Result<bool> {
         let _turn = TURN.lock().await;
-        records::remove(node, self.find(node, name).is_some(), self.key(name)).await
+        if self.find(node, name).is_none() {
+            return Ok(false);
+        }
+        let digest = User::digest_key(&self.group, self.kind, name);
+        let digest = node.access_control().lists().has_digest(&digest).then_some(digest);
+        let removals = [self.key(name)].into_iter().chain(digest).map(|key| (key, None)).collect();
+        records::write(node, removals).await.map(|()| true)
     }
 
-    async fn write(&self, node: &Node, name: &str, user: &User) -> Result<()> {
-        records::write(node, vec![(self.key(name), Some(json!(user)))]).await
+    async fn write(&self, node: &Node, name: &str, user: &User, secret: Option<&Secret>) -> Result<()> {
+        let mut writes = vec![(self.key(name), Some(json!(user).to_string().into_bytes()))];
+        if let Some(Secret::Password(password) | Secret::Scram(password)) = secret {
+            writes.extend(self.digest(node, name, user, password).map(|(key, value)| (key, Some(value))));
+        }
+        records::write_batch(node, writes).await
     }
 
     /// Creates the record of a user. Fails if the secret is too long or has an invalid format.
@@ -218,7 +237,9 @@ async fn apply_user(node: &Node, store: &UserStore, configured: &BuiltInUser, se
         let user = store.hash_secret(node, secret).await?;
         if store.find(node, name).is_none() {
             line.record_creation(&user.hash).await;
-            node.create_records(vec![(store.key(name), json!(user).to_string().into_bytes())]).await;
+            let mut created = vec![(store.key(name), json!(user).to_string().into_bytes())];
+            created.extend(store.digest(node, name, &user, password));
+            node.create_records(created).await;
             tracing::info!(name, "created a user of the configuration");
         }
         return Ok(());

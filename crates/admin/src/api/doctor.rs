@@ -42,8 +42,9 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
             members.running_nodes.len() + members.stopped_nodes.len(),
         ));
     }
-    let (problems, warnings) = tokio::join!(problem_findings(admin), open_access_findings(admin));
-    findings.extend(problems.into_iter().chain(warnings));
+    let (problems, warnings, keys) =
+        tokio::join!(problem_findings(admin), open_access_findings(admin), super::login_keys::findings(admin));
+    findings.extend(problems.into_iter().chain(warnings).chain(keys));
     findings
 }
 

@@ -36,6 +36,7 @@ mod limits;
 mod links;
 pub mod listeners;
 pub mod log;
+pub mod login_keys;
 mod lwm2m;
 mod measured;
 pub mod message_trace;

@@ -9,6 +9,7 @@ use emqx4::lenient;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::access::import_jobs::{ImportJob, ImportProgress, ListedJob};
 use crate::access::user_import::{self, ImportOptions, ImportedUsers};
 use crate::access::users::UserStore;
 use crate::rest::refusal::run_blocking;
@@ -17,7 +18,9 @@ use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/auth_groups" groups, "Lists the groups of built-in users, once for each kind of name that they have." -> Vec<UserGroup>;
-    POST "/api/v4/auth_import" import, "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, type, hash, overwrite, dry_run." (UserFile) -> ImportedUsers;
+    POST "/api/v4/auth_import" import, "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, type, hash, overwrite, dry_run." (UserFile) -> ImportedUsers where ["id"];
+    GET "/api/v4/auth_import" progress, "Lists the running imports of users on this node, with the time left. Filter: the id in the query of the import." -> Vec<ImportProgress> where ["id"];
+    DELETE "/api/v4/auth_import" cancel, "Cancels the imports of users on this node that have written nothing yet. Filter: id." -> CancelledImports where ["id"];
 };
 
 /// `GET /auth_groups`.
@@ -58,6 +61,18 @@ struct UserFile {
     /// Only checks the file, and counts.
     #[serde(default)]
     dry_run: bool,
+    /// A dry run for a file without passwords. The answer lists the users that need one.
+    #[serde(default)]
+    names_only: bool,
+    /// The passwords come from a random generator. If all have at least 32 bytes, they get no slow hash.
+    #[serde(default)]
+    password_is_random: bool,
+}
+
+/// `DELETE /auth_import`.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct CancelledImports {
+    pub cancelled: usize,
 }
 
 /// Parses the type of a file with users.
@@ -88,7 +103,17 @@ async fn groups(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&known.into_iter().map(describe).collect::<Vec<_>>())
 }
 
+async fn progress(_: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&Vec::from_iter(ImportJob::find(request.query("id")).iter().map(|job| job.progress())))
+}
+
+async fn cancel(_: &Admin, request: Request) -> Result<Answer> {
+    let cancelled = ImportJob::find(request.query("id")).iter().filter(|job| job.cancel()).count();
+    Answer::data(&CancelledImports { cancelled })
+}
+
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
+    let job = ListedJob::new(request.query("id"));
     let file: UserFile = run_blocking(move || request.body()).await??;
     let kind = match file.kind.as_deref() {
         Some("username") => Kind::Username,
@@ -103,11 +128,12 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     let store = UserStore::of_known_group(&admin.node, &file.group, kind)?;
     let hash = file.hash.as_deref().map(HashScheme::parse).transpose().map_err(Refusal::bad_parameter)?;
     let options = ImportOptions {
-        column: parse_column(file.column.as_deref())?,
+        column: if file.names_only { SecretColumn::Absent } else { parse_column(file.column.as_deref())? },
         hash: hash.map(UserHash::Scheme),
         superusers: SuperuserWords::Spreadsheet,
         overwrite: file.overwrite,
-        is_dry_run: file.dry_run,
+        is_dry_run: file.dry_run || file.names_only,
+        has_random_passwords: file.password_is_random,
     };
     let bytes = match (file.content, file.content_base64) {
         (Some(text), None) => Some(text.into_bytes()),
@@ -116,5 +142,5 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     };
     let bytes = bytes.ok_or_else(|| Refusal::bad_parameter("either content or valid content_base64 is needed"))?;
     let name = file.filename.as_deref().unwrap_or("the file");
-    Answer::data(&user_import::import(&admin.node, store, name, bytes, options).await?)
+    Answer::data(&user_import::import(&admin.node, store, name, bytes, options, job).await?)
 }

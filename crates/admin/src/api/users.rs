@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use auth::passwords::RANDOM_PASSWORD_BYTES_MIN;
 use auth::{Kind, User, is_valid_name};
+use config::UserHash;
 use emqx4::lenient;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -74,6 +76,9 @@ struct SecretJson {
     /// The user may also log in by SCRAM-SHA-256 and SCRAM-SHA-512. A new password keeps this.
     #[serde(default)]
     scram: bool,
+    /// The password comes from a random generator. With at least 32 bytes it then gets no slow hash.
+    #[serde(default)]
+    password_is_random: bool,
     /// Base64 of the bytes that 4.4 stores.
     password_hash: Option<String>,
     /// The ACL does not apply to a superuser. A change of this alone needs no password, and a new password keeps it.
@@ -87,6 +92,13 @@ impl SecretJson {
         let value = self.is_superuser.as_ref()?;
         let is_false = *value == 0 || value.as_str().is_some_and(|it| it == "0" || it.eq_ignore_ascii_case("false"));
         value.as_bool().or(is_false.then_some(false))
+    }
+
+    /// Returns the store with the hash that this password needs.
+    fn choose_hash(&self, store: UserStore) -> UserStore {
+        let bytes = self.password.as_ref().and_then(Value::as_str).map_or(0, str::len);
+        let is_strong = self.password_is_random && bytes >= RANDOM_PASSWORD_BYTES_MIN;
+        if is_strong { UserStore { hash: UserHash::Sha256, ..store } } else { store }
     }
 
     fn secret(self) -> Result<Secret> {
@@ -170,6 +182,7 @@ async fn add_one(admin: &Admin, store: &UserStore, item: Value) -> Result<()> {
     let name = valid_name(name_field(store.kind, &user.username, &user.clientid).as_str().unwrap_or_default());
     let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
     let is_superuser = user.secret.is_superuser().unwrap_or(false);
+    let store = user.secret.choose_hash(store.clone());
     let is_added = store.add(&admin.node, name, user.secret.secret()?, is_superuser).await?;
     let taken = format!("there is a {} {name} already", store.kind.as_str());
     if is_added { Ok(()) } else { Err(Refusal::new(Code::BadParameter, "existed", taken)) }
@@ -179,8 +192,8 @@ async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let change: SecretJson = request.body()?;
     let is_superuser = change.is_superuser();
     let keeps_secret = is_superuser.is_some() && change.password.is_none() && change.password_hash.is_none();
+    let (store, name) = (change.choose_hash(store_of(admin, kind, &request)?), request.path_part("name"));
     let secret = if keeps_secret { None } else { Some(change.secret()?) };
-    let (store, name) = (store_of(admin, kind, &request)?, request.path_part("name"));
     let unknown = Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str()));
     Answer::ok_if(store.update(&admin.node, &name, secret, is_superuser).await?.is_some(), unknown)
 }

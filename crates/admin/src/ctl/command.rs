@@ -99,10 +99,13 @@ impl CommandCall<'_> {
         job.set_change_timeout(limit);
         let (done, answer) = channel();
         thread::scope(|scope| {
-            scope.spawn(move || drop(done.send(job.send(Method::POST, path, body))));
+            scope.spawn(move || drop(done.send((job.send(Method::POST, path, body), job.warnings))));
             loop {
                 match answer.recv_timeout(REPORT_EVERY) {
-                    Ok(answer) => return answer,
+                    Ok((answer, warnings)) => {
+                        self.api.warnings.extend(warnings);
+                        return answer;
+                    }
                     Err(RecvTimeoutError::Disconnected) => {
                         return Err(Failure::Broken("the request has failed".into()));
                     }

@@ -1,7 +1,9 @@
 //! Commands about passwords: `users`, `user`, `clientid`.
 
+mod import_job;
+mod password_file;
+
 use std::path::Path;
-use std::time::Duration;
 
 use auth::{Kind, user_file};
 use base64::Engine;
@@ -24,14 +26,12 @@ use crate::rest::answer::Done;
 const CLIENT_IDS: &str = "/api/v4/auth_clientid";
 const USERNAMES: &str = "/api/v4/auth_username";
 
-/// Time limit for the import of a file. A slow hash takes about a minute of one core for 1,000 passwords.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
-
-const IMPORT_OPTIONS: [Parameter; 4] = [
+const IMPORT_OPTIONS: [Parameter; 5] = [
     Parameter::text("as", "-a", "--as"),
     Parameter::text("group", "-g", "--group"),
     Parameter::text("type", "-t", "--type"),
     Parameter::text("hash", "-H", "--hash"),
+    Parameter::text("generate", "-G", "--generate"),
 ];
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -47,7 +47,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "users scram <Username> <NewPassword>" => set_scram_password, "Change a password, and allow authentication by SCRAM";
     "users superuser <Username> on" => |call| set_superuser(call, USERNAMES, true), "Let a user do everything, whatever the ACL says";
     "users superuser <Username> off" => |call| set_superuser(call, USERNAMES, false), "Let the ACL apply to a user again";
-    "users import <File> [Options]" => import, "Import a CSV or JSON file of users, or users and acls of an export of EMQ X 4.4. Options for a file of users: --overwrite, --dry-run, --as clientid, --group NAME, --type plain|hash, --hash SCHEME";
+    "users import --cancel" => import_job::cancel_all, "Cancel the imports of users that run on this node";
+    "users import <File> [Options]" => import, "Import a CSV or JSON file of users, or users and acls of an export of EMQ X 4.4. Options for a file of users: --overwrite, --dry-run, --as clientid, --group NAME, --type plain|hash, --hash SCHEME, --generate NEWFILE (random passwords for a file of names)";
     "user list" => |call| list(call, USERNAMES), "List username auth rules";
     "user add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
     "user update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
@@ -111,6 +112,7 @@ fn set_password(call: &mut CommandCall<'_>, method: Method, list: &str, mut body
     if given.is_some() {
         return send_access_change(call, method, &path, Some(body));
     }
+    body["password_is_random"] = true.into();
     let done: Done = call.api.send(method, &path, Some(body)).map_err(with_text_of_4_4)?;
     let kind = if list == CLIENT_IDS { "clientid" } else { "username" };
     call.print(&json!({"result": done.result, kind: name, "password": password}), format!("{password}\n"))
@@ -180,8 +182,10 @@ fn import_table(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
     let is_dry_run = flags.contains(&"--dry-run");
     (body["overwrite"], body["dry_run"]) = (flags.contains(&"--overwrite").into(), is_dry_run.into());
     (body["filename"], body["content_base64"]) = (file.into(), BASE64_STANDARD.encode(bytes).into());
-    call.api.set_change_timeout(IMPORT_TIMEOUT);
-    let done: ImportedUsers = call.api.send(Method::POST, "/api/v4/auth_import", Some(body))?;
+    let done = match body.as_object_mut().and_then(|fields| fields.remove("generate")) {
+        Some(Value::String(target)) => import_with_new_passwords(call, body, &target)?,
+        _ => import_job::run(call, body)?,
+    };
     let ImportedUsers { added, overwritten, kept, notes, .. } = &done;
     let verb = if is_dry_run { "Would import" } else { "Imported" };
     let notes: String = notes.iter().flat_map(|note| [note, "\n"]).collect();
@@ -189,6 +193,47 @@ fn import_table(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
         &done,
         format!("{notes}{verb} {added} new users; {overwritten} overwritten, {kept} left as they were.\n"),
     )
+}
+
+/// Gives random passwords to the users of a file of names. They are on disk in `target` before any user exists.
+fn import_with_new_passwords(
+    call: &mut CommandCall<'_>,
+    mut body: Value,
+    target: &str,
+) -> Result<ImportedUsers, Failure> {
+    if target.starts_with('-') || body.get("type").or(body.get("hash")).is_some() {
+        return Err(options::invalid_options("--generate needs the name of a new file, and neither --type nor --hash"));
+    }
+    let unwritable = |why: String| {
+        Failure::message("bad_file", &why, format!("Error: {target} cannot be written: {why}. No user is imported.\n"))
+    };
+    if Path::new(target).symlink_metadata().is_ok() {
+        return Err(unwritable("it exists, and may have passwords that are in use".into()));
+    }
+    body["names_only"] = true.into();
+    let mut plan = import_job::run(call, body.clone())?;
+    let users = Vec::from_iter(plan.users.drain(..).map(password_file::Row::generate));
+    if body["dry_run"] == true || users.is_empty() {
+        plan.notes.push(format!("No password is generated, and {target} is not written."));
+        return Ok(plan);
+    }
+    let content = serde_json::to_vec(&users).map_err(std::io::Error::from)?;
+    if content.len() > user_file::BYTES_MAX {
+        return Err(unreadable(&call.arg(0), "with its passwords it is too large; split it"));
+    }
+    plan.notes.extend(password_file::write(Path::new(target), &users).map_err(|why| unwritable(why.to_string()))?);
+    (body["names_only"], body["password_is_random"]) = (false.into(), true.into());
+    body["content_base64"] = BASE64_STANDARD.encode(content).into();
+    // The second answer repeats the warnings of the first.
+    call.api.warnings.clear();
+    let done = import_job::run(call, body).inspect_err(|_| {
+        call.api.warnings.push(format!("{target} is kept, as some of its users may exist"));
+    })?;
+    if done.kept > 0 {
+        plan.notes.push(format!("{} users were created by others meanwhile, and keep those passwords.", done.kept));
+    }
+    plan.notes.push(format!("The passwords are in {target}."));
+    Ok(ImportedUsers { added: plan.added.saturating_sub(done.kept), kept: plan.kept + done.kept, ..plan })
 }
 
 /// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.

@@ -89,7 +89,7 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let method = MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
         let large = ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists"];
-        if endpoint.path == "/api/v4/auth_import" {
+        if endpoint.path == "/api/v4/auth_import" && endpoint.method == Method::POST {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
         } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
             // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Error, Reply, Request, Result, Route, route_table};
+use crate::access::import_jobs::ListedJob;
 use crate::access::user_import::{self, ImportOptions};
 use crate::access::users::{Secret, UserStore};
 use crate::api::user_import::parse_column;
@@ -120,9 +121,15 @@ async fn import(admin: &Admin, request: Request) -> Result<Reply> {
     } else {
         request.uploaded_file().map(|upload| (upload.name.to_string(), upload.bytes.to_vec()))?
     };
-    let options =
-        ImportOptions { column, superusers: SuperuserWords::OnlyTrue, hash: None, overwrite: true, is_dry_run: false };
-    let done = user_import::import(&admin.node, store, &name, bytes, options).await?;
+    let options = ImportOptions {
+        column,
+        superusers: SuperuserWords::OnlyTrue,
+        hash: None,
+        overwrite: true,
+        is_dry_run: false,
+        has_random_passwords: false,
+    };
+    let done = user_import::import(&admin.node, store, &name, bytes, options, ListedJob::new(None)).await?;
     done.notes.iter().for_each(|note| tracing::warn!(file = name, note, "a remark about imported users"));
     Reply::ok(&json!({
         "total": done.total, "success": done.added, "override": done.overwritten, "skipped": done.kept, "failed": 0,

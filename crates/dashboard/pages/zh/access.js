@@ -58,6 +58,7 @@ export const access = {
   "are replaced": "覆盖",
   "Form of the hashes, if the file has any": "哈希格式（如果文件包含哈希）",
   "as for new passwords": "与新密码相同",
+  "Time left: about {time}": "预计剩余 {time}",
   "Check the file": "检查文件",
   "Users in the file": "文件中的用户",
   "New users": "新增用户",

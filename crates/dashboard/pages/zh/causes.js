@@ -591,6 +591,11 @@ export const causes = {
   "password is missing": "缺少 password",
   "password is missing; a file with password_hash has the type hash": "缺少 password；包含 password_hash 的文件类型应为 hash",
   "is_superuser must be true or false": "is_superuser 须为 true 或 false",
+  "it has a password already, so none is generated": "该行已有密码，因此不会生成密码",
+  "the import was cancelled, and no user is imported": "导入已取消，未导入任何用户",
+  "it is in the data directory, so each copy of the data would have it": "它位于数据目录中，数据的每份副本都会包含它",
+  "it has {bytes} bytes, and a key needs {least}": "它只有 {bytes} 字节，密钥至少需要 {least} 字节",
+  "it is larger than 1 MB, so it is hardly a key": "它大于 1 MB，不像是密钥",
   "the hash is none of bcrypt or argon2id; name its scheme, such as sha256,salt":
     "哈希既不是 bcrypt 也不是 argon2id；请指定其格式，例如 sha256,salt",
   "the hash is none of bcrypt with a cost of at most {n}, such as $2b$10$…": "哈希不是代价不超过 {n} 的 bcrypt（例如 $2b$10$…）",

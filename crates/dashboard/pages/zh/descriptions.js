@@ -48,6 +48,8 @@ export const descriptions = {
     "集群节点共享的密钥。节点从不发送它，只证明自己知道它。",
   "Additional cookies that peers may have, separated by commas. They allow a change of the cookie node by node.":
     "额外接受的 cookie，以逗号分隔。用于逐个节点更换 cookie。",
+  "File with at least 32 random bytes, the same on all nodes. With it, built-in users need no slow hash after a restart or on another node. Keep it apart from data and backups: with both, passwords can be guessed quickly.":
+    "至少含 32 个随机字节的文件，所有节点须相同。有了它，内置用户在重启后或在其他节点登录时无需慢哈希。请与数据和备份分开保存：同时得到两者即可快速猜测密码。",
   "Directory of all data that must survive a restart.": "重启后须保留的数据所在的目录。",
   "Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its control group.":
     "节点内存上限：一个大小，off 表示不限。未设置时为主机或 cgroup 内存的 80 %。",
@@ -1212,6 +1214,10 @@ export const descriptions = {
   "Asks a saved or unsaved source about a client. Fields: name, settings, clientid, username, password, peerhost, topic, action, qos, retain.":
     "就某个客户端询问已保存或未保存的数据源。字段：name、settings、clientid、username、password、peerhost、topic、action、qos、retain。",
   "Lists the groups of built-in users, once for each kind of name that they have.": "列出内置用户的组，每种名称类型各列一次。",
+  "Lists the running imports of users on this node, with the time left. Filter: the id in the query of the import.":
+    "列出本节点正在进行的用户导入及剩余时间。过滤条件：导入请求查询参数中的 id。",
+  "Cancels the imports of users on this node that have written nothing yet. Filter: id.":
+    "取消本节点尚未写入任何内容的用户导入。过滤条件：id。",
   "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, type, hash, overwrite, dry_run.":
     "导入 CSV 或 JSON 文件中的用户：要么全部导入，要么都不导入。字段：content 或 content_base64、filename、as、group、type、hash、overwrite、dry_run。",
   "Type of the source. Each type has its own further settings. While a source of authentication is on for a listener, `allow_anonymous` does not count there: a client that no source accepts is refused.":

@@ -24,6 +24,9 @@ export const metrics = {
   "Accepted clients without a login.": "匿名接入的客户端。",
   "Clients whose login was refused.": "认证失败的客户端。",
   "Clients with a valid login, or without need of one.": "认证成功或无需认证的客户端。",
+  "Slow hashes that logins of built-in users have needed.": "内置用户登录所需的慢哈希次数。",
+  "Logins whose refusal was delayed in place of a slow hash, also if the client did not wait.":
+    "以延迟拒绝代替慢哈希的登录次数，包括未等待应答的客户端。",
   "Logins that were checked.": "认证次数。",
   "ACL checks, without answers from the cache.": "ACL 检查次数，不含缓存命中。",
   "Accepted clients.": "成功接入的客户端。",

@@ -535,6 +535,14 @@ export const reports = {
   zones: "可用区",
   "the loss of one zone would cost the quorum: {voters} have the same node.rack":
     "失去一个可用区就会失去法定人数：{voters} 的 node.rack 相同",
+  "login key": "登录密钥",
+  "node.login_key_file {file} is not used, so first logins are slow: {why}":
+    "未使用 node.login_key_file {file}，首次登录会很慢：{why}",
+  "it lacks the login key of {node}, so devices that move between them log in slowly":
+    "它没有 {node} 的登录密钥，在两者之间切换的设备登录会很慢",
+  "{n} or more users need a slow hash each after a restart": "重启后至少 {n} 个用户各需一次慢哈希",
+  "give all nodes the same file of at least 32 random bytes as node.login_key_file, and restart them in turn":
+    "请为所有节点的 node.login_key_file 配置同一个至少含 32 个随机字节的文件，并逐个重启",
   "run nodes in at least three zones": "请在至少三个可用区中运行节点",
   "mend what is wrong above, or run the doctor over there: one direction is enough":
     "请解决上述问题，或在对方运行诊断：单向连通即可",

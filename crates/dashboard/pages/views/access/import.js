@@ -2,7 +2,7 @@
 
 import { useAnswer } from "../../answer.js";
 import { request } from "../../api.js";
-import { number } from "../../format.js";
+import { duration, number } from "../../format.js";
 import { html } from "../../html.js";
 import { note } from "../../parts/dialog.js";
 import { base64Of, saveFile } from "../../parts/download.js";
@@ -19,7 +19,7 @@ import { groupChoices } from "./users.js";
 /**
  * @import { Group } from "./users.js"
  * @typedef {{ total: number, added: number, overwritten: number, kept: number, notes: string[] }} Counts
- * @typedef {{ body: object, counts: Counts }} Plan A request that has passed the check.
+ * @typedef {{ id: string, body: object, counts: Counts }} Plan A request that has passed the check.
  */
 
 const FILE_BYTES_MAX = 64_000_000;
@@ -70,10 +70,10 @@ function ImportForm({ groups }) {
     // The node gets the bytes, because spreadsheets save in several encodings.
     const body = { ...given, filename: file.name, content_base64: await base64Of(file) };
     const { data } = await request("POST", "auth_import", { body: { ...body, dry_run: true } });
-    setState({ plan: { body, counts: data } });
+    setState({ plan: { id: String(Math.random()), body, counts: data } });
   };
-  const write = async (/** @type {Plan} */ { body }) => {
-    const { data } = await request("POST", "auth_import", { body });
+  const write = async (/** @type {Plan} */ { id, body }) => {
+    const { data } = await request("POST", "auth_import", { query: { id }, body });
     note(t("Imported users: {n}", { n: number(data.added + data.overwritten) }));
     location.assign(href(["authentication", options.as === "clientid" ? "clientids" : "users"], { group: options.group }));
   };
@@ -106,11 +106,25 @@ function ImportForm({ groups }) {
         <${State} of=${{ data: null, error: error && reported(error) }} />
         <div class="plan" role="status">${plan && html`<${Checked} counts=${plan.counts} />`}</div>
         <div class="actions">
-          ${isBusy && html`<progress aria-label=${t("Import users")}></progress>`}
+          ${isBusy && html`<${Progress} id=${plan?.id} />`}
           <button class="main" aria-busy=${isBusy}>${plan ? t("Import") : t("Check the file")}</button>
         </div>
       </form>
     <//>
+  `;
+}
+
+/** @param {{ id?: string }} props The check of a file has no id. */
+function Progress({ id }) {
+  /** @type {import("../../answer.js").Live<{ done: number, total: number, seconds_left: number | null }[]>} */
+  const jobs = useAnswer(id ? "auth_import" : null, { id }, { every: 1000 });
+  const job = jobs.data?.[0];
+  if (!job?.seconds_left) return html`<progress aria-label=${t("Import users")}></progress>`;
+  const cancel = () => request("DELETE", "auth_import", { query: { id } }).catch((why) => note(why.message, { isError: true }));
+  return html`
+    <progress aria-label=${t("Import users")} max=${job.total} value=${job.done}></progress>
+    <span>${t("Time left: about {time}", { time: duration(job.seconds_left * 1000) })}</span>
+    <button type="button" onClick=${cancel}>${t("Cancel")}</button>
   `;
 }
 

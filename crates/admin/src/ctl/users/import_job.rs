@@ -1,0 +1,79 @@
+//! Runs an import of users on the node, shows its progress, and cancels it on Ctrl-C.
+
+use std::time::Duration;
+use std::{io, process, thread};
+
+use hyper::Method;
+use serde_json::Value;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+
+use crate::access::import_jobs::ImportProgress;
+use crate::access::user_import::ImportedUsers;
+use crate::api::user_import::CancelledImports;
+use crate::ctl::api_client::ApiClient;
+use crate::ctl::command::CommandCall;
+use crate::ctl::failure::{Failure, Outcome};
+
+const PATH: &str = "/api/v4/auth_import";
+/// Time limit for the import of a file. A slow hash takes about a minute of one core for 1,000 passwords.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+/// A cancellation is repeated, as the node may not have read the import yet.
+const CANCEL_EVERY: Duration = Duration::from_millis(500);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The exit status of a program that Ctrl-C has ended.
+const INTERRUPTED: i32 = 130;
+
+pub(super) fn run(call: &mut CommandCall<'_>, body: Value) -> Result<ImportedUsers, Failure> {
+    let path = format!("{PATH}?id={:016x}", u64::from_ne_bytes(platform::random::bytes()));
+    // A dry run changes nothing, so Ctrl-C may simply end the program.
+    let is_dry_run = body["dry_run"] == true || body["names_only"] == true;
+    let _watch =
+        (!is_dry_run).then(|| cancel_on_interrupt(call.api.with_new_connection(), path.clone())).transpose()?;
+    call.post_with_progress(&path, Some(body), IMPORT_TIMEOUT, |api| {
+        api.get::<Vec<ImportProgress>>(&path).ok()?.first().map(progress_line)
+    })
+}
+
+pub(super) fn cancel_all(call: &mut CommandCall<'_>) -> Outcome {
+    let done: CancelledImports = call.api.send(Method::DELETE, PATH, None)?;
+    call.print(&done, format!("Cancelled {} imports.\n", done.cancelled))
+}
+
+fn progress_line(ImportProgress { phase, done, total, seconds_left }: &ImportProgress) -> String {
+    let left = match seconds_left {
+        None => return format!("import: {phase}"),
+        Some(seconds @ ..120) => format!("{seconds} s"),
+        Some(seconds) => format!("{} min", seconds.div_ceil(60)),
+    };
+    format!("import: {done} of {total} passwords, about {left} left. Ctrl-C cancels it.")
+}
+
+/// Watches for Ctrl-C until the result is dropped. The node would finish the import of a caller that just ends. A second Ctrl-C
+/// ends the program.
+fn cancel_on_interrupt(mut api: ApiClient, path: String) -> io::Result<oneshot::Sender<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
+    let ((watch, mut ended), mut is_interrupted) = (oneshot::channel(), false);
+    api.set_change_timeout(CANCEL_TIMEOUT);
+    thread::Builder::new().spawn(move || {
+        loop {
+            let is_running = runtime.block_on(async {
+                tokio::select! {
+                    _ = &mut ended => return false,
+                    _ = interrupts.recv() => if is_interrupted { process::exit(INTERRUPTED) },
+                    () = tokio::time::sleep(CANCEL_EVERY), if is_interrupted => {}
+                }
+                true
+            });
+            if !is_running {
+                return;
+            }
+            is_interrupted = true;
+            if api.send::<CancelledImports>(Method::DELETE, &path, None).is_err() {
+                process::exit(INTERRUPTED);
+            }
+        }
+    })?;
+    Ok(watch)
+}
