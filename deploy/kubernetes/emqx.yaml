@@ -36,6 +36,17 @@ metadata:
     app.kubernetes.io/instance: emqx
 automountServiceAccountToken: false
 ---
+# Source: emqx/templates/login-key.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: emqx-login-key
+  labels:
+    app.kubernetes.io/name: emqx
+    app.kubernetes.io/instance: emqx
+automountServiceAccountToken: false
+
+---
 # Source: emqx/templates/configuration.yaml
 # The cookie, which the nodes of a cluster share.
 apiVersion: v1
@@ -48,6 +59,19 @@ metadata:
   # Kubernetes fills a secret of this type with a token that nobody can guess, and keeps it. The account has no rights.
   annotations:
     kubernetes.io/service-account.name: emqx-cookie
+type: kubernetes.io/service-account-token
+---
+# Source: emqx/templates/login-key.yaml
+# Kubernetes fills this secret once, so no upgrade changes the key. The account has no rights.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: emqx-login-key
+  labels:
+    app.kubernetes.io/name: emqx
+    app.kubernetes.io/instance: emqx
+  annotations:
+    kubernetes.io/service-account.name: emqx-login-key
 type: kubernetes.io/service-account-token
 ---
 # Source: emqx/templates/configuration.yaml
@@ -211,6 +235,8 @@ spec:
               value: $(POD_NAMESPACE)
             - name: EMQX_HOST
               value: $(POD_NAME).emqx-headless.$(POD_NAMESPACE).svc.cluster.local
+            - name: EMQX_NODE__LOGIN_KEY_FILE
+              value: /run/login-key/token
             - name: EMQX_NODE__COOKIE
               valueFrom:
                 secretKeyRef:
@@ -264,6 +290,9 @@ spec:
           volumeMounts:
             - name: emqx-data
               mountPath: /opt/emqx/data
+            - name: emqx-login-key
+              mountPath: /run/login-key
+              readOnly: true
             - name: emqx-scratch
               mountPath: /opt/emqx/log
               subPath: log
@@ -273,6 +302,12 @@ spec:
       volumes:
         - name: emqx-scratch
           emptyDir: {}
+        - name: emqx-login-key
+          secret:
+            secretName: emqx-login-key
+            items:
+              - key: token
+                path: token
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

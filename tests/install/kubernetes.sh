@@ -118,6 +118,11 @@ renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__DISCOVERY=dns "defau
 renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__K8S__ADDRESS_TYPE=dns "SUFFIX: pod.corp.example"
 renders service.coap=5683,emqxConfig.EMQX_COAP__BIND__UDP__1=0.0.0.0:6683 "port: 5683" "containerPort: 6683" "protocol: UDP"
 renders rackLabel=topology.kubernetes.io/zone "EMQX_NODE__RACK" "metadata.labels['topology.kubernetes.io/zone']"
+renders loginKey=auto "EMQX_NODE__LOGIN_KEY_FILE" "secretName: x-emqx-login-key"
+says "secretName: x-emqx-login-key" helm template x $chart --is-upgrade --set loginKey=true
+for options in --is-upgrade "--is-upgrade --set loginKey=null" "--set loginKey=false" "--set emqxConfig.EMQX_NODE__LOGIN_KEY_FILE=/own"; do
+	[[ $(helm template x $chart $options || echo login-key) != *login-key* ]] || fail "with $options the chart makes a login key"
+done
 renders image.tag=0.1.0 "image: flockmq:0.1.0"
 renders image.tag=4.4.19 "$(grep 'image: ' deploy/kubernetes/emqx.yaml)"
 refused "at least 10" terminationGracePeriodSeconds=0
@@ -224,6 +229,7 @@ cp -R "$INSTALLATION"/{bin,etc} deploy/image/docker-entrypoint.sh "$DIR/image/"
 run emqx-0=s1 emqx-1=s2 emqx-2=s3
 members emqx-0 emqx-1 emqx-2
 passes emqx-0 emqx-2
+! grep "login_key_file.* is not used" "$DIR"/emqx-?.log || fail "a pod cannot read its login key"
 # A password that one pod gets counts in all of them, for requests from outside, too.
 in_pod emqx-0 exec emqx_ctl mgmt secret admin a-secret
 until_ok 10 $NET exec cli curl -fsS -u admin:a-secret "http://$(fqdn "" emqx-2):8081/api/v4/brokers"

@@ -126,6 +126,9 @@ fn a_cluster_is_closed_takes_a_new_host_and_renews_its_certificates() {
     until("the listener has the new certificate", || served() != old);
 
     assert!(!station.init("--hosts 127.0.0.3").ok().contains(secret(&first, "Cookie")));
+    let keys = [1, 2, 3].map(|host| station.read(&format!("127.0.0.{host}/etc/login.key")));
+    assert!(keys.iter().all(|key| key.len() == 64 && *key == keys[0] && !first.ok().contains(key)));
+    assert!(station.read("127.0.0.3/etc/emqx.conf").contains("\nnode.login_key_file = etc/login.key"));
     let c = station.start("127.0.0.3");
     c.sees(&[&a, &b, &c], &[]);
     c.routes("users/ann/#", &a);

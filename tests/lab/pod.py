@@ -42,6 +42,10 @@ def volume(name):
     for source in (volume["configMap"] for volume in spec["volumes"] if volume["name"] == name and "configMap" in volume):
         for file, text in objects["ConfigMap", source["name"]]["data"].items():
             (path / file).write_text(text)
+    for source in (volume["secret"] for volume in spec["volumes"] if volume["name"] == name and "secret" in volume):
+        assert ("Secret", source["secretName"]) in objects
+        for item in source["items"]:
+            (path / item["path"]).write_text((DIR / "cookie").read_text())
     return path
 
 
@@ -89,6 +93,7 @@ for entry in container["volumeMounts"]:
     path.mkdir(exist_ok=True)
     shutil.chown(path, group=pod_rights["fsGroup"])
     path.chmod(0o2775)
+    Path(entry["mountPath"]).mkdir(exist_ok=True)
     mount("--bind", path, entry["mountPath"])
 if rights["readOnlyRootFilesystem"]:
     mount("-o", "remount,bind,ro", "/")

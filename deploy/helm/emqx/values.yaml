@@ -116,6 +116,10 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 
+# Makes a secret for node.login_key_file, with which built-in users log in quickly after a restart: true, false or auto.
+# With auto a new installation gets one, and an upgrade changes nothing.
+loginKey: auto
+
 # A label of the pod that names its zone, for node.rack. Kubernetes 1.35 copies topology.kubernetes.io/zone from the host to each pod.
 rackLabel: ""
 

@@ -148,6 +148,10 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 - name: EMQX_HOST
   value: $(POD_NAME).{{ $name }}-headless.$(POD_NAMESPACE).{{ $config.EMQX_CLUSTER__K8S__SUFFIX | default (print "svc." (include "emqx.clusterDomain" .)) }}
 {{- end }}
+{{- if include "emqx.loginKeySecret" . }}
+- name: EMQX_NODE__LOGIN_KEY_FILE
+  value: /run/login-key/token
+{{- end }}
 - name: EMQX_NODE__COOKIE
   valueFrom:
     secretKeyRef:
@@ -159,6 +163,16 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "emqx.cookieSecret" -}}
 {{- $config := include "emqx.config" . | fromYaml }}
 {{- include "emqx.fullname" . }}-{{ or $config.EMQX_NODE_COOKIE $config.EMQX_NODE__COOKIE | empty | ternary "cookie" "own-cookie" }}
+{{- end }}
+
+{{- /* The name of the secret with the login key. Empty if the chart makes none. */}}
+{{- define "emqx.loginKeySecret" -}}
+{{- $name := printf "%s-login-key" (include "emqx.fullname" .) }}
+{{- $choice := toString .Values.loginKey }}
+{{- if or (eq $choice "false") (include "emqx.config" . | fromYaml).EMQX_NODE__LOGIN_KEY_FILE }}
+{{- else if or (eq $choice "true") .Release.IsInstall (lookup "v1" "Secret" .Release.Namespace $name) }}
+{{- $name }}
+{{- end }}
 {{- end }}
 
 {{- /* The files of the nodes that the values contain. */}}

@@ -115,6 +115,11 @@ spec:
             - name: emqx-files
               mountPath: /opt/emqx/etc/files
             {{- end }}
+            {{- if include "emqx.loginKeySecret" . }}
+            - name: emqx-login-key
+              mountPath: /run/login-key
+              readOnly: true
+            {{- end }}
             {{- $mounted := list }}
             {{- range .Values.extraVolumeMounts }}{{ $mounted = append $mounted .mountPath }}{{ end }}
             {{- range $path := list "/opt/emqx/log" "/tmp" }}
@@ -141,6 +146,14 @@ spec:
         - name: emqx-files
           configMap:
             name: {{ $name }}-files
+        {{- end }}
+        {{- with include "emqx.loginKeySecret" . }}
+        - name: emqx-login-key
+          secret:
+            secretName: {{ . }}
+            items:
+              - key: token
+                path: token
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
       topologySpreadConstraints:

@@ -10,6 +10,7 @@ use super::host::Host;
 use super::state::{Secrets, State, random_secret};
 
 pub(super) const MAIN: &str = "etc/emqx.conf";
+const LOGIN_KEY: &str = "etc/login.key";
 const COOKIE: &str = "node.cookie";
 const DASHBOARD_PASSWORD: &str = "dashboard.default_user.password";
 const API_SECRET: &str = "management.default_application.secret";
@@ -52,7 +53,7 @@ const SSL_DIST: &str = r#"%% TLS between nodes. Both sides show a certificate, a
    {verify, verify_peer}]}].
 "#;
 
-/// Returns all files of `etc` except the certificates. The ACL is that of the installation `model`, if there is one.
+/// Returns all files of `etc` except the certificates. The ACL and the login key are those of the installation `model`, if there is one.
 pub(super) fn files(host: &Host, state: &State, model: Option<&Path>) -> Result<Vec<NewFile>, String> {
     let file = |&(path, text): &(&'static str, &str)| -> Result<NewFile, String> {
         Ok(match (path, model) {
@@ -62,7 +63,9 @@ pub(super) fn files(host: &Host, state: &State, model: Option<&Path>) -> Result<
             _ => NewFile::private(path, with_values(&without_removed_keys(text), &values(path, host, state))),
         })
     };
-    shipped::FILES.iter().map(file).collect()
+    let key = model.and_then(|model| files::read(&model.join(LOGIN_KEY)).ok());
+    let key = NewFile::private(LOGIN_KEY, key.unwrap_or_else(|| state.login_key.clone().into()));
+    shipped::FILES.iter().map(file).chain([Ok(key)]).collect()
 }
 
 /// Takes the secrets from the files of an installation, as the operator may have changed them there.
@@ -95,6 +98,7 @@ fn values(path: &str, host: &Host, state: &State) -> Vec<(&'static str, String)>
         MAIN => vec![
             ("node.name", host.node_name()),
             (COOKIE, cookie.clone()),
+            ("node.login_key_file", LOGIN_KEY.into()),
             ("node.dist_use_interface", interface.to_string()),
             ("node.ssl_dist_optfile", "etc/ssl_dist.conf".into()),
             ("cluster.proto_dist", "inet_tls".into()),

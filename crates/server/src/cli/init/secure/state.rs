@@ -18,6 +18,9 @@ pub(super) struct State {
     pub has_given_certificates: bool,
     pub secrets: Secrets,
     pub has_printed_secrets: bool,
+    /// The text of `node.login_key_file`. It is never printed.
+    #[serde(default = "random_login_key")]
+    pub login_key: String,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -30,6 +33,10 @@ pub(super) struct Secrets {
 /// Returns 128 random bits as a text that needs no quotes in a shell or a file of settings.
 pub(super) fn random_secret() -> String {
     format!("{:032x}", u128::from_ne_bytes(platform::random::bytes()))
+}
+
+fn random_login_key() -> String {
+    random_secret() + &random_secret()
 }
 
 impl State {
@@ -49,7 +56,7 @@ impl State {
         }
         [CA_CERT, CA_KEY].iter().try_for_each(|name| require_free(&dir.join(name)))?;
         let secrets = Secrets { cookie: random_secret(), dashboard: random_secret(), api: random_secret() };
-        Ok(State { secrets, ..State::default() })
+        Ok(State { secrets, login_key: random_login_key(), ..State::default() })
     }
 
     pub fn write(&self, dir: &Path) -> Result<(), String> {
