@@ -55,6 +55,7 @@ mod limits;
 mod listeners;
 mod live;
 mod load_history;
+mod login_key;
 mod logins_of_4_4;
 mod measured;
 mod membership;

@@ -142,6 +142,8 @@ GET acl/clientid/c1
 GET acl_lists/$all
 GET acl_lists/username/ann
 GET auth_groups
+GET auth_import
+DELETE auth_import
 GET explain?action=publish&clientid=c1&topic=t
 GET apps
 GET apps/boards
