@@ -80,7 +80,7 @@ impl HeldRefusals {
 }
 
 impl Schedule {
-    /// Adds a refusal. Those of a network are `gap` apart, as many at once would otherwise show which ones took work.
+    /// Adds a refusal at least `gap` after the last one of its network. A burst would otherwise show which checks took work.
     fn add(&mut self, network: IpAddr, earliest: Instant, gap: Duration, refusal: Refusal) {
         let due = self.last.get(&network).map_or(earliest, |last| earliest.max(*last + gap));
         if due <= earliest + DELAY_MAX && self.held.len() < HELD_MAX {
