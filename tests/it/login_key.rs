@@ -70,8 +70,7 @@ fn passwords_that_are_set_or_imported_need_no_slow_hash_on_any_node() {
 fn a_lost_or_changed_key_costs_one_slow_hash() {
     let mut node = Node::new();
     close_with_key(&node);
-    node.set("auth.user.1.username", "ann");
-    node.set("auth.user.1.password", "secret");
+    write(&node, "etc/plugins/emqx_auth_mnesia.conf", "auth.user.1.username = ann\nauth.user.1.password = secret\n");
     node.start();
     let hashes_after_restart = |node: &mut Node| {
         node.stop();

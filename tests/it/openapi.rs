@@ -25,6 +25,8 @@ POST auth_username [{"username":"ann","password":"secret"},{"username":"joe","pa
 POST acl {"clientid":"c1","topic":"t","action":"pubsub","access":"allow"}
 POST acl [{"username":"joe","topic":"a/#","action":"sub","access":"deny"},{"topic":"t","action":"pub","access":"allow"}]
 POST auth_import {"content":"user_id,password\nbob,secret"}
+GET auth_import
+DELETE auth_import
 PUT acl_lists/username/ann {"rules":[{"topic":"a","action":"pubsub","access":"deny","qos":[1]}]}
 PUT acl_lists/$all {"rules":[{"topic":"t","action":"pub","access":"allow"}]}
 POST topic-metrics {"topic":"t"}
@@ -142,8 +144,6 @@ GET acl/clientid/c1
 GET acl_lists/$all
 GET acl_lists/username/ann
 GET auth_groups
-GET auth_import
-DELETE auth_import
 GET explain?action=publish&clientid=c1&topic=t
 GET apps
 GET apps/boards
@@ -356,9 +356,9 @@ fn every_path_answers_as_the_document_says() {
                 };
                 let answer = ask(&format!("{method} {path}"), body);
                 let types = &document["paths"][&template][method.to_lowercase()]["responses"]["200"]["content"];
-                // No web server refuses events here.
-                let has_items =
-                    method == "GET" && !path.ends_with("web_hook/dead_letters") && !path.ends_with("b/dead_letters");
+                // No web server refuses events here, and no import runs.
+                let empty = ["web_hook/dead_letters", "b/dead_letters", "auth_import"];
+                let has_items = method == "GET" && !empty.iter().any(|end| path.ends_with(end));
                 let fault = answer_fault(&document, types, &answer, has_items);
                 faults.extend(fault.map(|fault| {
                     format!("{example}: {fault}\n    {}", answer.body.chars().take(600).collect::<String>())

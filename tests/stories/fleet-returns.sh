@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: 10,000 devices with their own passwords return without a slow hash after kill -9 of their node, and after a restart of all nodes.
-# Takes: 60 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 : "${DEVICES:=10000}"

@@ -167,6 +167,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("users del joe --group g", 0, "ok\n"),
     ("users del joe", 0, "ok\n"),
     ("users del jim", 1, "Not Found.\n"),
+    ("users import --cancel", 0, "Cancelled 1 imports.\n"),
     ("users import /no/such/file", 1, "Error: /no/such/file cannot be imported: No such file or directory (os error 2)\n"),
     ("user list", 0, "joe\n"),
     ("user add jim x", 0, "ok\n"),
