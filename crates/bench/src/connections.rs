@@ -204,6 +204,10 @@ impl Connections {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             outcome => outcome?,
         }
+        // The kernel may wake a thread of the broker on this core. Behind a busy poll it would wait for the next scheduler tick.
+        if wait.is_zero() && events.is_empty() && self.unread.is_empty() {
+            std::thread::yield_now();
+        }
         let mut with_input = 0;
         for id in std::mem::take(&mut self.unread) {
             with_input += 1;
