@@ -303,19 +303,17 @@ impl Shard {
         let State::Connected { conn, session } = &mut client.state else { return };
         let ids = [options.identifier];
         let delivery = to_delivery_options(options, &ids, queued.group);
-        let mut cache = EncodeCache::with_message(queued.message.clone());
-        let message = queued.message.view();
-        let outcome = session.deliver(&message, &mut cache, &delivery, fx.epoch(), fx.out(*conn));
+        let outcome = session.deliver_queued(&queued.message, &delivery, fx.epoch(), fx.out(*conn));
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
         self.sessions.left_mailbox(slot, client, queued, outcome, fx);
         if outcome != DeliveryOutcome::Sent {
-            return self.report_not_sent(slot, &message, outcome, fx);
+            return self.report_not_sent(slot, &queued.message.view(), outcome, fx);
         }
         client.info.counts.count_sent(options.qos);
         count_sent(&mut self.stats, options.qos);
 
         if self.wants_event(EventKind::Delivered) {
-            self.report_delivered(slot, &message, options, fx);
+            self.report_delivered(slot, &queued.message.view(), options, fx);
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::encode_cache::CacheKey;
 use super::{Burst, DeliveryOptions, DeliveryOutcome, EncodeCache, LARGE_PAYLOAD_BYTES, OutputBuffer, Session};
-use crate::{Epoch, MessageRef, QoS};
+use crate::{Epoch, Message, MessageRef, QoS};
 
 impl Session {
     /// Sends a message to the client if possible. Encodings that other clients can use are kept in `cache`.
@@ -17,9 +17,26 @@ impl Session {
         out: &mut OutputBuffer,
     ) -> DeliveryOutcome {
         let outcome = self.try_deliver(message, cache, options, epoch, out);
-        // A dropped message uses up a packet identifier, as if it had been sent [MQTT-3.1.2-25]. Clients of Mosquitto
-        // see the same gap, because Mosquitto numbers messages on arrival.
-        if options.qos > QoS::AtMostOnce && matches!(outcome, DeliveryOutcome::TooLarge | DeliveryOutcome::Expired) {
+        self.skip_id_if_dropped(options.qos, outcome)
+    }
+
+    /// Like [`Session::deliver`], for a message that has its own buffer and no other receiver.
+    pub fn deliver_queued(
+        &mut self,
+        mut message: &Message,
+        options: &DeliveryOptions<'_>,
+        epoch: Epoch,
+        out: &mut OutputBuffer,
+    ) -> DeliveryOutcome {
+        let outcome = self.outgoing.deliver(self.capabilities(), &message.view(), &mut message, options, epoch, out);
+        self.skip_id_if_dropped(options.qos, outcome)
+    }
+
+    /// A dropped message uses up a packet identifier, as if it had been sent [MQTT-3.1.2-25]. Clients of Mosquitto see the same
+    /// gap, because Mosquitto numbers messages on arrival.
+    #[inline(always)]
+    fn skip_id_if_dropped(&mut self, qos: QoS, outcome: DeliveryOutcome) -> DeliveryOutcome {
+        if qos > QoS::AtMostOnce && matches!(outcome, DeliveryOutcome::TooLarge | DeliveryOutcome::Expired) {
             self.outgoing.next_id();
         }
         outcome

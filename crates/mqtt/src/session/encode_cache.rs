@@ -125,10 +125,6 @@ impl EncodeCache {
         self.message = Some(message);
     }
 
-    pub(super) fn message(&self) -> Option<&Message> {
-        self.message.as_ref()
-    }
-
     pub(super) fn has_several_receivers(&self) -> bool {
         self.has_several_receivers
     }
@@ -174,6 +170,38 @@ impl EncodeCache {
         }
         self.packet_key = Some(key);
         true
+    }
+}
+
+/// The source of the buffer that windows and outputs share: a cache that makes it on demand, or a queued message.
+pub(super) trait SharedBuffer {
+    fn shared_message(&mut self, message: &MessageRef<'_>) -> &Message;
+
+    /// Returns the buffer if it exists already.
+    fn message(&self) -> Option<&Message>;
+}
+
+impl SharedBuffer for EncodeCache {
+    #[inline(always)]
+    fn shared_message(&mut self, message: &MessageRef<'_>) -> &Message {
+        match self.message {
+            Some(ref shared) => shared,
+            None => EncodeCache::shared_message(self, message),
+        }
+    }
+
+    fn message(&self) -> Option<&Message> {
+        self.message.as_ref()
+    }
+}
+
+impl SharedBuffer for &Message {
+    fn shared_message(&mut self, _: &MessageRef<'_>) -> &Message {
+        self
+    }
+
+    fn message(&self) -> Option<&Message> {
+        Some(self)
     }
 }
 

@@ -380,9 +380,12 @@ impl Session {
 
     /// Acknowledges all QoS 1 messages of a burst except the first one. No earlier acknowledgement may be pending.
     pub fn acknowledge_burst(&self, burst: &Burst<'_>, reason: Reason, out: &mut OutputBuffer) {
-        for packet_id in burst.packet_ids().skip(1) {
-            self.send_ack(Ack::new(AckKind::Puback, packet_id, reason), out);
+        let (ids, version) = (burst.packet_ids().skip(1), self.version());
+        if reason == Reason::Success && self.rules.client_packet_max as usize >= Ack::PLAIN_BYTES {
+            let plain = |id| Ack::new(AckKind::Puback, id, Reason::Success);
+            return out.append_packet(|bytes| ids.for_each(|id| plain(id).encode(version, bytes)));
         }
+        ids.for_each(|id| self.send_ack(Ack::new(AckKind::Puback, id, reason), out));
     }
 
     /// Forgets a PUBLISH that the server has not accepted and will not acknowledge, because it closes the connection.

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::alias::OutboundAliases;
-use super::encode_cache::EncodeCache;
+use super::encode_cache::{EncodeCache, SharedBuffer};
 use super::inflight::{InflightEntry, InflightState, SubscriptionIds};
 use super::output_buffer::LARGE_PAYLOAD_BYTES;
 use super::{ClientCapabilities, OutputBuffer};
@@ -132,7 +132,7 @@ impl OutgoingState {
         &mut self,
         client: ClientCapabilities,
         message: &MessageRef<'_>,
-        cache: &mut EncodeCache,
+        cache: &mut impl SharedBuffer,
         options: &DeliveryOptions<'_>,
         epoch: Epoch,
         out: &mut OutputBuffer,
@@ -209,10 +209,11 @@ impl OutgoingState {
     }
 
     /// Adds a QoS 1 or 2 message to the window. Returns its packet identifier, or `None` if the window is full.
+    #[inline(always)]
     fn add_to_window(
         &mut self,
         message: &MessageRef<'_>,
-        cache: &mut EncodeCache,
+        cache: &mut impl SharedBuffer,
         options: &DeliveryOptions<'_>,
     ) -> Option<u16> {
         if !self.has_capacity() {
@@ -280,7 +281,20 @@ impl OutgoingState {
     }
 
     /// Handles a PUBACK or PUBCOMP, which completes an exchange.
+    #[inline(always)]
     pub(super) fn handle_final_ack(&mut self, id: u16, kind: AckKind) -> AckOutcome {
+        // Nearly always this is the PUBACK of the oldest message.
+        if let Some(window) = self.window.as_mut().filter(|window| kind == AckKind::Puback && window.unsent == 0)
+            && window.entries.front().is_some_and(|first| first.id == id && first.qos == QoS::AtLeastOnce)
+        {
+            window.entries.pop_front();
+            window.is_sorted |= window.entries.is_empty();
+            return AckOutcome::Completed;
+        }
+        self.complete_exchange(id, kind)
+    }
+
+    fn complete_exchange(&mut self, id: u16, kind: AckKind) -> AckOutcome {
         let Some(window) = &mut self.window else { return AckOutcome::UnknownId };
         let Some(position) = window.find(id) else { return AckOutcome::UnknownId };
         let entry = &window.entries[position];
