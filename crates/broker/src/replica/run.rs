@@ -5,7 +5,7 @@ use consensus::JournaledBytes;
 use consensus::codec::{self, Raw};
 use serde::Deserialize;
 
-use super::request::{Publisher, Request};
+use super::request::{AttachmentToken, Publisher, Request, SessionUpdate};
 
 /// Appends one [`Request::Publish`] for each element of `ends`. Each message frame is `head` followed by that element.
 pub(crate) fn encode_publish_series<'a>(
@@ -26,6 +26,17 @@ pub(crate) fn encode_publish_series<'a>(
         }
         out.extend_from_slice(&start);
         out.extend_from_slice(end);
+    }
+}
+
+/// Appends one [`SessionUpdate::Taken`] for each packet identifier.
+pub(crate) fn encode_taken_series(out: &mut Vec<u8>, handle: AttachmentToken, ids: &[u16]) {
+    let ([first, others @ ..], start) = (ids, out.len()) else { return };
+    codec::put(out, &Request::Session(handle, SessionUpdate::Taken(*first)));
+    let prefix = start..out.len() - varint_len((*first).into());
+    for id in others {
+        out.extend_from_within(prefix.clone());
+        codec::put(out, id);
     }
 }
 
@@ -109,7 +120,17 @@ mod tests {
 
     use super::*;
     use crate::replica::records::{encode_append_record, encode_record_message};
-    use crate::replica::request::SessionUpdate;
+
+    #[test]
+    fn the_acknowledgements_of_a_run_are_encoded_as_single_ones() {
+        let handle = AttachmentToken { slot: 300, attachment: 1 << 30 };
+        for ids in [&[][..], &[1], &[127, 128, 16_384], &[65_535, 1]] {
+            let (mut run, mut singles) = (vec![9], vec![9]);
+            encode_taken_series(&mut run, handle, ids);
+            ids.iter().for_each(|id| codec::put(&mut singles, &Request::Session(handle, SessionUpdate::Taken(*id))));
+            assert_eq!(run, singles);
+        }
+    }
 
     #[test]
     fn a_run_of_records_ends_at_another_buffer() {

@@ -122,7 +122,11 @@ impl<M: Machine, T> Group<M, T> {
         let LoadStage::Reading(read, tried) = &mut load.stage else { return };
         let Some(all) = self.reads.done.remove(read) else { return };
         let tried = std::mem::take(tried);
-        load.fill(&index_by_checksum(all));
+        if all.len() == load.blobs.len() && load.blobs.iter().zip(&all).all(|(blob, bytes)| blob.matches(bytes)) {
+            load.contents = all.into_iter().map(Some).collect();
+        } else {
+            load.fill(&index_by_checksum(all));
+        }
         let missing = load.missing_checksums();
         let located = if missing.is_empty() { Vec::new() } else { self.machine.locate_blobs(load.hint, missing) };
         load.stage = if located.iter().all(|blob| tried.contains(blob)) {

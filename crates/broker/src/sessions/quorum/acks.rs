@@ -3,6 +3,7 @@
 use mqtt::Now;
 use mqtt::packet::{Ack, AckKind};
 use mqtt::session::Request;
+use smallvec::SmallVec;
 
 use crate::clients::client::State;
 use crate::effects::Effects;
@@ -24,16 +25,18 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         debug_assert!(self.sessions.outbox.attachment_mut(slot).is_some(), "a replicated session is attached");
-        self.commit_ack_before_reply(slot, ack, now, fx);
-        let is_puback = |next: &Ack<'_>| next.kind == AckKind::Puback && ack.kind == AckKind::Puback;
-        let mut used = 0;
-        while let Some(next) = Ack::decode_plain(&rest[used..]).filter(is_puback) {
-            used += Ack::PLAIN_BYTES;
-            self.stats.packets_received += 1;
-            self.clients[slot].info.counts.packets_in += 1;
-            self.apply_replicated_ack(slot, &next, now, fx);
+        if ack.kind != AckKind::Puback {
+            self.commit_ack_before_reply(slot, ack, now, fx);
+            return 0;
         }
-        used
+        let mut further = 0;
+        let others = rest.chunks_exact(Ack::PLAIN_BYTES).map_while(Ack::decode_plain);
+        let others = others.take_while(|next| next.kind == AckKind::Puback).inspect(|_| further += 1);
+        let first = Ack::new(ack.kind, ack.packet_id, ack.reason);
+        self.apply_replicated_acks(slot, std::iter::once(first).chain(others), now, fx);
+        self.stats.packets_received += further;
+        self.clients[slot].info.counts.packets_in += further;
+        further as usize * Ack::PLAIN_BYTES
     }
 
     /// PUBREL and PUBCOMP let the client reuse a packet identifier. So they are sent only after the commit, when no node can
@@ -46,25 +49,38 @@ impl Shard {
                 SessionUpdate::Received(id)
             }
             AckKind::Pubrel => SessionUpdate::Released(id),
-            _ => return self.apply_replicated_ack(slot, ack, now, fx),
+            _ => return self.apply_replicated_acks(slot, [*ack], now, fx),
         };
         self.sessions.outbox.push_session_change(slot, change);
         self.answer_after_log(slot, AfterCommit::Ack { kind, id }, now, fx);
     }
 
-    pub(super) fn apply_replicated_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+    pub(super) fn apply_replicated_acks<'a>(
+        &mut self,
+        slot: u32,
+        acks: impl IntoIterator<Item = Ack<'a>>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let client = &mut self.clients[slot];
         let State::Connected { conn, session } = &mut client.state else { return };
-        let request = session.receive_ack(ack, now, fx.out(*conn));
-        if count_ack(&mut self.stats, ack.kind, ack.reason, matches!(request, Some(Request::Missed))) {
-            client.info.counts.count_pubrel_or_pubcomp();
-        }
-        if matches!(request, Some(Request::Acked)) {
-            self.stats.messages_acked += 1;
-            self.sessions.outbox.push_session_change(slot, SessionUpdate::Taken(ack.packet_id));
-            if !client.mailbox.is_unused() {
-                self.send_queued(slot, fx);
+        let (out, mut taken) = (fx.out(*conn), SmallVec::<[u16; 64]>::new());
+        acks.into_iter().for_each(|ack| {
+            let request = session.receive_ack(&ack, now, out);
+            if count_ack(&mut self.stats, ack.kind, ack.reason, matches!(request, Some(Request::Missed))) {
+                client.info.counts.count_pubrel_or_pubcomp();
             }
+            if matches!(request, Some(Request::Acked)) {
+                taken.push(ack.packet_id);
+            }
+        });
+        if taken.is_empty() {
+            return;
+        }
+        self.stats.messages_acked += taken.len() as u64;
+        self.sessions.outbox.push_taken(slot, &taken);
+        if !client.mailbox.is_unused() {
+            self.send_queued(slot, fx);
         }
     }
 }

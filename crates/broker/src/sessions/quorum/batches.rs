@@ -16,6 +16,7 @@ use crate::replica::records::{self, Buffer};
 use crate::replica::request::{
     CheckedMessageBytes, ConnAddress, Extension, Request, RequestBatch, SessionProbe, SessionUpdate,
 };
+use crate::replica::run::encode_taken_series;
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::targets::Targets;
 
@@ -92,6 +93,14 @@ impl RaftOutbox {
             self[group].is_urgent |= backlog.len > 0 || is_member;
             self.push_request(group, &Request::Session(handle, change));
         }
+    }
+
+    /// Requests [`SessionUpdate::Taken`] for each of these packet identifiers.
+    pub(super) fn push_taken(&mut self, slot: u32, ids: &[u16]) {
+        let Some(&Attachment { group, handle, backlog, is_member, .. }) = self.attachment(slot) else { return };
+        let Some(outbox) = self.open_batch_after_staged(group) else { return };
+        outbox.is_urgent |= backlog.len > 0 || is_member;
+        encode_taken_series(&mut outbox.batch.requests, handle, ids);
     }
 
     /// Requests to queue a retained message for the connection with this serial number, as only the Raft log assigns packet

@@ -41,7 +41,7 @@ impl Shard {
             (AfterCommit::Attach, _) => self.judge_waiting_connect(slot, serial, None, now, fx),
             (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_ack_wait(ticket, Reason::Success, fx),
             (AfterCommit::Ack { kind, id }, Some(_)) => {
-                self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
+                self.apply_replicated_acks(slot, [Ack::new(kind, id, Reason::Success)], now, fx)
             }
             (AfterCommit::Unsuback { id, codes }, _) => {
                 return self.send_held_unsuback(slot, serial, id, &codes, now, fx);

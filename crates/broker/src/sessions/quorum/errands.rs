@@ -41,29 +41,28 @@ impl Shard {
         if let Some((reader, blobs)) = self.sessions.outbox[group].reads.finish(number) {
             let read = self.sessions.outbox.fetches.share_messages(&blobs, contents);
             match reader {
-                FetchRequester::Connection { slot, serial } => self.fill_delivery_feed(slot, serial, &read, fx),
-                FetchRequester::Errands => self.run_loaded_errands(group, &read, fx),
-                FetchRequester::Relay(number) => self.on_relay_read(group, number, &read),
+                FetchRequester::Connection { slot, serial } => self.fill_delivery_feed(slot, serial, read, fx),
+                FetchRequester::Errands => self.run_loaded_errands(group, &BTreeMap::from_iter(read), fx),
+                FetchRequester::Relay(number) => self.on_relay_read(group, number, &BTreeMap::from_iter(read)),
             }
         }
         self.start_fetches(group);
     }
 
-    fn fill_delivery_feed(
-        &mut self,
-        slot: u32,
-        serial: u64,
-        read: &BTreeMap<u64, Option<Message>>,
-        fx: &mut impl Effects,
-    ) {
+    fn fill_delivery_feed(&mut self, slot: u32, serial: u64, read: Vec<(u64, Option<Message>)>, fx: &mut impl Effects) {
         let attachment = self.sessions.outbox.attachment_mut(slot).filter(|own| own.serial == serial);
         let Some(feed) = attachment.and_then(|attachment| attachment.feed.as_mut()) else { return };
-        let mut lost = Vec::new();
+        let (mut lost, mut read) = (Vec::new(), read.into_iter());
         feed.is_fetching = false;
+        // The read has the order of the feed, which may have lost items meanwhile. An item that is not found is read again.
         feed.unread.retain_mut(|next| {
-            let stays = fill_in_message(next, read);
-            lost.extend((!stays).then_some(next.item));
-            stays
+            let found = next.missing_blob().and_then(|blob| read.find(|(sum, _)| *sum == blob.sum));
+            let Some((_, message)) = found else { return true };
+            next.message = message;
+            if next.message.is_none() {
+                lost.push(next.item);
+            }
+            next.message.is_some()
         });
         lost.iter().for_each(|item| self.sessions.outbox.mark_item_skipped(slot, item));
         self.record_drops(Some(slot), lost.len(), DropReason::Damaged, fx);

@@ -122,20 +122,20 @@ impl MessageFetches {
         self.last
     }
 
-    /// Returns the messages of a finished read by checksum. A message is `None` if no node has it.
-    pub fn share_messages(&mut self, blobs: &[Blob], contents: BlobContents) -> BTreeMap<u64, Option<Message>> {
+    /// Returns the messages of a finished read in their order, with their checksums. A message is `None` if no node has it.
+    pub fn share_messages(&mut self, blobs: &[Blob], contents: BlobContents) -> Vec<(u64, Option<Message>)> {
         self.new_bytes += total_bytes(blobs);
         if self.new_bytes >= READING_BYTES {
             self.shared.retain(|_, message| message.reference_count() > 1);
             self.new_bytes = 0;
         }
-        let mut read = BTreeMap::new();
+        let mut read = Vec::with_capacity(blobs.len());
         for (blob, bytes) in blobs.iter().zip(contents.into_iter().chain(std::iter::repeat(None))) {
             let message = self.shared.get(&blob.sum).cloned().or_else(|| Message::from_bytes(&bytes?).ok());
             if let Some(large) = message.as_ref().filter(|_| self.feeds > 1 && blob.len as usize >= SHARED_BYTES_MIN) {
                 self.shared.insert(blob.sum, large.clone());
             }
-            read.insert(blob.sum, message);
+            read.push((blob.sum, message));
         }
         read
     }
