@@ -79,7 +79,7 @@ pub(crate) const FLUSH_LIMIT_MS: u64 = 5_000;
 
 const _: () = {
     assert!(
-        LAZY_MS < replica::SHARD_LAG_MS,
+        2 * LAZY_MS < replica::SHARD_LAG_MS,
         "a shard proposes the end of a connection as early as the replicas assume"
     );
     assert!(

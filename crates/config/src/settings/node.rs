@@ -32,7 +32,8 @@ settings! {
         /// control group.
         max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
         /// A thread with many clients pauses between its turns for up to 0.4 ms, and lets requests for replicated sessions wait for
-        /// a common commit for up to 3 ms (8 ms with twelve groups). That saves processor time, and delays messages by as much.
+        /// a common commit for up to 0.7 ms (2 ms in a cluster, 8 ms with twelve groups). That saves processor time, and delays
+        /// messages by as much.
         /// Choose `off` if such a delay matters.
         coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on" @ AtOnce];
         /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of

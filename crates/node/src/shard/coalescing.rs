@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use mqtt::Now;
 use mqtt::packet::kind;
-use mqtt::{Epoch, Now};
 
 /// Target number of reads per loop iteration. A coalescing sleep needs a timer, so it costs as much as two socket wake-ups.
 const READS_PER_TURN: u64 = 4;
@@ -24,9 +24,6 @@ const CLIENTS_MIN: u32 = 200;
 const TURNS_PER_REQUEST_MIN: u64 = 6;
 /// Milliseconds for which coalescing sleeps are suspended after messages had to wait for a client's inflight window.
 const STALL_MS: u64 = 2;
-/// Milliseconds between two batches for the Raft log, with one session group and with twelve.
-const BATCH_MS: u64 = 3;
-const BATCH_MS_DIVIDED: u64 = 8;
 /// Minimum number of distinct clients per counting period (320 a second) for batches to wait. Fewer would seldom share one.
 const BATCH_CLIENTS_MIN: u32 = 8;
 /// Maximum number of requests of any one client per counting period for batches to wait: a message of QoS 2 takes two.
@@ -87,17 +84,11 @@ impl WakeupCoalescer {
         Some(Duration::from_micros(interval - TIMER_SLACK_US))
     }
 
-    /// The time until which new requests for the Raft log wait for others. It is on a grid of the wall clock, so that the
-    /// batches of all shards and nodes reach a leader together.
+    /// True if many clients send and none often, so that their requests for the Raft log may wait for each other.
     #[inline]
-    pub fn batch_time(&self, is_divided: bool, now: Now, epoch: Epoch) -> Now {
+    pub fn has_quiet_crowd(&self, now: Now) -> bool {
         let is_recent = now.0 / PERIOD_MS <= self.period + 1;
-        if !(self.had_quiet_crowd && is_recent && self.most_requests <= BATCH_REQUESTS_MAX && now > self.stalled_until)
-        {
-            return now;
-        }
-        let interval = if is_divided { BATCH_MS_DIVIDED } else { BATCH_MS };
-        now.plus(epoch.0.next_multiple_of(interval) - epoch.0)
+        self.had_quiet_crowd && is_recent && self.most_requests <= BATCH_REQUESTS_MAX && now > self.stalled_until
     }
 
     fn next_interval(&self) -> Option<u64> {
@@ -160,14 +151,12 @@ mod tests {
 
     #[test]
     fn batches_wait_for_the_grid_only_while_many_clients_send_and_none_often() {
-        let waits = |(shard, _): (WakeupCoalescer, bool), now| {
-            [false, true].map(|is_divided| shard.batch_time(is_divided, Now(now), Epoch(25)).since(Now(now)))
-        };
-        assert_eq!(waits(pauses(2_000, 1, None), 1_100), [2, 7]);
-        assert_eq!(waits(pauses(2_000, 1, Some(PUBACK)), 1_100), [2, 7]);
-        assert_eq!(waits(pauses(2_000, 1, Some(PUBLISH)), 1_100), [0, 0], "one client waits for its answers");
-        assert_eq!(waits(pauses(5, 1, None), 1_100), [0, 0]);
-        assert_eq!(waits(pauses(2_000, 1, None), 1_200), [0, 0], "the clients have gone quiet");
+        let waits = |(shard, _): (WakeupCoalescer, bool), now| shard.has_quiet_crowd(Now(now));
+        assert!(waits(pauses(2_000, 1, None), 1_100));
+        assert!(waits(pauses(2_000, 1, Some(PUBACK)), 1_100));
+        assert!(!waits(pauses(2_000, 1, Some(PUBLISH)), 1_100), "one client waits for its answers");
+        assert!(!waits(pauses(5, 1, None), 1_100));
+        assert!(!waits(pauses(2_000, 1, None), 1_200), "the clients have gone quiet");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 mod authentication;
 mod bulk;
 mod coalescing;
+mod commit_rounds;
 mod conn;
 mod connect_packet;
 mod denials;

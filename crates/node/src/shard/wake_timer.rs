@@ -40,9 +40,16 @@ impl WakeTimer {
             return false;
         }
         let now = Instant::now();
-        let Some(due) = now.checked_add(wait) else { return false };
+        now.checked_add(wait).is_some_and(|due| self.wakes_by(due, now))
+    }
+
+    /// Like [`WakeTimer::wakes_within`], but also for a short wait, which the timeout of a poll would round up to milliseconds.
+    pub fn wakes_by(&mut self, due: Instant, now: Instant) -> bool {
+        if due <= now {
+            return false;
+        }
         if self.runs_until <= now || due < self.runs_until {
-            self.runs_until = if self.start(wait) { due } else { now };
+            self.runs_until = if self.start(due - now) { due } else { now };
         }
         self.runs_until > now
     }
@@ -72,6 +79,7 @@ mod tests {
         assert!(timer.wakes_within(hour));
         let first = timer.runs_until;
         assert!(timer.wakes_within(2 * hour) && !timer.wakes_within(Duration::ZERO));
+        assert!(!timer.wakes_by(first, first), "a wait of no time would stop the timer");
         assert_eq!(timer.runs_until, first);
         for _ in 0..2 {
             assert!(timer.wakes_within(WAIT_MIN));

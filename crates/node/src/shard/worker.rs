@@ -48,7 +48,7 @@ use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use auth::{Ban, Kind};
 use broker::collections::slots::{Slots, page_slots};
@@ -70,6 +70,7 @@ use super::SharedNodeState;
 use super::authentication::EnhancedAuthState;
 use super::bulk::BulkScheduler;
 use super::coalescing::WakeupCoalescer;
+use super::commit_rounds::CommitRound;
 use super::conn::{Conn, ConnectionPhase, FlushOutcome};
 use super::disconnects::{self, BadPacket};
 use super::effects::ShardEffects;
@@ -126,6 +127,8 @@ pub struct Worker {
     received_frames: ReceivedFrames,
     pending_conns: PendingConns,
     coalescing: WakeupCoalescer,
+    /// `Some` while requests for the Raft log wait for others.
+    commit_round: Option<CommitRound>,
     ring: Ring,
     /// The inbox of the TLS handshake thread, which starts with the first handshake.
     handshakes: Option<Sender<PendingHandshake>>,
@@ -206,6 +209,7 @@ impl Worker {
             received_frames: ReceivedFrames::default(),
             pending_conns: PendingConns::default(),
             coalescing: WakeupCoalescer::default(),
+            commit_round: None,
             ring,
             handshakes: None,
             read_queue: Vec::new(),
@@ -235,8 +239,8 @@ impl Worker {
         // If the timer cannot be created, each poll uses a timeout instead.
         let mut timer = WakeTimer::open(self.poll.registry(), WAKE).ok();
         while !self.stopping {
-            let wait = if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.poll_timeout() };
-            let wait = wait.filter(|wait| !timer.as_mut().is_some_and(|timer| timer.wakes_within(*wait)));
+            let wait =
+                if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.arm_timer(&mut timer) };
             if let Err(error) = self.poll.poll(&mut events, wait) {
                 // The end of a freeze interrupts the poll. Keep-alive timers must not run before the sockets are read.
                 if error.kind() == io::ErrorKind::Interrupted {
@@ -256,6 +260,18 @@ impl Worker {
                 std::thread::sleep(rest);
             }
         }
+    }
+
+    /// Arms the timer for the next deadline. Returns the timeout that the poll needs beside it.
+    fn arm_timer(&self, timer: &mut Option<WakeTimer>) -> Option<Duration> {
+        let wait = self.poll_timeout();
+        let Some(round) = self.commit_round else {
+            return wait.filter(|wait| !timer.as_mut().is_some_and(|timer| timer.wakes_within(*wait)));
+        };
+        let (due, now) = (round.wake_at(self.number), Instant::now());
+        let rest = due.saturating_duration_since(now);
+        let is_armed = timer.as_mut().is_some_and(|timer| timer.wakes_by(due, now));
+        wait.filter(|wait| *wait < rest).or((!is_armed).then_some(rest))
     }
 
     /// Returns the time until something is due; `None` if nothing is.

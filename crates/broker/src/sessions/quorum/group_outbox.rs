@@ -80,7 +80,7 @@ pub(crate) struct GroupOutbox {
     /// True if the current batch has a request that must be sent without a batching delay.
     pub(super) is_urgent: bool,
     send_at: Option<Now>,
-    /// True if urgent requests wait until `send_at`.
+    /// True if the batch is due, and waits for the next commit round or `send_at`.
     is_postponed: bool,
     /// The sink buffers for which the current batch has records.
     pub(super) used_buffers: BTreeSet<Arc<str>>,
@@ -284,13 +284,21 @@ impl GroupOutbox {
         !self.batch.probes.is_empty() || !self.batch.refused.is_empty() || !self.batch.fetches.is_empty()
     }
 
-    /// Lets a small urgent batch wait until `at`. A batch that waits already keeps its time.
-    pub(super) fn postpone(&mut self, at: Now) {
-        let is_small = self.closed.is_empty() && self.batch.requests.len() < POSTPONED_BYTES_MAX;
-        if self.is_urgent && is_small && !self.has_queries() {
-            (self.is_urgent, self.is_postponed) = (false, true);
-            self.send_at = Some(self.send_at.map_or(at, |earlier| earlier.min(at)));
+    /// Lets a small batch that is due wait for [`GroupOutbox::release`], at most for [`LAZY_MS`]. Returns true if it waits.
+    #[inline]
+    pub(super) fn postpone(&mut self, now: Now) -> bool {
+        let is_due = self.is_urgent || self.send_at.is_some_and(|at| at <= now);
+        if is_due && self.closed.is_empty() && self.batch.requests.len() < POSTPONED_BYTES_MAX && !self.has_queries() {
+            self.is_urgent = false;
+            if !std::mem::replace(&mut self.is_postponed, true) {
+                self.send_at = Some(now.plus(LAZY_MS));
+            }
         }
+        self.is_postponed
+    }
+
+    pub(super) fn release(&mut self) {
+        self.is_urgent |= self.is_postponed;
     }
 
     /// Closes the current batch, so that later requests go into a new one.
@@ -392,6 +400,21 @@ impl GroupOutbox {
         self.unrouted.shrink();
         if self.group.is_subgroup() {
             self.batch.requests.shrink_to_fit();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lazy_request_waits_for_the_round_after_its_time_but_not_for_ever() {
+        let mut outbox = GroupOutbox::default();
+        outbox.batch.requests.push(0);
+        for (at, waits, leaves) in [(0, false, false), (LAZY_MS, true, false), (2 * LAZY_MS, true, true)] {
+            let (is_waiting, batch) = (outbox.postpone(Now(at)), outbox.take_batch(&mut 0, Now(at)));
+            assert_eq!((is_waiting, batch.is_some()), (waits, leaves), "{at}");
         }
     }
 }

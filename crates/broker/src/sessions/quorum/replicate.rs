@@ -12,6 +12,7 @@ use crate::replica::log_position::LogPosition;
 use crate::replica::{RequestBatch, request, short_wait_ms};
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::subscription::Subscription;
+use crate::sessions::quorum::group_outbox::GroupOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
 
@@ -24,12 +25,18 @@ impl Shard {
         batch.map(|batch| RequestBatch { shard: self.subscriptions.destination.number(), ..batch })
     }
 
-    /// Lets the urgent requests so far wait until `at`, so that later ones share their commit round (ADR 0092).
-    pub fn postpone_batches(&mut self, at: Now) {
+    /// Lets the small batches that are due wait for [`Shard::release_batches`], so that later requests share their commit round
+    /// (ADR 0125). Returns true if a batch waits.
+    pub fn postpone_batches(&mut self, now: Now) -> bool {
         let outbox = &mut self.sessions.outbox;
         outbox.flush_staged();
-        outbox.undivided.postpone(at);
-        outbox.subgroups.iter_mut().for_each(|subgroup| subgroup.postpone(at));
+        outbox.subgroups.iter_mut().fold(outbox.undivided.postpone(now), |waits, group| group.postpone(now) | waits)
+    }
+
+    /// Makes the postponed batches due.
+    pub fn release_batches(&mut self) {
+        let outbox = &mut self.sessions.outbox;
+        outbox.subgroups.iter_mut().chain([&mut outbox.undivided]).for_each(GroupOutbox::release);
     }
 
     /// The session groups that take the requests of this shard.

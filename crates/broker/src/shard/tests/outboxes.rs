@@ -134,14 +134,16 @@ fn the_waiting_bytes_of_a_group_slow_down_and_refuse_only_its_own_publishers() {
 }
 
 #[test]
-fn postponed_requests_share_one_batch_that_leaves_at_the_first_time_or_with_a_query() {
+fn postponed_requests_share_one_batch_that_leaves_at_its_release_or_with_a_query() {
     let (mut harness, p, q) = divided(V5);
     for (conn, at) in [(p, 2), (q, 3)] {
         harness.publish_only(conn, "a", "x", 1, false);
-        harness.machines[0].shard.postpone_batches(Now(at));
+        assert!(harness.machines[0].shard.postpone_batches(Now(at)));
         assert!(batches(&mut harness).is_empty());
     }
-    let number = harness.machines[0].shard.take_batch(Now(2)).unwrap().number;
+    harness.machines[0].shard.release_batches();
+    let number = harness.machines[0].shard.take_batch(Now(3)).unwrap().number;
+    assert!(!harness.machines[0].shard.postpone_batches(Now(3)));
     notify(&mut harness, A, [Notice::Confirmed(number)]);
     assert_eq!([harness.got(p), harness.got(q)], [[ACCEPTED]; 2]);
     harness.publish_only(p, "a", "x", 1, false);

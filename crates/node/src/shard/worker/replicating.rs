@@ -3,6 +3,7 @@
 //! messages that need the replica are queued here.
 
 use std::sync::atomic::Ordering;
+use std::time::UNIX_EPOCH;
 
 use broker::replica::{DivisionStage, Notices, ReplicasOutput};
 pub(super) use control::replica::REPLICA_ROUTES;
@@ -10,6 +11,7 @@ use control::replica::ReplicaEffect;
 
 use super::*;
 use crate::replica::{OpenedSubgroups, ReplicaThread, ReplicaTurn};
+use crate::shard::commit_rounds;
 use crate::shard::message::{ClientCommand, ShardCommand};
 use crate::status::ReplicaStatus;
 
@@ -83,10 +85,7 @@ impl Worker {
 
     /// Submits this loop iteration's requests to the replica, and runs the replica if it has work.
     pub(super) fn submit_and_run_replica(&mut self, now: Now) {
-        let batch_time = self.coalescing.batch_time(self.shard.is_divided(), now, self.effects.epoch);
-        if batch_time > now && self.shared.coalesces_wakeups.load(Ordering::Relaxed) {
-            self.shard.postpone_batches(batch_time);
-        }
+        self.await_commit_round(now);
         while let Some(batch) = self.shard.take_batch(now) {
             self.send_to_replica(ReplicaMessage::Batch(batch), now);
         }
@@ -113,6 +112,25 @@ impl Worker {
         } else {
             let output = host.run_turn(frames, at, None);
             self.finish_replica_step(output, now);
+        }
+    }
+
+    /// Holds the requests of quiet clients back until the next commit round begins.
+    fn await_commit_round(&mut self, now: Now) {
+        let may_wait = self.coalescing.has_quiet_crowd(now) && self.shared.coalesces_wakeups.load(Ordering::Relaxed);
+        match self.commit_round {
+            Some(round) if !may_wait || round.has_begun(Instant::now()) => {
+                self.commit_round = None;
+                self.shard.release_batches();
+            }
+            Some(_) => _ = self.shard.postpone_batches(now),
+            None if may_wait && self.shard.postpone_batches(now) => {
+                let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
+                let interval = commit_rounds::interval(has_peers, self.shard.is_divided());
+                let since_1970 = UNIX_EPOCH.elapsed().unwrap_or_default();
+                self.commit_round = Some(CommitRound::next(interval, Instant::now(), since_1970));
+            }
+            None => {}
         }
     }
 
