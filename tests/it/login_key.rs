@@ -112,10 +112,11 @@ fn a_flood_of_wrong_passwords_takes_no_hashes_from_a_right_one() {
     node.ctl(&["users", "import", "users.csv"]).ok();
     log_in(node, "d0", "secret");
     let names = (0..200).flat_map(|n| ["d0".to_owned(), format!("unknown-{n}")]);
-    let _flood = Vec::from_iter(names.map(|name| node.connect(&name).login(&name, "wrong").send()));
+    let flood = Vec::from_iter(names.map(|name| node.connect(&name).login(&name, "wrong").send()));
     until("the node has read the flood", || count(node, "unhashed_refusals") == 400);
-    log_in(node, "d0", "secret");
     log_in(node, "d1", "secret");
+    drop(flood);
+    log_in(node, "d0", "secret");
     assert_eq!(count(node, "slow_hashes"), 2);
 }
 
@@ -135,7 +136,7 @@ fn generated_passwords_are_saved_first_and_get_no_slow_hash() {
     assert!(saved.starts_with("\u{feff}user_id,password,") && saved.lines().count() == 4, "{saved}");
     let cells = [("pump", "pump,"), ("jörg, jr", "\"jörg, jr\","), ("=1+1", "'=1+1,")];
     for (line, (name, cell)) in saved.lines().skip(1).zip(cells) {
-        log_in(node, name, line.strip_prefix(cell).unwrap().strip_suffix(",false").unwrap());
+        log_in(node, name, line.strip_prefix(cell).unwrap().split(',').next().unwrap());
     }
     log_in(node, "old", &own);
     assert_eq!(count(node, "slow_hashes"), 0);
@@ -150,17 +151,17 @@ fn generated_passwords_are_saved_first_and_get_no_slow_hash() {
 }
 
 #[test]
-fn a_long_import_shows_the_time_left_and_is_cancelled_by_ctrl_c_or_a_command() {
+fn a_long_import_shows_the_time_left_and_is_cancelled_by_a_signal_or_a_command() {
     let node = &cluster_with(1, close)[0];
     write(node, "users.csv", &numbered_users(20_000, "secret"));
-    for is_by_signal in [true, false] {
+    for signal in [Some("-INT"), Some("-TERM"), None] {
         let mut command = node.command("emqx_ctl");
         command.args(["users", "import", "users.csv"]).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut import = command.spawn().unwrap();
         let mut progress = BufReader::new(import.stderr.take().unwrap()).lines();
         assert!(progress.any(|line| line.unwrap().contains(" of 20000 passwords, about ")));
-        if is_by_signal {
-            Command::new("kill").args(["-INT", &import.id().to_string()]).status().unwrap();
+        if let Some(signal) = signal {
+            Command::new("kill").args([signal, &import.id().to_string()]).status().unwrap();
         } else {
             assert_eq!(node.ctl(&["users", "import", "--cancel"]).ok(), "Cancelled 1 imports.");
         }

@@ -107,3 +107,4 @@ mod views;
 mod web_hooks;
 mod web_logins;
 mod wire;
+mod wrong_passwords;

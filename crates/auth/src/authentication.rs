@@ -1,7 +1,7 @@
 //! Decides whether a client may connect.
 
-use std::net::IpAddr;
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use broker::access::{Grant, Verdict};
 use config::{AnonymousPolicy, Zone};
@@ -12,7 +12,7 @@ use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
 use crate::method::{Answer, Callback, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
 use crate::methods::built_in::refusal;
 use crate::sources::Sources;
-use crate::worker_pool::LoginCheckJob;
+use crate::worker_pool::{LoginAttempt, LoginCheckJob};
 
 /// Result of [`Sources::decide`].
 pub enum Decision {
@@ -82,12 +82,12 @@ impl AccessControl {
         steps
     }
 
-    /// Starts a slow check for a client at `address`. `done` gets the answer on another thread, unless `is_wanted` has been
+    /// Starts a slow check. `done` gets the answer on another thread, unless `is_wanted` has been
     /// dropped by then. Returns `false`, and never calls `done`, if too many checks wait already.
     pub fn start_check(
         &self,
         check: SlowCheck,
-        address: IpAddr,
+        attempt: LoginAttempt,
         is_wanted: Weak<()>,
         done: impl FnOnce(SlowAnswer) + Send + 'static,
     ) -> bool {
@@ -99,7 +99,7 @@ impl AccessControl {
             work(callback);
             return true;
         }
-        self.workers.submit(LoginCheckJob { address, is_wanted, comparison, work, callback })
+        self.workers.submit(LoginCheckJob { attempt, queued: Instant::now(), is_wanted, comparison, work, callback })
     }
 }
 
@@ -457,7 +457,8 @@ pub(crate) mod tests {
                 Decision::Later(check) => {
                     let (connection, (sender, answer)) = (Arc::new(()), mpsc::channel());
                     let done = move |answer| sender.send(answer).expect("the test waits");
-                    assert!(access.start_check(check, request.peer.ip(), Arc::downgrade(&connection), done));
+                    let attempt = LoginAttempt::new(request.peer, request.client_id, request.username);
+                    assert!(access.start_check(check, attempt, Arc::downgrade(&connection), done));
                     earlier = Some(answer.recv_timeout(Duration::from_secs(30)).expect("an answer"));
                     slow += 1;
                 }

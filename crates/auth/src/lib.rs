@@ -53,3 +53,4 @@ pub use scram::{Mechanism, ScramExchange, ScramKeys};
 pub use sources::{Authorizer, Sources};
 pub use usage::{SourceAnswers, SourceState, SourceStatus};
 pub use verified::VerifiedPasswords;
+pub use worker_pool::LoginAttempt;

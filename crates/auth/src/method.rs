@@ -128,17 +128,28 @@ pub enum CheckOutcome {
     Asked(CheckWork),
 }
 
-/// The facts by which the workers queue a comparison of passwords. Equal comparisons wait behind one another.
+/// The facts by which the workers queue a comparison of passwords.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Comparison {
     user: u64,
-    /// False if the password is known to be wrong, so that the work takes no time.
+    /// False if the password is known to be right or wrong, so that the work takes no time.
     pub needs_hash: bool,
+    /// True if the password is known to be right, but its answer must wait like a refusal.
+    pub(crate) is_right: bool,
 }
 
 impl Comparison {
     pub fn with_hash(user: &[u8]) -> Comparison {
-        Comparison { user: BuildHasherDefault::<DefaultHasher>::new().hash_one(user), needs_hash: true }
+        Comparison {
+            user: BuildHasherDefault::<DefaultHasher>::new().hash_one(user),
+            needs_hash: true,
+            is_right: false,
+        }
+    }
+
+    /// Comparisons with equal keys wait behind one another. A right password must not overtake wrong ones.
+    pub(crate) fn queue_key(self) -> Comparison {
+        Comparison { is_right: false, ..self }
     }
 
     pub fn without_hash(request: &LoginRequest<'_>) -> Comparison {

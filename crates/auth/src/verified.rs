@@ -3,7 +3,10 @@
 //! Each node caches the digests of its own logins. With a login key, it also hands them to the cluster.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -11,6 +14,7 @@ use tokio::sync::Notify;
 use crate::lists::{Lists, StoredDigest};
 use crate::login_key::{LoginKey, hash_id};
 use crate::passwords::{PASSWORD_BYTES_MAX, is_fast, verify};
+use crate::worker_pool::network_of;
 
 /// Maximum number of entries in each of the two cache generations. When the newer one is full, the older one is dropped.
 const GENERATION_MAX: usize = 400_000;
@@ -18,6 +22,10 @@ const GENERATION_MAX: usize = 400_000;
 const UNWRITTEN_MAX: usize = 10_000;
 /// Longest record key of a digest. A user with a longer name has only the cache.
 const RECORD_KEY_BYTES_MAX: usize = 4_096;
+/// Time after a wrong password in which a right one may be a guess.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
+/// Number of recorded failures at which all are forgotten. That gives a guesser one quick answer for each user.
+const FAILURES_MAX: usize = 50_000;
 
 /// The key and the value of a record.
 type Record = (Vec<u8>, Vec<u8>);
@@ -32,6 +40,8 @@ pub struct VerifiedPasswords {
     unwritten: Mutex<BTreeMap<Vec<u8>, StoredDigest>>,
     has_unwritten: Notify,
     slow_hashes: AtomicU64,
+    /// The time of the last wrong password, by a hash of the network and the user. Empty with a login key.
+    failures: Mutex<HashMap<u64, Instant>>,
 }
 
 impl Default for VerifiedPasswords {
@@ -49,6 +59,7 @@ impl VerifiedPasswords {
             unwritten: Mutex::default(),
             has_unwritten: Notify::new(),
             slow_hashes: AtomicU64::new(0),
+            failures: Mutex::default(),
         }
     }
 
@@ -112,6 +123,29 @@ impl VerifiedPasswords {
             self.offer(record, given);
         }
         is_right
+    }
+
+    /// Records that a digest has shown a password to be wrong.
+    pub(crate) fn record_failure(&self, address: IpAddr, record: &[u8]) {
+        if self.has_login_key == Ok(true) {
+            return;
+        }
+        let mut failures = self.failures.lock();
+        if failures.len() >= FAILURES_MAX {
+            failures.clear();
+        }
+        let pair = failures.hasher().hash_one((network_of(address), record));
+        failures.insert(pair, Instant::now());
+    }
+
+    /// Returns whether a right password must wait like a wrong one. Otherwise a short silence would answer each guess.
+    pub(crate) fn may_be_guess(&self, address: IpAddr, record: &[u8]) -> bool {
+        if self.has_login_key == Ok(true) {
+            return false;
+        }
+        let failures = self.failures.lock();
+        let pair = failures.hasher().hash_one((network_of(address), record));
+        failures.get(&pair).is_some_and(|at| at.elapsed() < FAILURE_LIFETIME)
     }
 
     fn look_up_in_cache(&self, given: StoredDigest) -> Option<bool> {

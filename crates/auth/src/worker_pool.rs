@@ -3,6 +3,7 @@
 //! A password that is known to be wrong passes the same queue, but takes no time there. Each refusal is then held back. So its
 //! time does not tell whether a hash was computed, and a flood of wrong passwords leaves the threads to the right ones.
 
+mod attempt;
 mod queue;
 mod refusals;
 
@@ -14,9 +15,11 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use platform::background;
 
 use crate::method::Answer;
+pub use attempt::LoginAttempt;
+use queue::FairQueue;
 pub use queue::LoginCheckJob;
-use queue::{FairQueue, network_of};
-use refusals::HeldRefusals;
+pub(crate) use queue::network_of;
+use refusals::{HeldAnswer, HeldRefusals};
 
 /// The worker threads for slow login checks. They start with the first check.
 #[derive(Default)]
@@ -33,15 +36,16 @@ struct SharedJobQueue {
 
 impl WorkerPool {
     /// Queues a login check. Returns `false`, and does not run the check, if the queue is full.
-    pub fn submit(&self, job: LoginCheckJob) -> bool {
-        self.unhashed.fetch_add(u64::from(!job.comparison.needs_hash), Ordering::Relaxed);
+    pub fn submit(&self, mut job: LoginCheckJob) -> bool {
+        job.attempt.has_unsent_refusal = !job.comparison.needs_hash && !job.comparison.is_right;
+        self.unhashed.fetch_add(u64::from(job.attempt.has_unsent_refusal), Ordering::Relaxed);
         let shared = self.shared.get_or_init(start_threads);
         let is_queued = shared.queue.lock().push(job);
         shared.job_added.notify_one();
         is_queued
     }
 
-    /// Returns the number of checks that needed no hash, also of clients that did not wait for the answer.
+    /// Returns the number of refusals that needed no hash, also of clients that did not wait for the answer.
     pub fn unhashed(&self) -> u64 {
         self.unhashed.load(Ordering::Relaxed)
     }
@@ -67,7 +71,7 @@ fn run_worker(shared: &Arc<SharedJobQueue>) {
     background::lower_thread_priority();
     let mut queue = shared.queue.lock();
     loop {
-        let Some(LoginCheckJob { address, work, callback, .. }) = queue.pop() else {
+        let Some(LoginCheckJob { mut attempt, queued, is_wanted, comparison, work, callback }) = queue.pop() else {
             shared.job_added.wait(&mut queue);
             background::record_wake_up();
             continue;
@@ -75,9 +79,14 @@ fn run_worker(shared: &Arc<SharedJobQueue>) {
         MutexGuard::unlocked(&mut queue, || {
             background::yield_if_busy();
             let (shared, began) = (shared.clone(), Instant::now());
-            work(Box::new(move |answer| match answer {
-                Answer::Deny(_) => shared.refusals.hold(network_of(address), began, Box::new(|| callback(answer))),
-                _ => callback(answer),
+            work(Box::new(move |answer| {
+                attempt.has_unsent_refusal = matches!(answer, Answer::Deny(_));
+                if attempt.has_unsent_refusal || comparison.is_right {
+                    let send = Box::new(|| callback(answer));
+                    shared.refusals.hold(queued, began, HeldAnswer { attempt, is_wanted, send });
+                } else {
+                    callback(answer);
+                }
             }));
         });
     }

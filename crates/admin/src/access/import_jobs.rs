@@ -50,10 +50,14 @@ pub struct ListedJob(pub(super) Arc<ImportJob>);
 impl ListedJob {
     /// Lists a new import. Its caller chooses the `id`.
     pub fn new(id: Option<&str>) -> ListedJob {
-        let (id, phase) = (id.map(str::to_owned), watch::Sender::new(Phase::Waiting));
-        let job = Arc::new(ImportJob { id, phase, hashed: AtomicUsize::new(0) });
+        let job = ImportJob::new(id);
         JOBS.lock().push(job.clone());
         ListedJob(job)
+    }
+
+    /// Returns a job that no request can find or cancel, for a bootstrap file.
+    pub(super) fn hidden() -> ListedJob {
+        ListedJob(ImportJob::new(None))
     }
 }
 
@@ -65,6 +69,11 @@ impl Drop for ListedJob {
 }
 
 impl ImportJob {
+    fn new(id: Option<&str>) -> Arc<ImportJob> {
+        let (id, phase) = (id.map(str::to_owned), watch::Sender::new(Phase::Waiting));
+        Arc::new(ImportJob { id, phase, hashed: AtomicUsize::new(0) })
+    }
+
     /// Returns the imports with this id, or all.
     pub fn find(id: Option<&str>) -> Vec<Arc<ImportJob>> {
         JOBS.lock().iter().filter(|job| id.is_none() || job.id.as_deref() == id).cloned().collect()
@@ -124,6 +133,12 @@ impl ImportJob {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_request_finds_the_import_of_a_bootstrap_file() {
+        let hidden = ListedJob::hidden();
+        assert!(!ImportJob::find(None).iter().any(|job| Arc::ptr_eq(job, &hidden.0)));
+    }
 
     #[test]
     fn an_import_is_either_cancelled_or_written() {

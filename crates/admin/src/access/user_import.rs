@@ -101,7 +101,7 @@ pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
     let created = async {
         let bytes = run_blocking(move || user_file::load(&path)).await?;
         let Some(bytes) = bytes.map_err(|error| Refusal::bad_parameter(error.in_file(&file)))? else { return Ok(None) };
-        let job = ListedJob::new(None);
+        let job = ListedJob::hidden();
         let (records, report) = prepare(node, UserStore::of_source(source), &file, bytes, options, &job).await?;
         report.notes.iter().for_each(|note| tracing::warn!(file, note, "a remark about a bootstrap file"));
         let (digests, users) = records.into_iter().partition(|(key, _)| Lists::is_digest_key(key));
@@ -140,11 +140,7 @@ async fn prepare(
         }
         let rows = select_rows(read.users, |name| store.find(&node, name), options, &mut report);
         if options.column == SecretColumn::Absent {
-            let mut rows = Vec::from_iter(rows.into_iter().map(|(row, _)| row));
-            rows.sort_unstable_by_key(|row| row.line);
-            report
-                .users
-                .extend(rows.into_iter().map(|row| PlannedUser { user_id: row.name, is_superuser: row.is_superuser }));
+            report.users = plan_users(rows);
             return Ok((Vec::new(), report));
         }
         let rows = if options.is_dry_run { &[] } else { &rows[..] };
@@ -179,6 +175,16 @@ fn warn_of_kept_password(rows: &[UserRow], find: impl Fn(&str) -> Option<User>) 
 
 /// A row to write, and the user that it replaces.
 type Selected = (UserRow, Option<User>);
+
+/// Returns the users that need a generated password. A superuser stays one unless its row says otherwise.
+fn plan_users(mut rows: Vec<Selected>) -> Vec<PlannedUser> {
+    rows.sort_unstable_by_key(|(row, _)| row.line);
+    let plan = |(row, known): Selected| PlannedUser {
+        is_superuser: known.filter(|_| !row.has_superuser_cell).map_or(row.is_superuser, |user| user.is_superuser),
+        user_id: row.name,
+    };
+    rows.into_iter().map(plan).collect()
+}
 
 /// Returns the rows that change something, and counts all rows.
 fn select_rows(

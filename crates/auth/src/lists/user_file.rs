@@ -11,6 +11,9 @@ use crate::passwords::{self, PASSWORD_BYTES_MAX};
 const TRUE: [&str; 9] = ["true", "1", "yes", "wahr", "vrai", "verdadero", "vero", "verdadeiro", "waar"];
 const FALSE: [&str; 9] = ["false", "0", "no", "falsch", "faux", "falso", "onwaar", "null", ""];
 
+/// The column in which a generated file marks the names that it has protected from spreadsheets by a leading `'`.
+pub const ESCAPED_COLUMN: &str = "user_id_is_escaped";
+
 /// The column that has the secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretColumn {
@@ -69,6 +72,8 @@ pub struct UserRow {
     pub name: String,
     pub secret: RowSecret,
     pub is_superuser: bool,
+    /// False if the cell `is_superuser` is missing or empty.
+    pub has_superuser_cell: bool,
 }
 
 pub enum RowSecret {
@@ -86,6 +91,7 @@ pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
     let read = if format.column == SecretColumn::Absent { table::read_list } else { table::read };
     let mut table =
         read(bytes, [&names, &["password"], &["password_hash"], &["salt"], &["is_superuser", "superuser"]])?;
+    unescape_names(bytes, &names, &mut table.rows);
     if format.superusers == SuperuserWords::OnlyTrue {
         let mut first = None;
         for Row { line, cells: [.., word], is_literal: [.., is_literal] } in &mut table.rows {
@@ -100,6 +106,19 @@ pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
     }
     let user = |Row { line, cells, .. }| read_row(line, cells, format).map_err(|cause| FileError::at(line, cause));
     Ok(UserFile { users: table.rows.into_iter().map(user).collect::<Result<_, _>>()?, notes: table.notes })
+}
+
+/// Removes the `'` from the names that [`ESCAPED_COLUMN`] marks. It is read apart, so that messages do not list that column.
+fn unescape_names(bytes: &[u8], names: &[&str], rows: &mut [Row<5>]) {
+    if !rows.iter().any(|row| row.cells[0].starts_with('\'')) {
+        return;
+    }
+    let Ok(marks) = table::read(bytes, [names, &[ESCAPED_COLUMN]]) else { return };
+    for (Row { cells: [name, ..], .. }, Row { cells: [marked, mark], .. }) in rows.iter_mut().zip(marks.rows) {
+        if *name == marked && name.starts_with('\'') && is_one_of(&mark, TRUE) {
+            name.remove(0);
+        }
+    }
 }
 
 /// Returns the mistake in the bootstrap file of a source, or the remarks about it.
@@ -148,7 +167,8 @@ fn read_row(line: usize, cells: [String; 5], format: Format) -> Result<UserRow, 
     if !is_one_of(&is_superuser, TRUE) && !is_one_of(&is_superuser, FALSE) {
         return Err("is_superuser must be true or false".to_owned());
     }
-    Ok(UserRow { line, name, secret, is_superuser: is_one_of(&is_superuser, TRUE) })
+    let has_superuser_cell = !is_superuser.trim().is_empty();
+    Ok(UserRow { line, name, secret, has_superuser_cell, is_superuser: is_one_of(&is_superuser, TRUE) })
 }
 
 fn is_one_of(cell: &str, words: [&str; 9]) -> bool {
@@ -199,6 +219,18 @@ mod tests {
         assert!(matches!(&rows[0], UserRow { secret: RowSecret::Password(it), is_superuser: true, .. } if it == "x"));
         assert!(matches!(&rows[1].secret, RowSecret::Hash(hash) if passwords::verify(hash, b"sha")));
         assert!(!rows[1].is_superuser && rows[1].line == 3);
+    }
+
+    #[test]
+    fn only_a_marked_name_loses_its_apostrophe() {
+        for (text, name) in [
+            ("user_id,password\n'+1,x", "'+1"),
+            ("user_id,password,user_id_is_escaped\n'+1,x,false", "'+1"),
+            ("user_id,password,user_id_is_escaped\n'+1,x,TRUE", "+1"),
+            ("user_id,password,user_id_is_escaped\n+1,x,true", "+1"),
+        ] {
+            assert_eq!(users(text, SecretColumn::Any, "sha256").expect(text)[0].name, name);
+        }
     }
 
     #[test]

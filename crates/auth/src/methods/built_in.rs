@@ -63,24 +63,28 @@ impl Method for BuiltInUsers {
         if self.only.is_some() && users.iter().all(Option::is_none) {
             return CheckOutcome::Done(WRONG_PASSWORD);
         }
-        let mut undecided = Vec::new();
+        let (address, mut undecided, mut delayed) = (request.peer.ip(), Vec::new(), None);
         // Another client id fails like a wrong password, in the same time.
         for (kind, name, user) in users.into_iter().flatten().filter(|(.., user)| is_for_client(user)) {
             let record = User::digest_key(group, kind, name);
             match self.verified.look_up(&lists, &record, &user.hash, password) {
+                Some(true) if delayed.is_some() => {}
+                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(user.is_superuser),
                 Some(true) => return CheckOutcome::Done(allow(user.is_superuser)),
-                Some(false) => {}
+                Some(false) => self.verified.record_failure(address, &record),
                 None => undecided.push((record, user.hash.clone(), user.is_superuser)),
             }
         }
-        let Some((record, ..)) = undecided.last() else {
-            return CheckOutcome::Slow(refusal(), Comparison::without_hash(request));
+        let mut comparison = match undecided.last() {
+            Some((record, ..)) => Comparison::with_hash(record),
+            None => Comparison::without_hash(request),
         };
-        let (comparison, verified, password) =
-            (Comparison::with_hash(record), self.verified.clone(), password.to_vec());
+        comparison.is_right = delayed.is_some();
+        let (verified, password) =
+            (self.verified.clone(), if comparison.needs_hash { password.to_vec() } else { Vec::new() });
         let work: CheckWork = Box::new(move |callback| {
             let matching = undecided.iter().find(|(record, hash, _)| verified.verify(record, hash, &password));
-            callback(matching.map_or(WRONG_PASSWORD, |(.., is_superuser)| allow(*is_superuser)));
+            callback(delayed.or(matching.map(|(.., is_superuser)| *is_superuser)).map_or(WRONG_PASSWORD, allow));
         });
         CheckOutcome::Slow(work, comparison)
     }
@@ -191,6 +195,19 @@ mod tests {
         for node in [node(&lists, None), node(&lists, None)] {
             let steps = ["wrong", "right", "right", "wrong"].map(|password| log_in(&node, "c", password));
             assert_eq!(steps, ["refused by hash", "allowed by hash", "allowed at once", "refused later"]);
+        }
+    }
+
+    #[test]
+    fn only_without_a_key_a_wrong_password_delays_the_right_one_from_its_address() {
+        let lists = Arc::new(RwLock::default());
+        set_password(&lists, "right");
+        for (key, expected) in [(None, "allowed later"), (Some("a"), "allowed at once")] {
+            let node = node(&lists, key);
+            let [.., last] = ["right", "wrong", "right", "right"].map(|password| log_in(&node, "c", password));
+            assert_eq!(last, expected);
+            let elsewhere = LoginRequest { peer: ([10, 0, 0, 2], 1).into(), ..request(Some(b"right")) };
+            assert!(matches!(node.check(&elsewhere, &config::Zone::default()), CheckOutcome::Done(Answer::Allow(_))));
         }
     }
 

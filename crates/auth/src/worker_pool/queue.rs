@@ -4,18 +4,22 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Weak;
+use std::time::Instant;
 
+use super::LoginAttempt;
 use crate::method::{Callback, CheckWork, Comparison};
 
 /// Number of queued checks from which a user gets no second one. At twice that number the queue is full.
 const QUEUE_MAX: usize = 10_000;
 /// A crowded queue is searched for ended connections once in so many pushes.
 const SWEEP_EVERY: usize = 256;
+/// Number of checks without a hash that end the turn of an address. Together they take less time than one hash.
+const TURN_CHECKS_MAX: usize = 500;
 
 /// A login check that waits for a worker thread.
 pub struct LoginCheckJob {
-    /// Address of the client.
-    pub address: IpAddr,
+    pub attempt: LoginAttempt,
+    pub queued: Instant,
     /// A weak reference to a value that the connection owns. Once the connection has ended, the check is skipped.
     pub is_wanted: Weak<()>,
     pub comparison: Comparison,
@@ -29,12 +33,14 @@ pub(super) struct FairQueue {
     /// The numbers of checks without a hash and with one. The former take no capacity from the latter.
     counts: [usize; 2],
     crowded_pushes: usize,
+    /// Number of checks that the first address has had in its turn.
+    turn_checks: usize,
 }
 
 impl FairQueue {
     /// Adds a check. Returns `false` if the queue is full.
     pub fn push(&mut self, job: LoginCheckJob) -> bool {
-        let (network, class) = (network_of(job.address), usize::from(job.comparison.needs_hash));
+        let (network, class) = (network_of(job.attempt.peer.ip()), usize::from(job.comparison.needs_hash));
         // A queue full of hashes refuses unknown users too, so that the reason code is the same.
         let load = |counts: [usize; 2]| counts[class].max(counts[1]);
         if load(self.counts) >= QUEUE_MAX {
@@ -43,13 +49,14 @@ impl FairQueue {
             }
             self.crowded_pushes += 1;
         }
-        let is_waiting = self.addresses.values.get(&network).is_some_and(|it| it.values.contains_key(&job.comparison));
+        let key = job.comparison.queue_key();
+        let is_waiting = self.addresses.values.get(&network).is_some_and(|it| it.values.contains_key(&key));
         let limit = if is_waiting { QUEUE_MAX } else { 2 * QUEUE_MAX };
         if load(self.counts) >= limit {
             return false;
         }
         self.counts[class] += 1;
-        self.addresses.entry(network).entry(job.comparison).push_back(job);
+        self.addresses.entry(network).entry(key).push_back(job);
         true
     }
 
@@ -66,10 +73,13 @@ impl FairQueue {
             } else if is_wanted {
                 users.order.rotate_left(1);
             }
+            self.turn_checks += 1;
             if users.order.is_empty() {
+                self.turn_checks = 0;
                 self.addresses.remove_first();
-            } else if is_wanted && needs_hash {
-                // Only a hash ends the turn of an address, which may be that of a load balancer.
+            } else if (is_wanted && needs_hash) || self.turn_checks >= TURN_CHECKS_MAX {
+                // One quick check does not end the turn of an address, which may be that of a load balancer.
+                self.turn_checks = 0;
                 self.addresses.order.rotate_left(1);
             }
             if is_wanted {
@@ -131,7 +141,7 @@ impl<K: Copy + Eq + Hash, V: Default> RoundRobin<K, V> {
 }
 
 /// Returns the address itself for IPv4 and the /64 network for IPv6, where one client has a whole network of addresses.
-pub(super) fn network_of(address: IpAddr) -> IpAddr {
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & !u128::from(u64::MAX)).into(),
         ip @ IpAddr::V4(_) => ip,
@@ -148,7 +158,15 @@ mod tests {
         let mut comparison = Comparison::with_hash(user.as_bytes());
         comparison.needs_hash = !user.starts_with("unknown");
         let (address, is_wanted) = (address.parse().expect("an address"), Arc::downgrade(connection));
-        LoginCheckJob { address, is_wanted, comparison, work: Box::new(drop), callback: Box::new(drop) }
+        let attempt = LoginAttempt::new(std::net::SocketAddr::new(address, 1), "c", Some(user));
+        LoginCheckJob {
+            attempt,
+            queued: Instant::now(),
+            is_wanted,
+            comparison,
+            work: Box::new(drop),
+            callback: Box::new(drop),
+        }
     }
 
     #[test]
@@ -157,7 +175,7 @@ mod tests {
         for address in ["10.0.0.1", "10.0.0.1", "10.0.0.1", "fd00::1", "fd00::2", "10.0.0.2"] {
             assert!(queue.push(job(address, "u", &open)));
         }
-        let order: Vec<String> = std::iter::from_fn(|| queue.pop()).map(|j| j.address.to_string()).collect();
+        let order: Vec<String> = std::iter::from_fn(|| queue.pop()).map(|j| j.attempt.peer.ip().to_string()).collect();
         assert_eq!(order, ["10.0.0.1", "fd00::1", "10.0.0.2", "10.0.0.1", "fd00::2", "10.0.0.1"]);
         assert!((0..2 * QUEUE_MAX).all(|n| queue.push(job("10.0.0.1", &n.to_string(), &ended))));
         assert!(["u", "unknown"].iter().all(|user| !queue.push(job("10.0.0.2", user, &open))));
@@ -167,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn floods_from_its_own_address_and_another_cost_a_device_one_hash_each() {
+    fn floods_from_its_own_address_and_another_cost_a_device_few_hashes() {
         let (mut queue, open) = (FairQueue::default(), Arc::new(()));
         for n in 0..=2 * QUEUE_MAX {
             queue.push(job("10.0.0.1", &format!("unknown-{n}"), &open));
@@ -176,6 +194,15 @@ mod tests {
         }
         assert!(queue.push(job("10.0.0.1", "device", &open)));
         let mut hashes = std::iter::from_fn(|| queue.pop()).map(|job| job.comparison).filter(|it| it.needs_hash);
-        assert_eq!(hashes.position(|it| it == Comparison::with_hash(b"device")), Some(2));
+        let position = hashes.position(|it| it == Comparison::with_hash(b"device")).expect("it is queued");
+        assert!(position <= 2 + 2 * QUEUE_MAX / TURN_CHECKS_MAX, "{position}");
+    }
+
+    #[test]
+    fn checks_without_a_hash_end_the_turn_of_their_address_too() {
+        let (mut queue, open) = (FairQueue::default(), Arc::new(()));
+        assert!((0..2 * TURN_CHECKS_MAX).all(|_| queue.push(job("10.0.0.1", "unknown", &open))));
+        assert!(queue.push(job("10.0.0.2", "device", &open)));
+        assert_eq!(std::iter::from_fn(|| queue.pop()).position(|job| job.comparison.needs_hash), Some(TURN_CHECKS_MAX));
     }
 }

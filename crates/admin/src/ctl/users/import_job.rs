@@ -1,7 +1,7 @@
-//! Runs an import of users on the node, shows its progress, and cancels it on Ctrl-C.
+//! Runs an import of users on the node, shows its progress, and cancels it on Ctrl-C, SIGTERM or SIGHUP.
 
 use std::time::Duration;
-use std::{io, process, thread};
+use std::{fs, io, process, thread};
 
 use hyper::Method;
 use serde_json::Value;
@@ -49,11 +49,20 @@ fn progress_line(ImportProgress { phase, done, total, seconds_left }: &ImportPro
     format!("import: {done} of {total} passwords, about {left} left. Ctrl-C cancels it.")
 }
 
-/// Watches for Ctrl-C until the result is dropped. The node would finish the import of a caller that just ends. A second Ctrl-C
-/// ends the program.
+/// Returns whether SIGHUP would end this program. Under `nohup` it does not, and a handler would undo that.
+fn ends_on_sighup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_some_and(|signals| signals & 1 == 0)
+}
+
+/// Watches for signals until the result is dropped. The node would finish the import of a caller that just ends. A second Ctrl-C
+/// or SIGTERM ends the program.
 fn cancel_on_interrupt(mut api: ApiClient, path: String) -> io::Result<oneshot::Sender<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
+    let mut terminations = runtime.block_on(async { signal(SignalKind::terminate()) })?;
+    let mut hangups = runtime.block_on(async { ends_on_sighup().then(|| signal(SignalKind::hangup())).transpose() })?;
     let ((watch, mut ended), mut is_interrupted) = (oneshot::channel(), false);
     api.set_change_timeout(CANCEL_TIMEOUT);
     thread::Builder::new().spawn(move || {
@@ -62,6 +71,8 @@ fn cancel_on_interrupt(mut api: ApiClient, path: String) -> io::Result<oneshot::
                 tokio::select! {
                     _ = &mut ended => return false,
                     _ = interrupts.recv() => if is_interrupted { process::exit(INTERRUPTED) },
+                    _ = terminations.recv() => if is_interrupted { process::exit(INTERRUPTED) },
+                    Some(()) = async { hangups.as_mut()?.recv().await } => {}
                     () = tokio::time::sleep(CANCEL_EVERY), if is_interrupted => {}
                 }
                 true

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use auth::user_file::ESCAPED_COLUMN;
 use serde::Serialize;
 
 use crate::access::user_import::PlannedUser;
@@ -29,11 +30,12 @@ impl Row {
         self.user_id.trim_start().starts_with(['=', '+', '-', '@'])
     }
 
-    fn line(&self) -> String {
+    fn line(&self, has_escapes: bool) -> String {
         let name = format!("{}{}", if self.looks_like_formula() { "'" } else { "" }, self.user_id);
         let needs_quotes = name.contains(|letter: char| letter.is_whitespace() || "\",;".contains(letter));
         let name = if needs_quotes { format!("\"{}\"", name.replace('"', "\"\"")) } else { name };
-        format!("{name},{},{}\n", self.password, self.is_superuser)
+        let escaped = if has_escapes { format!(",{}", self.looks_like_formula()) } else { String::new() };
+        format!("{name},{},{}{escaped}\n", self.password, self.is_superuser)
     }
 }
 
@@ -41,8 +43,10 @@ impl Row {
 pub(super) fn write(path: &Path, rows: &[Row]) -> io::Result<Option<String>> {
     // Excel reads UTF-8 only after a byte order mark.
     let mark = if rows.iter().all(|row| row.user_id.is_ascii()) { "" } else { "\u{feff}" };
-    let mut text = format!("{mark}user_id,password,is_superuser\n");
-    text.extend(rows.iter().map(Row::line));
+    let has_escapes = rows.iter().any(Row::looks_like_formula);
+    let escaped = if has_escapes { format!(",{ESCAPED_COLUMN}") } else { String::new() };
+    let mut text = format!("{mark}user_id,password,is_superuser{escaped}\n");
+    text.extend(rows.iter().map(|row| row.line(has_escapes)));
     let path = std::path::absolute(path)?;
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
@@ -50,5 +54,5 @@ pub(super) fn write(path: &Path, rows: &[Row]) -> io::Result<Option<String>> {
     drop(File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()));
     let remark =
         "In the new file a ' precedes each name that a spreadsheet would run as a formula. It is no part of the name.";
-    Ok(rows.iter().any(Row::looks_like_formula).then(|| remark.to_owned()))
+    Ok(has_escapes.then(|| remark.to_owned()))
 }

@@ -222,7 +222,8 @@ impl Worker {
         let listener = conn.listener.clone();
         let Some(pending) = conn.pending() else { return };
         let (peer, is_wanted) = (pending.peer, Arc::new(()));
-        if self.shared.access_control.start_check(check, peer.ip(), Arc::downgrade(&is_wanted), done) {
+        let attempt = auth::LoginAttempt::new(peer, &login.client_id, login.effective_connect().username);
+        if self.shared.access_control.start_check(check, attempt, Arc::downgrade(&is_wanted), done) {
             pending.step = PendingStep::Check { login, id, _cancels_on_drop: is_wanted };
             // Replace the CONNECT deadline: the client has sent its CONNECT, and now waits for the node.
             pending.deadline = now.plus(limit);

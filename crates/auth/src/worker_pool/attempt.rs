@@ -1,0 +1,41 @@
+//! Logs a wrong password whose refusal is never sent. The shard logs the other ones.
+
+use std::hash::{BuildHasher, RandomState};
+use std::net::SocketAddr;
+use std::sync::LazyLock;
+
+use super::network_of;
+
+/// Longest name in the log. An attempt may outlive its connection, so it must be small.
+const NAME_CHARS_MAX: usize = 128;
+
+/// The client of a slow check.
+pub struct LoginAttempt {
+    pub(super) peer: SocketAddr,
+    client_id: String,
+    username: String,
+    /// Hashes of the client id and of the user name, each with the network. Either name may be that of a user.
+    pub(super) names: [u64; 2],
+    /// True from the decision that the password is wrong until the shard gets the refusal.
+    pub(super) has_unsent_refusal: bool,
+}
+
+impl LoginAttempt {
+    pub fn new(peer: SocketAddr, client_id: &str, username: Option<&str>) -> LoginAttempt {
+        static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        let names =
+            [client_id, username.unwrap_or(client_id)].map(|name| HASHER.hash_one((network_of(peer.ip()), name)));
+        let [client_id, username] =
+            [client_id, username.unwrap_or("undefined")].map(|name| name.chars().take(NAME_CHARS_MAX).collect());
+        LoginAttempt { peer, client_id, username, names, has_unsent_refusal: false }
+    }
+}
+
+impl Drop for LoginAttempt {
+    fn drop(&mut self) {
+        if self.has_unsent_refusal {
+            let (clientid, username, peer) = (&self.client_id, &self.username, self.peer);
+            tracing::warn!(clientid, username, %peer, "a login failed, and its connection ended before the refusal");
+        }
+    }
+}
