@@ -1,6 +1,7 @@
 //! Messages to the client: packet identifiers, the window, and retransmission after a reconnect.
 
 use super::*;
+use crate::session::encode_cache::SharedBuffer;
 
 /// [MQTT-2.2.1-2] [MQTT-2.2.1-4] [MQTT-3.3.1-2] [MQTT-4.3.2-1] [MQTT-4.3.2-2] [MQTT-4.3.3-1]
 /// [MQTT-4.3.3-2] [MQTT-4.3.3-4], [MQTT-2.3.1-4] (3.1.1) [MQTT-3.3.1-2] (3.1.1) [MQTT-4.3.1-1] (3.1.1)
