@@ -29,6 +29,7 @@ mod dispatch;
 mod ending;
 mod events;
 mod exclusive;
+mod fan_out;
 mod features;
 mod forward;
 mod gateway;

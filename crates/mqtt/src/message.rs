@@ -220,6 +220,7 @@ pub fn decode(bytes: &[u8]) -> Result<MessageRef<'_>, InvalidMessage> {
     EncodedMessage::check(bytes).map(|encoded| encoded.message)
 }
 
+#[inline(always)]
 fn parse(bytes: &[u8]) -> Option<MessageRef<'_>> {
     let (head, mut rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let flags = head[0];

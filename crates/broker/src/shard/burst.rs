@@ -262,11 +262,7 @@ impl Shard {
         }
         let count = burst.count() as u64;
         client.info.counts.count_sent_qos0(count);
-        self.stats.messages_delivered += count;
-        self.stats.messages_sent += count;
-        self.stats.packets_sent += count;
-        self.stats.packets_publish_sent += count;
-        self.stats.messages_qos0_sent += count;
+        self.count_qos0_deliveries(count);
         true
     }
 }

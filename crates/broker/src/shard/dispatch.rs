@@ -135,7 +135,7 @@ impl Shard {
         let count = targets.own.len() + targets.destinations.len() + absent;
         let mut recipients = Recipients { count, ..Recipients::default() };
         let origin = MessageOrigin { publication, from, is_observed: targets.is_observed, is_ordered };
-        for target in &targets.own {
+        for target in self.fan_out(&targets.own, message, cache, origin, fx) {
             if from.is_some_and(|slot| target.is_session(slot)) {
                 recipients.include_publisher = true;
             } else {

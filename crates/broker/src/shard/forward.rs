@@ -94,7 +94,7 @@ impl Shard {
             }
             let (is_observed, is_ordered) = (routes.targets.is_observed, frame.head.is_ordered);
             let origin = MessageOrigin { publication, from: None, is_observed, is_ordered };
-            for target in own {
+            for target in self.fan_out(own, &message, &mut cache, origin, fx) {
                 self.deliver(*target, &message, &mut cache, origin, fx);
             }
             self.targets.relayed = Some(routes);

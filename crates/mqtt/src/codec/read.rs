@@ -8,6 +8,7 @@ use crate::topic::contains_any;
 
 /// Returns the text in these bytes; `None` if they are not UTF-8. Most texts are short and ASCII, where this is faster than the
 /// standard library.
+#[inline(always)]
 pub fn utf8(bytes: &[u8]) -> Option<&str> {
     match AsciiStr::from_ascii(bytes) {
         Ok(text) => Some(text.as_str()),
@@ -94,6 +95,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string without wildcards [MQTT-3.3.2-2]. One pass searches for wildcards and for U+0000.
+    #[inline(always)]
     pub fn topic_name(&mut self) -> Result<&'a str, Reason> {
         let text = self.utf8_string()?;
         if !contains_any(text.as_bytes(), [b'+', b'#', 0]) {

@@ -171,7 +171,7 @@ impl<'a> CommonHeader<'a> {
             // without parsing them.
             let packets = rest.chunks_exact(packet_length).take(count_max - count);
             let run =
-                packets.take_while(|p| p.starts_with(start) && self.is_valid_after_topic(&p[start.len()..])).count();
+                packets.take_while(|p| starts_with(p, start) && self.is_valid_after_topic(&p[start.len()..])).count();
             if run == 0 {
                 break;
             }
@@ -223,5 +223,35 @@ impl<'a> CommonHeader<'a> {
         };
         let payload = bytes.get(packet_id_offset + self.bytes_after_topic()..length)?;
         Some(BurstPacket { packet_id, payload, length })
+    }
+}
+
+/// Like the method of slices. A prefix of the usual length is compared in two overlapping pieces, without a call of `memcmp`.
+#[inline(always)]
+fn starts_with(bytes: &[u8], prefix: &[u8]) -> bool {
+    #[inline(always)]
+    fn have_equal_ends<const N: usize>(a: &[u8], b: &[u8]) -> bool {
+        a.first_chunk::<N>() == b.first_chunk() && a.last_chunk::<N>() == b.last_chunk()
+    }
+    let Some(start) = bytes.get(..prefix.len()) else { return false };
+    match prefix.len() {
+        8..16 => have_equal_ends::<8>(start, prefix),
+        16..=32 => have_equal_ends::<16>(start, prefix),
+        _ => start == prefix,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_byte_of_a_prefix_counts() {
+        for (length, changed) in (0..40).flat_map(|length| (0..40).map(move |changed| (length, changed))) {
+            let mut bytes = [7; 40];
+            bytes[changed] = 8;
+            assert_eq!(starts_with(&bytes, &vec![7; length]), changed >= length, "{length} {changed}");
+        }
+        assert!(!starts_with(&[7; 15], &[7; 16]));
     }
 }

@@ -64,13 +64,15 @@ impl AwaitingRel {
         if self.ids.is_empty() {
             self.oldest = now;
         }
-        if let Err(at) = self.find(id) {
-            self.ids.insert(at, (id, now));
+        match self.find(id) {
+            Err(at) if at == self.ids.len() => self.ids.push_back((id, now)),
+            Err(at) => self.ids.insert(at, (id, now)),
+            Ok(_) => {}
         }
     }
 
     fn remove(&mut self, id: u16) -> bool {
-        self.find(id).is_ok_and(|at| self.ids.remove(at).is_some())
+        self.find(id).is_ok_and(|at| if at == 0 { self.ids.pop_front() } else { self.ids.remove(at) }.is_some())
     }
 
     /// Returns the index of the identifier, or as an error the index at which to insert it.

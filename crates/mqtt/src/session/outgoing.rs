@@ -283,9 +283,9 @@ impl OutgoingState {
     /// Handles a PUBACK or PUBCOMP, which completes an exchange.
     #[inline(always)]
     pub(super) fn handle_final_ack(&mut self, id: u16, kind: AckKind) -> AckOutcome {
-        // Nearly always this is the PUBACK of the oldest message.
-        if let Some(window) = self.window.as_mut().filter(|window| kind == AckKind::Puback && window.unsent == 0)
-            && window.entries.front().is_some_and(|first| first.id == id && first.qos == QoS::AtLeastOnce)
+        // Nearly always this is about the oldest message.
+        if let Some(window) = self.window.as_mut().filter(|window| window.unsent == 0)
+            && window.entries.front().is_some_and(|first| first.id == id && awaited_ack(first) == kind)
         {
             window.entries.pop_front();
             window.is_sorted |= window.entries.is_empty();
@@ -297,13 +297,7 @@ impl OutgoingState {
     fn complete_exchange(&mut self, id: u16, kind: AckKind) -> AckOutcome {
         let Some(window) = &mut self.window else { return AckOutcome::UnknownId };
         let Some(position) = window.find(id) else { return AckOutcome::UnknownId };
-        let entry = &window.entries[position];
-        let awaited = match (entry.qos, &entry.message) {
-            (QoS::ExactlyOnce, None) => AckKind::Pubcomp,
-            (QoS::ExactlyOnce, Some(_)) => AckKind::Pubrec,
-            _ => AckKind::Puback,
-        };
-        if awaited != kind {
+        if awaited_ack(&window.entries[position]) != kind {
             return AckOutcome::Violation;
         }
         window.remove(position);
@@ -476,6 +470,15 @@ impl InflightWindow {
             return self.entries.binary_search_by_key(&wanted, |e| packet_id_distance(first, e.id)).ok();
         }
         self.entries.iter().position(|e| e.id == id)
+    }
+}
+
+#[inline(always)]
+fn awaited_ack(entry: &InflightEntry) -> AckKind {
+    match (entry.qos, &entry.message) {
+        (QoS::ExactlyOnce, None) => AckKind::Pubcomp,
+        (QoS::ExactlyOnce, Some(_)) => AckKind::Pubrec,
+        _ => AckKind::Puback,
     }
 }
 

@@ -474,3 +474,31 @@ fn the_window_limits_unacknowledged_messages_and_keeps_their_order() {
     harness.ack(c, 3);
     assert_eq!(harness.payloads(c), ["m3", "m4"]);
 }
+
+#[test]
+fn a_subscriber_in_a_crowd_gets_the_same_qos_0_message_as_alone() {
+    let plain = SubscriptionOptions::default();
+    let retaining = SubscriptionOptions { retain_as_published: true, ..plain };
+    let received = |shard, (before, after): (usize, usize), (options, id, publishes)| {
+        let mut harness = Harness::new(1, 2);
+        let all = Vec::from_iter((0..=before + after).map(|n| harness.connect(0, &format!("s{n}"), V5)));
+        for (n, conn) in all.iter().enumerate() {
+            let (options, id) = if n == before { (options, id) } else { (plain, 0) };
+            harness.subscribe_with(*conn, "t", options, id);
+            harness.got(*conn);
+        }
+        let publisher = if publishes { all[before] } else { harness.connect(shard, "p", V5) };
+        harness.publish_only(publisher, "t", "x", 0, true);
+        harness.settle();
+        let own = harness.got(all[before]);
+        assert_eq!(Vec::from_iter(all.iter().flat_map(|conn| harness.payloads(*conn))), vec!["x"; before + after]);
+        assert_eq!(harness.machines[0].shard.stats().messages_qos0_sent, (before + after + own.len()) as u64);
+        own
+    };
+    let no_local = SubscriptionOptions { no_local: true, ..plain };
+    for case in [(plain, 0, false), (plain, 7, false), (retaining, 0, false), (plain, 0, true), (no_local, 0, true)] {
+        for (shard, place) in [(0, (0, 5)), (0, (3, 2)), (1, (3, 2)), (1, (5, 0))] {
+            assert_eq!(received(shard, place, case), received(shard, (0, 0), case), "{case:?} {shard} {place:?}");
+        }
+    }
+}
