@@ -37,6 +37,20 @@ await step("users are imported after a check, and a bad file is refused with its
   assert.ok(await mayConnect(b, "c", { username: "ann", password: "one" }));
 });
 
+await step("a long import shows the time left, and is cancelled", async () => {
+  const rows = Array.from({ length: 5000 }, (_, n) => `device-${n},secret-${n}\n`);
+  await main.getByRole("link", { name: "Import", exact: true }).click();
+  await main.locator("[type=file]").setInputFiles({ name: "fleet.csv", mimeType: "text/csv", buffer: Buffer.from(`user_id,password\n${rows.join("")}`) });
+  await click("Check the file");
+  await shows("The check has passed.");
+  await click("Import");
+  await shows("Time left: about");
+  await looksRight("import-progress");
+  await click("Cancel");
+  await main.getByRole("alert").getByText("cancelled").waitFor();
+  assert.equal((await get("auth_username")).length, 2);
+});
+
 await step("the order of an ACL list decides, but not for a superuser", async () => {
   const allowed = async () => {
     const client = await connect(a, "c", { username: "ann", password: "one" });
