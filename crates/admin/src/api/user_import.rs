@@ -67,6 +67,10 @@ struct UserFile {
     /// The passwords come from a random generator. If all have at least 32 bytes, they get no slow hash.
     #[serde(default)]
     password_is_random: bool,
+    /// The HTTP ports add the fields of the query to those of the body.
+    #[serde(default, rename = "id")]
+    #[schemars(skip)]
+    _id: serde::de::IgnoredAny,
 }
 
 /// `DELETE /auth_import`.
