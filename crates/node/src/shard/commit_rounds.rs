@@ -9,7 +9,7 @@ const SIBLING_WAIT: Duration = Duration::from_micros(40);
 /// Returns the time between two rounds. It grows with the number of journals that a round syncs.
 pub fn interval(has_peers: bool, is_divided: bool) -> Duration {
     Duration::from_micros(match (has_peers, is_divided) {
-        (false, false) => 700,
+        (false, false) => 1_000,
         (true, false) => 2_000,
         (_, true) => 8_000,
     })
