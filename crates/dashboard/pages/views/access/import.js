@@ -107,7 +107,7 @@ function ImportForm({ groups }) {
         <div class="plan" role="status">${plan && html`<${Checked} counts=${plan.counts} />`}</div>
         <div class="actions">
           ${isBusy && html`<${Progress} id=${plan?.id} />`}
-          <button class="main" aria-busy=${isBusy}>${plan ? t("Import") : t("Check the file")}</button>
+          <button class="main" aria-busy=${isBusy} aria-disabled=${isBusy}>${plan ? t("Import") : t("Check the file")}</button>
         </div>
       </form>
     <//>
