@@ -14,7 +14,7 @@ fn join(folder: &Path, file: &str, parts: &[&str]) {
 }
 
 /// Writes the database of an authority with one certificate, `V` for valid or `R` for revoked.
-fn index(folder: &Path, state: &str, serial: u8) {
+pub fn index(folder: &Path, state: &str, serial: u8) {
     let since = if state == "R" { "240101000000Z" } else { "" };
     fs::write(folder.join("index"), format!("{state}\t491231000000Z\t{since}\t{serial:02X}\tunknown\t/CN=x\n"))
         .unwrap();

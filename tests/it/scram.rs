@@ -18,14 +18,14 @@ const CONTINUE: u8 = 0x18;
 const AGAIN: u8 = 0x19;
 
 /// A client that authenticates by SCRAM.
-struct Device {
+pub struct Device {
     stream: TcpStream,
     method: &'static str,
     config: Arc<SASLConfig>,
 }
 
 impl Device {
-    fn new(node: &Node, method: &'static str, user: &str, password: &str) -> Device {
+    pub fn new(node: &Node, method: &'static str, user: &str, password: &str) -> Device {
         let stream = TcpStream::connect(node.mqtt()).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         let config = SASLConfig::with_credentials(None, user.into(), password.into()).unwrap();
@@ -72,12 +72,22 @@ impl Device {
     }
 
     /// Logs in. Returns the code of the CONNACK, and whether the server has proved that it knows the password.
-    fn log_in(&mut self) -> (u8, bool) {
+    pub fn log_in(&mut self) -> (u8, bool) {
         let (mut session, first) = self.begin();
         self.send(0x10, b"\0\x04MQTT\x05\x02\0\x3c", &first, b"\0\x06device");
         let (kind, code, question) = self.receive();
         assert_eq!((kind, code), (AUTH, CONTINUE));
         self.finish(&mut session, &question, CONNACK)
+    }
+
+    /// Returns whether the ACL lets the client publish to the topic `t`.
+    pub fn may_publish(&mut self) -> bool {
+        self.stream.write_all(b"\x32\x06\0\x01t\0\x01\0").unwrap();
+        let mut head = [0; 2];
+        self.stream.read_exact(&mut head).unwrap();
+        let mut body = vec![0; head[1].into()];
+        self.stream.read_exact(&mut body).unwrap();
+        head[0] == 0x40 && body.get(2) != Some(&0x87)
     }
 
     fn finish(&mut self, session: &mut Session, question: &[u8], expected: u8) -> (u8, bool) {

@@ -15,11 +15,10 @@ use crate::back_end::limiter::BackEndMetrics;
 use crate::back_end::shipped_acl::{self, DefaultAclProbe, FailingDefaultAcl};
 use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
-use crate::lists::{Kind, Lists, User};
+use crate::lists::Lists;
 use crate::login_key::LoginKey;
 use crate::method::Method;
 use crate::named::OpenSource;
-use crate::scram::{Mechanism, ScramExchange, ScramKeys};
 use crate::sources::Sources;
 use crate::verified::VerifiedPasswords;
 use crate::worker_pool::WorkerPool;
@@ -43,7 +42,7 @@ pub struct AccessControl {
     /// The thread for requests to back ends. It starts when the first back end is opened.
     pub(crate) thread: OnceLock<BackEndThread>,
     /// The secret that the nodes of the cluster share.
-    cookie: Secret,
+    pub(crate) cookie: Secret,
 }
 
 impl AccessControl {
@@ -206,19 +205,6 @@ impl AccessControl {
             data_dir,
             of_cluster,
         )
-    }
-
-    /// Handles the first SCRAM message of a client, and returns the server's reply. Returns `None` if the message is
-    /// invalid.
-    pub fn begin_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<(ScramExchange, String)> {
-        ScramExchange::begin(mechanism, message, |name| {
-            // The exchange does not know the client id, so it cannot admit a user that is bound to one.
-            let keys = |user: &User| user.scram.clone().filter(|_| user.client_id.is_none());
-            let known = self.lists().user(Kind::Username, name).and_then(keys);
-            known
-                .filter(|_| self.sources.load().has_built_in)
-                .unwrap_or_else(|| ScramKeys::dummy(name, self.cookie.reveal()))
-        })
     }
 
     pub fn verified_passwords(&self) -> &VerifiedPasswords {

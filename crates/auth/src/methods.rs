@@ -4,7 +4,7 @@
 pub(crate) mod built_in;
 pub(crate) mod http;
 pub(crate) mod jwt;
-mod ldap;
+pub(crate) mod ldap;
 #[cfg(feature = "mongo")]
 pub(crate) mod mongo;
 pub(crate) mod redis;

@@ -4,6 +4,7 @@
 mod answers;
 mod http;
 mod jwt;
+mod ldap;
 pub mod masking;
 #[cfg(feature = "mongo")]
 mod mongo;
@@ -168,6 +169,7 @@ fn open_remote(source: &NamedSource) -> Result<Box<dyn Remote>, String> {
     let opened = match &read_settings(source)? {
         SourceSettings::Http(settings) => http::WebService::new(settings).map(boxed),
         SourceSettings::Jwt(settings) => jwt::Verifier::new(settings).map(boxed),
+        SourceSettings::Ldap(settings) => ldap::Directory::new(settings).map(boxed),
         #[cfg(feature = "mongo")]
         SourceSettings::Mongo(settings) => mongo::Mongo::new(settings).map(boxed),
         #[cfg(not(feature = "mongo"))]
@@ -183,6 +185,7 @@ fn open_remote(source: &NamedSource) -> Result<Box<dyn Remote>, String> {
 fn pool_size_of(settings: &SourceSettings) -> Option<usize> {
     match settings {
         SourceSettings::Http(it) => Some(it.connection.pool_size),
+        SourceSettings::Ldap(it) if it.bind_as_user => Some(it.database.connection.pool_size),
         SourceSettings::Mongo(it) => Some(it.database.connection.pool_size),
         SourceSettings::Mysql(it) | SourceSettings::Pgsql(it) => Some(it.database.connection.pool_size),
         _ => None,
@@ -216,7 +219,7 @@ fn intern(name: String) -> Result<&'static str, String> {
 
 /// Returns whether a source of this type refuses a client without a password, whoever it is.
 fn needs_password(kind: SourceType) -> bool {
-    !matches!(kind, SourceType::Http | SourceType::Jwt)
+    !matches!(kind, SourceType::Http | SourceType::Jwt | SourceType::Scram)
 }
 
 struct NamedMethod {
@@ -239,6 +242,10 @@ impl Method for NamedMethod {
     }
 
     fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
+        // A client that has passed the exchange does not come here.
+        if self.config.kind == SourceType::Scram {
+            return CheckOutcome::Done(Answer::Unknown);
+        }
         // This comes before the circuit breaker, so that an outage does not hand such a client to the next source.
         if request.password.is_none() && needs_password(self.config.kind) {
             return CheckOutcome::Done(Answer::Deny(Denial::BadUserNameOrPassword));

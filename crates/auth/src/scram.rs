@@ -2,13 +2,17 @@
 //!
 //! The crate `rsasl` also implements SCRAM, but panics on malformed messages, which any unauthenticated client can send.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha512};
 
+use crate::method::{Answer, CheckOutcome, Denial};
 use crate::passwords::constant_time_eq;
+use crate::usage::SourceUsage;
 
 /// Number of PBKDF2 iterations. The client computes them at each login, possibly on a slow processor.
 const ROUNDS: u32 = 16_384;
@@ -24,6 +28,11 @@ impl Mechanism {
     /// Returns the mechanism with this name in the `Authentication Method` of MQTT 5.0.
     pub fn parse(name: &str) -> Option<Mechanism> {
         [Mechanism::Sha256, Mechanism::Sha512].into_iter().find(|mechanism| mechanism.name() == name)
+    }
+
+    /// Returns the mechanism of a named source.
+    pub fn of_source(source: config::ScramSource) -> Mechanism {
+        if source.is_sha512 { Mechanism::Sha512 } else { Mechanism::Sha256 }
     }
 
     /// Returns the SASL name of the mechanism.
@@ -77,12 +86,13 @@ impl Mechanism {
 pub struct ScramKeys {
     /// The salt in base64, like all binary values in this type.
     salt: String,
-    rounds: u32,
+    pub(crate) rounds: u32,
     sha256: KeyPair,
     sha512: KeyPair,
 }
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Empty keys match no password.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct KeyPair {
     /// Hash of the key that the client proves to have.
     stored: String,
@@ -93,7 +103,22 @@ struct KeyPair {
 impl ScramKeys {
     /// Derives the keys, which takes tens of milliseconds. Returns `None` if the password has characters that SCRAM forbids.
     pub fn from_password(password: &str) -> Option<ScramKeys> {
-        ScramKeys::derive(password, &platform::random::bytes::<16>(), ROUNDS)
+        ScramKeys::with_rounds(password, ROUNDS)
+    }
+
+    /// Like [`ScramKeys::from_password`], with this number of iterations.
+    pub fn with_rounds(password: &str, rounds: u32) -> Option<ScramKeys> {
+        ScramKeys::derive(password, &platform::random::bytes::<16>(), rounds)
+    }
+
+    /// Takes the keys that another broker has stored for one mechanism. The other mechanism admits nobody.
+    pub fn import(mechanism: Mechanism, [stored, server]: [&[u8]; 2], salt: &[u8], rounds: u32) -> ScramKeys {
+        let pair = KeyPair { stored: BASE64_STANDARD.encode(stored), server: BASE64_STANDARD.encode(server) };
+        let (sha256, sha512) = match mechanism {
+            Mechanism::Sha256 => (pair, KeyPair::default()),
+            Mechanism::Sha512 => (KeyPair::default(), pair),
+        };
+        ScramKeys { salt: BASE64_STANDARD.encode(salt), rounds, sha256, sha512 }
     }
 
     fn derive(password: &str, salt: &[u8], rounds: u32) -> Option<ScramKeys> {
@@ -116,7 +141,6 @@ impl ScramKeys {
 }
 
 /// The state of a SCRAM login that waits for the client's second message.
-#[derive(Debug)]
 pub struct ScramExchange {
     mechanism: Mechanism,
     /// The user name that the client claims.
@@ -127,6 +151,14 @@ pub struct ScramExchange {
     expected: String,
     stored: Vec<u8>,
     server: Vec<u8>,
+    /// The counters of the named source that checks the client.
+    pub(crate) usage: Option<Arc<SourceUsage>>,
+}
+
+impl std::fmt::Debug for ScramExchange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ScramExchange").field("username", &self.username).finish_non_exhaustive()
+    }
 }
 
 impl ScramExchange {
@@ -176,12 +208,22 @@ impl ScramExchange {
             expected: format!("c={header},r={nonce}"),
             stored: BASE64_STANDARD.decode(&pair.stored).ok()?,
             server: BASE64_STANDARD.decode(&pair.server).ok()?,
+            usage: None,
         };
         Some((exchange, answer))
     }
 
     /// Handles the client's second message. Returns the server's reply if the client has proved that it knows the password.
     pub fn finish(&self, message: &[u8]) -> Option<String> {
+        let reply = self.check_proof(message);
+        if let Some(usage) = &self.usage {
+            let answer = if reply.is_some() { Answer::Allow(None) } else { Answer::Deny(Denial::NotAuthorized) };
+            usage.instrument_check(CheckOutcome::Done(answer));
+        }
+        reply
+    }
+
+    fn check_proof(&self, message: &[u8]) -> Option<String> {
         let message = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = message.rsplit_once(",p=")?;
         let extensions = without_proof.strip_prefix(&*self.expected)?;

@@ -62,8 +62,8 @@ pub use settings::back_ends::mongo::{MongoBackEnd, MongoQuery, MongoSelector, Mo
 pub use settings::back_ends::named::NamedSource;
 pub use settings::back_ends::named::fields::{JSON_FIELDS, SourceField, SourcePurpose, SourceType};
 pub use settings::back_ends::named::kinds::{
-    BuiltInSource, FileSource, HttpSource, JwtSource, MongoSource, RedisSource, SourceConnection, SourceDatabase,
-    SourceSettings, SqlSource,
+    BuiltInSource, FileSource, HttpSource, JwtSource, LdapSource, MongoSource, RedisSource, ScramSource,
+    SourceConnection, SourceDatabase, SourceSettings, SqlSource,
 };
 pub use settings::back_ends::redis::{RedisBackEnd, RedisCommands, RedisServers};
 pub use settings::back_ends::server::{BackEndTls, ServerAddress};

@@ -71,13 +71,18 @@ impl Chain {
 /// Returns the id of an authenticator, such as `password_based:http`, or the type of an ACL source.
 pub fn id_of(purpose: SourcePurpose, kind: SourceType) -> String {
     let back_end = table::back_end_word(kind);
-    let has_mechanism = purpose == SourcePurpose::Login && kind != SourceType::Jwt;
-    if has_mechanism { format!("password_based:{back_end}") } else { back_end.to_owned() }
+    match (purpose, kind) {
+        (SourcePurpose::Acl, _) | (_, SourceType::Jwt) => back_end.to_owned(),
+        _ => format!("{}:{back_end}", table::mechanism_word(kind)),
+    }
 }
 
 /// Returns the settings of the built-in users of a chain such as `mqtt:global` or `tcp:default`.
 pub fn built_in_users<'a>(settings: &'a Settings, chain: &str) -> Option<&'a BuiltInSource> {
-    Chain::named(chain).sources(settings).into_iter().find_map(|source| source.built_in.as_ref())
+    Chain::named(chain)
+        .sources(settings)
+        .into_iter()
+        .find_map(|source| source.built_in.as_ref().filter(|it| it.scram.is_none()))
 }
 
 /// Returns the text of the ACL file, if a configuration has it in place of the path, as that of a backup does.

@@ -96,6 +96,7 @@ pub(crate) fn translate(reading: Reading) -> (Translation, Findings) {
     sys_topics::translate(&root, &mut out);
     ALWAYS_ON.iter().for_each(|name| out.set_default(format!("plugins.preset.{name}"), "on"));
     general::finish(&root, &listeners, &mut out);
+    crate::later_keys::judge(&root);
     (out, reading.finish())
 }
 
@@ -135,6 +136,10 @@ pub(crate) fn judge_leftovers(findings: &mut Findings) {
             _ if !layers::is_section(section) => {
                 let line = format!("{origin}: {section} has no effect, as EMQX 5 has no such section");
                 findings.warnings.extend(sections.insert(section.to_owned()).then_some(line));
+                continue;
+            }
+            _ if leftover.is_empty => {
+                findings.ignored.push(("these keys are empty, and EMQX 5.8 does not have them", key.clone()));
                 continue;
             }
             _ if leftover.replaces_section => "must be an object such as {KEY = VALUE}",

@@ -14,6 +14,9 @@ use serde_json::Value as Json;
 use crate::tree::{Tree, Value, position};
 use crate::units;
 
+/// Maximum number of invalid values that one run reports.
+const PROBLEMS_MAX: usize = 1_000;
+
 /// One run of translators over a tree.
 pub struct Reading<'a> {
     tree: &'a Tree,
@@ -49,6 +52,8 @@ pub struct Leftover {
     pub is_unknown_to_emqx: bool,
     /// True if the value is not empty, and stands where a section is expected.
     pub replaces_section: bool,
+    /// True if the value is an empty text, and no section is expected in its place.
+    pub is_empty: bool,
 }
 
 /// Translates the body of a request.
@@ -92,7 +97,8 @@ impl<'a> Reading<'a> {
             let is_entered = entry.tree.is_some_and(|tree| self.entered.borrow().contains(&std::ptr::from_ref(tree)));
             let replaces_section = is_entered && entry.scalar().is_some_and(|text| !text.trim().is_empty());
             let (key, origin) = (entry.key.clone(), entry.origin());
-            findings.leftovers.push(Leftover { key, origin, is_unknown_to_emqx, replaces_section });
+            let is_empty = !is_entered && entry.scalar() == Some("");
+            findings.leftovers.push(Leftover { key, origin, is_unknown_to_emqx, replaces_section, is_empty });
         });
         findings
     }
@@ -317,6 +323,13 @@ impl<'a> Entry<'a> {
         self.accept();
     }
 
+    /// Returns the plain values at and below this key that are not taken yet, each with its text.
+    pub(crate) fn untaken(&self) -> Vec<(Entry<'a>, &'a str)> {
+        let mut all = Vec::new();
+        self.for_each_leftover(false, &mut |entry, _| all.extend(entry.scalar().map(|text| (entry.clone(), text))));
+        all
+    }
+
     /// Calls [`Entry::ignore`] for each of the paths, which blanks separate.
     pub fn ignore_keys(&self, paths: &str, why: &'static str) {
         paths.split_whitespace().for_each(|path| self.get(path).ignore(why));
@@ -350,7 +363,7 @@ impl<'a> Entry<'a> {
         let text = if self.key.is_empty() { why } else { format!("{}: {why}", self.key) };
         let problem = Problem::new(Some(self.origin()), Some(self.key.clone()), text);
         let problems = &mut self.reading.findings.borrow_mut().problems;
-        if !problems.contains(&problem) {
+        if problems.len() < PROBLEMS_MAX && !problems.contains(&problem) {
             problems.push(problem);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use config::{Environment, Origin, Problem, text_file};
+use config::{Environment, Origin, Problem};
 
 use crate::entry::Reading;
 use crate::translation::OWN_SECTION;
@@ -15,11 +15,17 @@ const MAIN_FILE: &str = "etc/emqx.conf";
 const BASE_FILE: &str = "etc/base.hocon";
 /// The part of the shipped `etc/emqx.conf` of EMQX 5 that is not a default anyway. It stands in for our own shipped file.
 const SHIPPED: &str = "dashboard.listeners.http.bind = 18083";
+/// A larger text is not compared with our shipped file.
+const SHIPPED_BYTES_MAX: usize = 256 << 10;
+/// Number of lines of an invalid file in which the node is looked for.
+const SEARCHED_LINES_MAX: usize = 50_000;
+/// Number of parts of an invalid file that are parsed alone. Each may take as long as a whole file.
+const SEARCHED_PARTS_MAX: usize = 4;
 
 /// The top-level keys. EMQX 5 ignores a variable that begins with another word.
 const SECTIONS: &str = "actions alarm api_key authentication authentication_settings authorization auto_subscribe banned bridges broker cluster \
     conn_congestion connectors crl_cache dashboard delayed durable_sessions durable_storage exhook flapping_detect flockmq force_gc \
-    force_shutdown gateway license limiter listeners log mqtt node opentelemetry overload_protection plugins prometheus \
+    force_shutdown gateway license limiter listeners log mqtt multi_tenancy node opentelemetry overload_protection plugins prometheus \
     psk_authentication retainer rewrite rpc rule_engine slow_subs sources stats sys_topics sysmon telemetry topic_metrics trace zones";
 
 /// Returns whether EMQX 5 has a top-level key with this name.
@@ -118,17 +124,19 @@ impl Layers {
 pub(crate) fn locate_node(root: &Path, environment: &Environment) -> (String, String) {
     let mut tree = Tree::empty(Origin::Default);
     for shown in [BASE_FILE, MAIN_FILE].map(Path::new) {
-        let text = text_file::read(&root.join(shown), Some('#')).unwrap_or_default();
+        let text = hocon::read_text(&root.join(shown)).unwrap_or_default();
         let parse = |text: &str| hocon::parse_file(text, root, shown, Path::new("etc")).ok();
         let parts = || {
-            let lines: Vec<&str> = text.split_inclusive('\n').collect();
+            let lines: Vec<&str> = text.split_inclusive('\n').take(SEARCHED_LINES_MAX).collect();
             let parts = lines.chunk_by(|_, next| !next.starts_with(|it: char| it.is_ascii_alphabetic()));
-            parts.filter(|part| part[0].starts_with("node")).filter_map(|part| parse(&part.concat())).collect()
+            let parts = parts.filter(|part| part[0].starts_with("node")).map(|part| part.concat());
+            let may_locate = |part: &String| ["name", "data_dir", "include"].iter().any(|word| part.contains(word));
+            parts.filter(may_locate).rev().take(SEARCHED_PARTS_MAX).filter_map(|part| parse(&part)).collect()
         };
         match parse(&text) {
             Some(whole) => tree.merge(whole),
-            None if config::changes_to_shipped_file(&text).is_some() => {}
-            None => Vec::into_iter(parts()).for_each(|part| tree.merge(part)),
+            None if changes_to_shipped_file(&text).is_some() => {}
+            None => Vec::into_iter(parts()).rev().for_each(|part| tree.merge(part)),
         }
     }
     variables(environment).into_iter().for_each(|variable| tree.replace(&variable.path, variable.value));
@@ -140,13 +148,17 @@ pub(crate) fn locate_node(root: &Path, environment: &Environment) -> (String, St
     )
 }
 
+fn changes_to_shipped_file(text: &str) -> Option<Vec<String>> {
+    Some(text).filter(|text| text.len() <= SHIPPED_BYTES_MAX).and_then(config::changes_to_shipped_file)
+}
+
 fn problem(text: String) -> Problem {
     Problem::new(None, None, text)
 }
 
 /// Reads a file that may be missing.
 pub(crate) fn read_file(root: &Path, shown: &Path, configs: &Path) -> Result<Option<Tree>, Problem> {
-    match text_file::read(&root.join(shown), Some('#')) {
+    match hocon::read_text(&root.join(shown)) {
         Ok(text) => hocon::parse_file(&text, root, shown, configs).map(Some),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
         Err(why) => Err(problem(format!("{} cannot be read: {why}", shown.display()))),
@@ -155,13 +167,13 @@ pub(crate) fn read_file(root: &Path, shown: &Path, configs: &Path) -> Result<Opt
 
 /// Also returns whether the file is blank.
 fn read_main_file(root: &Path, configs: &Path) -> Result<(Tree, bool), Problem> {
-    let text = text_file::read(&root.join(MAIN_FILE), Some('#'));
+    let text = hocon::read_text(&root.join(MAIN_FILE));
     let text = text.map_err(|why| problem(format!("{MAIN_FILE} cannot be read: {why}")))?;
     let error = match hocon::parse_file(&text, root, Path::new(MAIN_FILE), configs) {
         Ok(tree) => return Ok((tree, text.trim().is_empty())),
         Err(error) => error,
     };
-    match config::changes_to_shipped_file(&text).as_deref() {
+    match changes_to_shipped_file(&text).as_deref() {
         Some([]) => Ok((Tree::from_json(&hocon::parse(SHIPPED, MAIN_FILE)?.to_json(), &Origin::Default), false)),
         Some(keys) if text.contains("\nlistener.") => Err(problem(format!(
             "{MAIN_FILE} has the form of 4.x and changes {}. With EMQX_COMPAT=5 it must be HOCON, or the shipped file. \

@@ -12,6 +12,7 @@ mod entry;
 mod general;
 pub mod hocon;
 mod keys;
+mod later_keys;
 mod layers;
 pub mod rules;
 pub mod sys_topics;

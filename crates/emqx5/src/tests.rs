@@ -148,11 +148,44 @@ fn mistakes_have_the_consequences_that_they_have_in_emqx_5() {
 }
 
 #[test]
+fn a_key_of_a_later_version_is_a_note_unless_it_protects_something() {
+    let base = r#"authentication { mechanism = password_based, backend = http, url = "http://h" }
+        connectors.http.a { url = "http://h" }
+        actions.http.a { connector = a, fallback_actions = [], created_at = 1, last_modified_at = 2, parameters {} }"#;
+    let load = |key: &str, value: &str| Installation::with(&format!("{base}\n{key} = {value}")).load("");
+    for (key, harmless, protecting) in [
+        ("authentication.precondition", "\"\"", Some("\"str_eq(zone, 'a')\"")),
+        ("authentication.key_of_tomorrow", "\"\"", Some("x")),
+        ("authorization.include_mountpoint", "false", Some("true")),
+        ("zones.a.mqtt.namespace_as_mountpoint", "false", Some("true")),
+        ("multi_tenancy.allow_only_managed_namespaces", "false", Some("true")),
+        ("multi_tenancy.default_max_sessions", "infinity", Some("10")),
+        ("dashboard.default_mfa", "none", Some("{ mechanism = totp }")),
+        ("dashboard.password_expired_time", "0", Some("30d")),
+        ("dashboard.unsuccessful_login_max_attempts", "5", Some("3")),
+        ("listeners.tcp.default.messages_burst", "\"100/1m\"", None),
+        ("listeners.ssl.default.ssl_options.session_tickets", "stateless", None),
+        ("actions.http.a.resource_opts.health_check_timeout", "60s", None),
+        ("durable_storage.db_groups.a.storage_quota", "1GB", None),
+        ("license.key", "default", None),
+    ] {
+        let settings = load(key, harmless).unwrap_or_else(|why| panic!("{why}"));
+        assert!(settings.layers.translated.as_ref().unwrap().ignored.iter().any(|(_, it)| it == key), "{key}");
+        if let Some(value) = protecting {
+            assert!(load(key, value).err().is_some_and(|why| why.contains(key)), "{key}");
+        }
+    }
+    assert!(load("schema_validation.validations", "[{ name = a }]").is_err());
+    assert!(Installation::with("").load("MULTI_TENANCY__ALLOW_ONLY_MANAGED_NAMESPACES=true").is_err());
+    assert!(Installation::with("").load("NODE__DEFAULT_LISTENER_ADDRESS=loopback").is_err());
+}
+
+#[test]
 fn a_restriction_that_cannot_be_applied_stops_the_start() {
     for (conf, cause) in [
         (
-            "listeners.ssl.default.ssl_options { verify = verify_peer, enable_crl_check = true }",
-            "flockmq.listener.ssl.default.crl_cache_urls",
+            "listeners.quic.default.ssl_options { verify = verify_peer, enable_crl_check = true }",
+            "flockmq.listener.quic.default.crl_cache_urls",
         ),
         (
             "listeners.wss.default.ssl_options { verify = verify_peer, verify_peer_ext_key_usage = clientAuth }",

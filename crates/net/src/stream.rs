@@ -119,6 +119,11 @@ impl Stream {
         }
     }
 
+    /// Returns whether the handshake waits for the download of a revocation list. No event of the socket reports its end.
+    pub fn awaits_revocation_list(&mut self) -> bool {
+        matches!(self.wire(), Some(Wire::Client(tls)) if tls.awaits_revocation_list())
+    }
+
     /// Returns the socket if MQTT runs directly on it.
     pub fn plain_socket(&self) -> Option<BorrowedFd<'_>> {
         let Stream::Wire(Wire::Plain(socket)) = self else { return None };

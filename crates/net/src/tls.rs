@@ -9,6 +9,7 @@
 
 mod certificates;
 pub mod client_auth;
+pub mod distribution_points;
 mod endpoint;
 mod error;
 pub(crate) mod ffi;

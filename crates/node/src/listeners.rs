@@ -3,6 +3,7 @@
 
 pub(crate) mod change;
 pub(crate) mod crl;
+pub(crate) mod distribution_points;
 mod entry;
 mod gateway;
 mod quic;

@@ -148,7 +148,14 @@ events! {
 impl EventType {
     /// Returns the event that a topic of `FROM` names. Any other topic is a filter for published messages.
     pub fn from_topic(topic: &str) -> EventType {
-        let named = EventType::ALL.into_iter().find(|event| event.topic() == topic);
+        // Later versions of EMQX 5 write a group as a level of its own.
+        let flat = match topic.strip_prefix("$events/").and_then(|name| name.split_once('/')) {
+            Some(("message", name @ "delivery_dropped")) => format!("$events/{name}"),
+            Some(("auth", name)) => format!("$events/client_{name}"),
+            Some((group @ ("client" | "session" | "message"), name)) => format!("$events/{group}_{name}"),
+            _ => topic.to_owned(),
+        };
+        let named = EventType::ALL.into_iter().find(|event| event.topic() == flat);
         named.or(source_name(topic).map(|_| EventType::SourceMessage)).unwrap_or(EventType::MessagePublish)
     }
 
@@ -258,5 +265,22 @@ columns! {
 impl Column {
     pub(crate) fn from_name(name: &str) -> Option<Column> {
         Column::ALL.into_iter().find(|column| column.name() == name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_group_of_an_event_may_be_a_level() {
+        for (grouped, flat) in [
+            ("client/connected", "client_connected"),
+            ("message/delivery_dropped", "delivery_dropped"),
+            ("auth/check_authn_complete", "client_check_authn_complete"),
+            ("sys/alarm_activated", "sys/alarm_activated"),
+        ] {
+            assert_eq!(EventType::from_topic(&format!("$events/{grouped}")).topic(), format!("$events/{flat}"));
+        }
     }
 }

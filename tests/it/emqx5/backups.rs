@@ -14,7 +14,7 @@ use crate::web_hooks::Receiver;
 const FOLDER: &str = "emqx-export-2026-12-29-03-42-16.717";
 
 /// Returns the recorded backup after a change of its folder. Its connector goes to `port(6)` of the node.
-fn backup(node: &Node, change: impl FnOnce(PathBuf)) -> Vec<u8> {
+pub fn backup(node: &Node, change: impl FnOnce(PathBuf)) -> Vec<u8> {
     tar(&node.root, &["xzf", installation::path("backup.tar.gz").to_str().unwrap()]);
     patch(&node.root.join(FOLDER).join("cluster.hocon"), b"8099", node.port(6).to_string().as_bytes());
     change(node.root.join(FOLDER));
@@ -22,7 +22,7 @@ fn backup(node: &Node, change: impl FnOnce(PathBuf)) -> Vec<u8> {
     fs::read(node.root.join("backup.tar.gz")).unwrap()
 }
 
-fn append(folder: PathBuf, text: &str) {
+pub fn append(folder: PathBuf, text: &str) {
     let file = folder.join("cluster.hocon");
     fs::write(&file, fs::read_to_string(&file).unwrap() + text).unwrap();
 }
@@ -93,10 +93,7 @@ fn a_backup_with_a_fault_changes_nothing() {
     let mut node = node_at_recording();
     node.start();
     let faults: [(&dyn Fn(PathBuf), &str); 4] = [
-        (
-            &|dir| append(dir, "authentication = [{mechanism = scram, backend = built_in_database}]\n"),
-            "cluster.hocon line 129",
-        ),
+        (&|dir| append(dir, "authentication = [{mechanism = scram, backend = http}]\n"), "cluster.hocon line 129"),
         (
             &|dir| patch(&dir.join("cluster.hocon"), b"{deny, all, sub", b"{deny, all sub"),
             "the ACL file in cluster.hocon, line 2",

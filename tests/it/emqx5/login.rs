@@ -3,7 +3,9 @@
 mod changes;
 mod counters;
 mod databases;
+mod ldap;
 mod merging;
+mod scram;
 mod web;
 
 use crate::client::{Client, Packet};

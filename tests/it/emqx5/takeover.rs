@@ -18,7 +18,7 @@ use crate::web_hooks::Receiver;
 
 /// A minute after the recorded node has stopped, in seconds since 1970.
 const RECORDED_AT: i64 = 1_798_515_800;
-const DATABASE: &str = "data/mnesia/emqx@127.0.0.1";
+pub const DATABASE: &str = "data/mnesia/emqx@127.0.0.1";
 pub const USERS: &str = "authentication/password_based:built_in_database/users";
 
 /// Returns a new node whose clock shows the time of the recording, so that no message or ban has ended.
@@ -60,7 +60,7 @@ fn lay_volume(node: &Node, service: &Node) {
     patch(&node.root.join("data/configs/cluster.hocon"), b"8099", service.port(6).to_string().as_bytes());
 }
 
-fn with_volume() -> Node {
+pub fn with_volume() -> Node {
     let node = node_at_recording();
     lay_volume(&node, &node);
     node

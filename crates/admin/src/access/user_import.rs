@@ -228,10 +228,8 @@ fn hash_rows(
     job.begin_hashing(rows.iter().filter(|(row, _)| matches!(row.secret, RowSecret::Password(_))).count());
     let record = |(row, known): &Selected| {
         let failed = || FileError::at(row.line, "the password cannot be hashed");
-        let user = (!job.is_cancelled())
-            .then(|| to_user(row, known.as_ref(), store.hash, now))
-            .flatten()
-            .ok_or_else(failed)?;
+        let user =
+            (!job.is_cancelled()).then(|| to_user(row, known.as_ref(), store, now)).flatten().ok_or_else(failed)?;
         let mut records = vec![(store.key(&row.name), serde_json::to_vec(&user).map_err(|_| failed())?)];
         if let RowSecret::Password(password) = &row.secret {
             records.extend(store.digest(node, &row.name, &user, password));
@@ -254,14 +252,17 @@ fn hash_rows(
     })
 }
 
-fn to_user(row: &UserRow, known: Option<&User>, algorithm: UserHash, now: u64) -> Option<User> {
+fn to_user(row: &UserRow, known: Option<&User>, store: &UserStore, now: u64) -> Option<User> {
     let has_scram = known.is_some_and(|user| user.scram.is_some());
     let client_id = known.and_then(|user| user.client_id.clone());
     let (hash, scram) = match &row.secret {
         RowSecret::Hash(hash) => (hash.clone(), None),
         RowSecret::Password(password) => (
-            passwords::hash_with(algorithm, password)?,
-            has_scram.then(|| ScramKeys::from_password(password)).flatten(),
+            passwords::hash_with(store.hash, password)?,
+            match store.scram_rounds {
+                Some(rounds) => Some(ScramKeys::with_rounds(password, rounds)?),
+                None => has_scram.then(|| ScramKeys::from_password(password)).flatten(),
+            },
         ),
     };
     Some(User { scram, client_id, is_superuser: row.is_superuser, ..User::new(hash, now) })

@@ -39,19 +39,34 @@ pub struct UserStore {
     pub group: String,
     pub kind: Kind,
     pub hash: UserHash,
+    /// The iterations of new SCRAM keys, if a source of the type `scram` has these users.
+    pub scram_rounds: Option<u32>,
 }
 
 impl UserStore {
     pub fn of_source(source: &BuiltInSource) -> UserStore {
-        UserStore { group: source.group.clone(), kind: Kind::of_users(source), hash: source.new_passwords }
+        UserStore {
+            group: source.group.clone(),
+            kind: Kind::of_users(source),
+            hash: source.new_passwords,
+            scram_rounds: source.scram.map(|it| it.rounds),
+        }
     }
 
     /// Returns the store of a group. Its hash is that of the group's named source, or else that of the plugin.
     pub fn of_group(settings: &Settings, group: &str, kind: Kind) -> UserStore {
-        let sources = settings.back_ends.built_in(SourcePurpose::Login).filter(|(_, it)| it.group == group);
-        let best = sources.min_by_key(|(named, it)| (Kind::of_users(it) != kind, !named.is_enabled));
+        let sources = || settings.back_ends.built_in(SourcePurpose::Login).filter(|(_, it)| it.group == group);
+        let scram_rounds = sources().find_map(|(_, it)| Some(it.scram?.rounds));
+        let best = sources()
+            .filter(|(_, it)| it.scram.is_none())
+            .min_by_key(|(named, it)| (Kind::of_users(it) != kind, !named.is_enabled));
         let of_plugin = || UserHash::parse(&settings.access.new_passwords).unwrap_or_default();
-        UserStore { group: group.to_owned(), kind, hash: best.map_or_else(of_plugin, |(_, it)| it.new_passwords) }
+        UserStore {
+            group: group.to_owned(),
+            kind,
+            hash: best.map_or_else(of_plugin, |(_, it)| it.new_passwords),
+            scram_rounds,
+        }
     }
 
     /// Like [`UserStore::of_group`], for a request. Refuses a group that has neither a source nor users, as it is likely misspelt.
@@ -141,8 +156,12 @@ impl UserStore {
     /// Creates the record of a user. Fails if the secret is too long or has an invalid format.
     async fn hash_secret(&self, node: &Node, secret: Secret) -> Result<User> {
         let (legacy, new) = (LegacyHash::from_settings(&node.settings()), self.hash);
+        let scram_rounds = self.scram_rounds;
         // Hashing is slow by design, so another thread does it.
         let hashed = run_blocking(move || {
+            if let (Secret::Password(password) | Secret::Scram(password), Some(rounds)) = (&secret, scram_rounds) {
+                return Some((passwords::hash_with(new, password)?, Some(ScramKeys::with_rounds(password, rounds)?)));
+            }
             Some(match secret {
                 Secret::Password(password) => (passwords::hash_with(new, &password)?, None),
                 Secret::Scram(password) => {

@@ -2,9 +2,11 @@
 
 use auth::User;
 use auth::user_file::SuperuserWords;
+use emqx5::access::Chain;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::authentication::with_id;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::access::import_jobs::ListedJob;
 use crate::access::user_import::{self, ImportOptions};
@@ -33,7 +35,7 @@ pub(super) const ROUTES: &[Route] = route_table! {
     POST "gateways/{gateway}/authentication/import_users" Administrator import, "Imports users of a gateway.";
 };
 
-/// The id of the only authenticator that has users.
+/// The id of the authenticator whose users the routes of a gateway mean.
 const BUILT_IN: &str = "password_based:built_in_database";
 
 #[derive(Deserialize)]
@@ -57,9 +59,9 @@ fn store_of(admin: &Admin, request: &Request) -> Result<UserStore> {
     let of_gateway = gateway.as_ref().map(|name| format!("{}:global", name.replace("mqttsn", "mqtt-sn")));
     let chain = listener.clone().or(of_gateway).unwrap_or_else(|| "mqtt:global".to_owned());
     let settings = admin.node.settings();
-    let source = emqx5::access::built_in_users(&settings, &chain);
-    let is_built_in = request.optional_path_part("id").is_none_or(|id| id == BUILT_IN);
-    source.filter(|_| is_built_in).map(UserStore::of_source).ok_or_else(|| {
+    let id = request.optional_path_part("id");
+    let source = with_id(&Chain::named(&chain).sources(&settings), id.as_deref().unwrap_or(BUILT_IN));
+    source.and_then(|source| source.built_in.as_ref()).map(UserStore::of_source).ok_or_else(|| {
         let scope = listener.or(gateway).unwrap_or_else(|| "global".to_owned());
         Error::not_found(format!("Authenticator not found in the '{scope}' scope"))
     })
@@ -131,7 +133,12 @@ async fn import(admin: &Admin, request: Request) -> Result<Reply> {
     };
     let done = user_import::import(&admin.node, store, &name, bytes, options, ListedJob::new(None)).await?;
     done.notes.iter().for_each(|note| tracing::warn!(file = name, note, "a remark about imported users"));
-    Reply::ok(&json!({
+    let mut answer = json!({
         "total": done.total, "success": done.added, "override": done.overwritten, "skipped": done.kept, "failed": 0,
-    }))
+    });
+    // EMQX has no such field, so only a file with remarks gets it.
+    if !done.notes.is_empty() {
+        answer["notes"] = json!(done.notes);
+    }
+    Reply::ok(&answer)
 }

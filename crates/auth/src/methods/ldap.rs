@@ -1,6 +1,6 @@
 //! LDAP: a directory with an entry for each client, which has its password hash and its ACL.
 
-mod stored_password;
+pub(crate) mod stored_password;
 
 use std::time::Duration;
 
@@ -96,13 +96,13 @@ fn is_attribute(key: &str) -> bool {
 }
 
 /// Returns the ACL rules of an LDAP entry. Each attribute value holds one JSON rule or a list of rules.
-fn entry_acl_rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
+pub(crate) fn entry_acl_rules(entry: &SearchEntry, attribute: &str) -> Result<Vec<Value>, Fault> {
     let mut rules = Vec::new();
-    for value in attribute_values(entry, RULES) {
+    for value in attribute_values(entry, attribute) {
         match serde_json::from_slice(value) {
             Ok(Value::Array(list)) => rules.extend(list),
             Ok(one) => rules.push(one),
-            Err(why) => return Err(Fault::BadAnswer(format!("{RULES} of {:?} is no JSON: {why}", entry.dn))),
+            Err(why) => return Err(Fault::BadAnswer(format!("{attribute} of {:?} is no JSON: {why}", entry.dn))),
         }
     }
     Ok(rules)
@@ -114,7 +114,7 @@ fn username(client: &ClientProfile) -> Option<&str> {
 }
 
 /// Returns the values of an attribute. The attribute name is compared case-insensitively.
-fn attribute_values<'a>(entry: &'a SearchEntry, attribute: &str) -> Vec<&'a [u8]> {
+pub(crate) fn attribute_values<'a>(entry: &'a SearchEntry, attribute: &str) -> Vec<&'a [u8]> {
     let is_it = |name: &String| name.eq_ignore_ascii_case(attribute);
     let texts = entry.attrs.iter().filter(|(name, _)| is_it(name)).flat_map(|(_, values)| values);
     // `ldap3` puts an attribute's values into `bin_attrs` if one of them is not UTF-8.
@@ -203,7 +203,7 @@ impl BackEnd for Ldap {
             if is_allowed {
                 Ok(Some(Verdict::Allow))
             } else {
-                rule::decide(&entry_acl_rules(&entry)?, client, operation, topic)
+                rule::decide(&entry_acl_rules(&entry, RULES)?, client, operation, topic)
             }
         })
     }

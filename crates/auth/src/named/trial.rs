@@ -76,6 +76,9 @@ impl AccessControl {
             (_, TrialQuestion::Login { password: None }) if needs_password(source.kind) => {
                 return Ok(TrialOutcome::of_acl((Some(Verdict::Deny), "the client has no password".into())));
             }
+            (SourceSettings::BuiltIn(users), _) if users.scram.is_some() => {
+                return Ok(TrialOutcome::of_acl((None, "it takes only clients that log in by SCRAM".into())));
+            }
             (SourceSettings::BuiltIn(users), TrialQuestion::Login { password }) => {
                 let users = BuiltInUsers::named(self.lists.clone(), self.verified.clone(), &users);
                 return ask_users(&users, client, password.as_deref()).await;

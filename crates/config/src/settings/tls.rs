@@ -35,6 +35,9 @@ settings! {
             /// File of revocation lists, PEM or DER. A client is refused if its certificate is revoked or its issuer has no list
             /// there. EMQ X does not have this setting.
             "listener.{ssl,wss,quic}.$name.crlfile": Text;
+            /// With `enable_crl_check`: fetches the list from the address in each verified client certificate, in place of `crlfile` and
+            /// `crl_cache_urls`.
+            "listener.ssl.$name.crl_from_certificates": Boolean = "false";
         };
         /// Lets clients in by their certificate alone, without a password. Needs `verify = verify_peer`, and
         /// `peer_cert_as_username` or `peer_cert_as_clientid`.
@@ -123,6 +126,8 @@ settings! {
         limit: Duration = duration, ["crl_cache_http_timeout": Duration = "15s"];
         /// Interval at which revocation lists are fetched.
         every: Duration = duration, ["crl_cache_refresh_interval": Duration = "15m"];
+        /// Maximum number of lists that the node keeps for `crl_from_certificates`.
+        capacity: usize = crate::reader::positive_number, ["crl_cache_capacity": Integer = "100"];
     }
 }
 
@@ -172,6 +177,8 @@ pub struct RevocationLists {
     pub file: Option<PathBuf>,
     /// URLs of revocation lists.
     pub urls: Vec<String>,
+    /// True if the client certificates name the lists.
+    pub from_certificates: bool,
 }
 
 /// Returns true if these are the cipher suites of the shipped files.
@@ -213,19 +220,21 @@ fn object_identifier(usage: &str) -> Option<&str> {
     })
 }
 
-fn revocation_lists([on, urls, file]: &[Setting; 3], verify_peer: bool) -> Option<RevocationLists> {
+fn revocation_lists([on, urls, file, points]: &[Setting; 4], verify_peer: bool) -> Option<RevocationLists> {
     let file = optional(path)(file);
     if !flag(on) && file.is_none() {
         return None;
     }
     let urls = if flag(on) { list(urls) } else { Vec::new() };
-    on.require(file.is_some() || !urls.is_empty(), "crlfile or crl_cache_urls must say where the lists are");
+    let (has_lists, from_certificates) = (file.is_some() || !urls.is_empty(), flag(points));
+    on.require(has_lists || from_certificates, "crlfile or crl_cache_urls must say where the lists are");
+    points.require(!(has_lists && from_certificates), "cannot be combined with crlfile or crl_cache_urls");
     if !verify_peer {
         let (listener, _) = on.key.rsplit_once('.')?;
         let why = "must be verify_peer where certificates are looked up in revocation lists";
         on.reader.report_invalid(&format!("{listener}.verify"), why);
     }
-    Some(RevocationLists { file, urls })
+    Some(RevocationLists { file, urls, from_certificates })
 }
 
 fn read_certificate_is_login(setting: &Setting, verified_identity: Option<CertPart>) -> bool {

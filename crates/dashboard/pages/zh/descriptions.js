@@ -59,8 +59,8 @@ export const descriptions = {
     "客户端很多的线程在两轮处理之间最多暂停 0.4 ms，并让复制会话的请求最多等待 1 ms 以合并提交（集群中为 2 ms，十二个会话组时为 8 ms）。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
   "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
     "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
-  "Choose `replicant` for a node without a lasting disk. The cores alone are then a quorum of the replicated sessions.":
-    "没有持久磁盘的节点请选择 `replicant`。此时仅核心节点即可构成复制会话的多数派。",
+  "Choose `replicant` for a node without a lasting disk. It serves clients, but has no vote on the replicated sessions.":
+    "没有持久磁盘的节点请选择 `replicant`。它为客户端提供服务，但不参与复制会话的投票。",
   "Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.":
     "本节点所在可用区或机架的名称。复制会话的投票节点会从不同的可用区中选出。",
   "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a warning for each kind once a day and names a client.":
@@ -1145,6 +1145,8 @@ export const descriptions = {
   "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them.":
     "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash、is_superuser；也可以是它们的列表。",
   "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
+  "A delayed message needs the right to its `$delayed/` topic too, and not only to its final topic.":
+    "延迟消息除了最终主题的权限，还需要其 `$delayed/` 主题的权限。",
   "Withholds the will and the queued and retained messages of a banned client, and asks ACL back ends again when a will is due.":
     "不投递被封禁客户端的遗嘱、排队消息和保留消息，并在遗嘱到期时再次询问 ACL 后端。",
   "CSV file with bans that the node creates when it starts, unless they exist.":
@@ -1279,6 +1281,24 @@ export const descriptions = {
   "Database with the node's account. Without a line: `admin`.": "节点账号所在的数据库。未设置时为 `admin`。",
   "`true`: secondary servers of a replica set are asked first.": "`true`：优先询问副本集的从节点。",
   "Collection with the documents.": "文档所在的集合。",
+  "Hash function: clients name the method `SCRAM-SHA-256` or `SCRAM-SHA-512`.":
+    "哈希函数：客户端使用 `SCRAM-SHA-256` 或 `SCRAM-SHA-512` 方法。",
+  "Number of iterations for new passwords. A client computes them at each login.": "新密码的迭代次数。客户端每次登录都要计算。",
+  "Entry at which the search for a client begins, such as `uid=${username},ou=device,dc=example`.":
+    "搜索客户端的起始条目，例如 `uid=${username},ou=device,dc=example`。",
+  "LDAP filter that selects one entry. It may have placeholders.": "选出一个条目的 LDAP 过滤器，可含占位符。",
+  "Password of that bind, with placeholders. Without a line: `${password}`.":
+    "该绑定的密码，可含占位符。未设置时为 `${password}`。",
+  "Attribute that is `TRUE` for a superuser.": "超级用户的该属性为 `TRUE`。",
+  "Attribute with the topic filters to which the client may publish.": "包含客户端可发布的主题过滤器的属性。",
+  "Attribute with the topic filters to which the client may subscribe.": "包含客户端可订阅的主题过滤器的属性。",
+  "Attribute with the topic filters for both actions.": "包含可发布且可订阅的主题过滤器的属性。",
+  "Attribute with ACL rules in JSON. They count if none of these filters matches.":
+    "包含 JSON 格式 ACL 规则的属性。上述过滤器都不匹配时生效。",
+  "With `enable_crl_check`: fetches the list from the address in each verified client certificate, in place of `crlfile` and `crl_cache_urls`.":
+    "与 `enable_crl_check` 同用：从已验证的客户端证书中的地址获取列表，代替 `crlfile` 和 `crl_cache_urls`。",
+  "Maximum number of lists that the node keeps for `crl_from_certificates`.":
+    "节点为 `crl_from_certificates` 保留的列表数量上限。",
   'JSON object that selects the documents of a client, such as `{"username":"${username}"}`.':
     '用于选出客户端文档的 JSON 对象，例如 `{"username":"${username}"}`。',
   "Field with the password hash.": "存放密码哈希的字段。",

@@ -40,12 +40,12 @@ pub fn source_document(source: &NamedSource) -> Json {
     let (purpose, kind) = (source.purpose, source.kind);
     let defaults = kind.fields(purpose).into_iter().filter_map(|it| Some((it.name.to_owned(), it.default?.to_owned())));
     let masked = source.fields().into_iter().map(|(field, value)| (field.clone(), mask(&field, &value)));
-    let fields: SourceFields = defaults.chain(masked).collect();
+    let fields: SourceFields = defaults.filter(|(field, _)| field != "ssl.verify").chain(masked).collect();
     let text = |field: &str| fields.get(field).map_or("", String::as_str);
     let mut document = match (purpose, kind) {
         (SourcePurpose::Acl, _) => json!({"type": table::back_end_word(kind)}),
         (_, SourceType::Jwt) => json!({"mechanism": "jwt"}),
-        _ => json!({"mechanism": "password_based", "backend": table::back_end_word(kind)}),
+        _ => json!({"mechanism": table::mechanism_word(kind), "backend": table::back_end_word(kind)}),
     };
     write_rows(&mut document, &fields, &table::rows(purpose, kind));
     match (kind, &source.built_in) {
@@ -58,7 +58,7 @@ pub fn source_document(source: &NamedSource) -> Json {
             document["bootstrap_file"] = path_text(text("bootstrap_file"));
             document["bootstrap_type"] = if text("bootstrap_type") == "hash" { "hash" } else { "plain" }.into();
         }
-        (SourceType::BuiltIn, _) => {}
+        (SourceType::BuiltIn | SourceType::Scram, _) => {}
         (SourceType::File, _) if fields.contains_key("file") => document["path"] = path_text(text("file")),
         (SourceType::File, _) => document["rules"] = text("rules").replace("}. {", "}.\n{").into(),
         (SourceType::Http, _) => {
@@ -77,6 +77,14 @@ pub fn source_document(source: &NamedSource) -> Json {
         _ => {
             if let Ok(scheme) = HashScheme::parse(text("password_hash")) {
                 document["password_hash_algorithm"] = hash_document(scheme, false);
+            }
+            if kind == SourceType::Ldap && purpose == SourcePurpose::Login {
+                let (mut method, rows) = match text("bind_as_user") {
+                    "true" => (json!({"type": "bind", "bind_password": table::OWN_PASSWORD}), table::LDAP_BIND),
+                    _ => (json!({"type": "hash"}), table::LDAP_HASH),
+                };
+                write_rows(&mut method, &fields, rows);
+                document["method"] = method;
             }
             if text("topology") == "rs" {
                 document["r_mode"] = if text("prefer_secondary") == "true" { "slave_ok" } else { "master" }.into();
@@ -129,7 +137,7 @@ fn path_text(path: &str) -> Json {
 }
 
 fn tls_document(fields: &SourceFields, is_on: bool) -> Json {
-    let verifies = is_on && fields.get("ssl.verify").is_some_and(|flag| flag == "true");
+    let verifies = fields.get("ssl.verify").map_or(is_on, |flag| flag == "true");
     let mut ssl = json!({"enable": is_on, "verify": if verifies { "verify_peer" } else { "verify_none" }});
     for key in ["cacertfile", "certfile", "keyfile", "server_name_indication"] {
         if let Some(value) = fields.get(&format!("ssl.{key}")) {

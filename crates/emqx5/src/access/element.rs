@@ -6,7 +6,7 @@ use config::{DigestAlgorithm, HashScheme, Mac, SaltPosition, SourcePurpose, Sour
 use serde_json::{Map, Value as Json};
 
 use super::table::{self, Form, Row};
-use super::{Chain, one_line};
+use super::{Chain, id_of, one_line};
 use crate::data::file_in_force;
 use crate::entry::Entry;
 use crate::units;
@@ -41,6 +41,8 @@ pub fn read_element<'a>(entry: &Entry<'a>, chain: Option<&Chain>) -> Option<Elem
         (SourceType::File, _) => element.read_file(entry),
         (SourceType::Http, _) => element.read_request(entry, "url"),
         (SourceType::Jwt, _) => element.read_keys(entry),
+        // All chains share their SCRAM users, as in EMQX 5.
+        (SourceType::Scram, _) => element.set("group", "scram", entry),
         _ => element.read_database(entry, purpose),
     }
     if let Some(chain) = chain {
@@ -48,6 +50,7 @@ pub fn read_element<'a>(entry: &Entry<'a>, chain: Option<&Chain>) -> Option<Elem
     }
     element.warn_of_placeholders(purpose);
     entry.ignore_keys(table::tuning_keys(kind), "the connections to back ends are managed in another way");
+    crate::later_keys::judge(entry);
     entry.mark_complete();
     Some(element)
 }
@@ -65,24 +68,24 @@ fn read_type(entry: &Entry, purpose: SourcePurpose) -> Option<SourceType> {
     let word = |key: &str| entry.get(key).required().text().map(|word| word.replace('-', "_"));
     let name = match purpose {
         SourcePurpose::Acl => word("type"),
-        SourcePurpose::Login => word("mechanism").and_then(|mechanism| match mechanism.as_str() {
-            "password_based" => word("backend").filter(|name| name != "jwt").or(Some(String::new())),
-            "jwt" => Some(mechanism),
-            _ => Some(String::new()),
+        SourcePurpose::Login => word("mechanism").map(|mechanism| match mechanism.as_str() {
+            "password_based" | "scram" => format!("{mechanism}:{}", word("backend").unwrap_or_default()),
+            "jwt" => mechanism,
+            _ => String::new(),
         }),
     };
-    let is_named = |kind: &SourceType| name.as_deref() == Some(table::back_end_word(*kind)) && kind.serves(purpose);
+    let is_named = |kind: &SourceType| name == Some(id_of(purpose, *kind)) && kind.serves(purpose);
     let kind = SourceType::ALL.into_iter().find(is_named);
     match kind {
         Some(_) => {}
         None if name.is_none() => entry.accept(),
         None if entry.get("enable").is("false") => entry.ignore("it is switched off, and has a type that is not available"),
         None if purpose == SourcePurpose::Acl => entry.refuse(
-            "this type is not available. Known are file, http, built_in_database, mysql, postgresql, redis and mongodb",
+            "this type is not available. Known are file, http, built_in_database, ldap, mysql, postgresql, redis and mongodb",
         ),
         None => entry.refuse(
-            "this mechanism or backend is not available. Known are jwt, and password_based with built_in_database, http, \
-             mysql, postgresql, redis and mongodb",
+            "this mechanism or backend is not available. Known are jwt, scram with built_in_database, and password_based with \
+             built_in_database, http, ldap, mysql, postgresql, redis and mongodb",
         ),
     }
     kind
@@ -111,6 +114,9 @@ impl<'a> Element<'a> {
             let value = match form {
                 Form::Text => entry.text().map(|text| text.trim().to_owned()),
                 Form::Word(words) => entry.word(words).map(str::to_owned),
+                Form::Lines => {
+                    entry.text().map(|text| text.trim().lines().map(str::trim).collect::<Vec<_>>().join(" "))
+                }
                 Form::Secret => entry.secret(),
                 Form::Flag => entry.flag().map(|flag| flag.to_string()),
                 Form::Integer => entry.integer::<u32>().map(|number| number.to_string()),
@@ -181,7 +187,7 @@ impl<'a> Element<'a> {
         let lower = read_object(&headers).into_iter().flatten().map(|(name, value)| (name.to_ascii_lowercase(), value));
         self.set("headers", object_text(lower.collect()), &headers);
         let ssl = entry.get("ssl");
-        if self.value(url).starts_with("https:") { self.read_tls(&ssl) } else { ssl.accept() }
+        if self.value(url).starts_with("https:") { self.read_tls(&ssl) } else { self.read_unused_tls(&ssl) }
     }
 
     fn read_keys(&mut self, entry: &Entry<'a>) {
@@ -205,8 +211,24 @@ impl<'a> Element<'a> {
         }
     }
 
+    fn read_ldap_method(&mut self, entry: &Entry<'a>) {
+        let method = entry.get("method");
+        let kind = method.get("type").word(&["hash", "bind"]);
+        if kind.map_or(method.get("bind_password").is_set(), |kind| kind == "bind") {
+            self.set("bind_as_user", true, &method);
+            self.read_rows(&method, table::LDAP_BIND);
+            self.values.retain(|(field, value, _)| *field != "bind_password" || value != table::OWN_PASSWORD);
+        } else {
+            // Before 5.4 the keys stood in the authenticator itself.
+            self.read_rows(if method.is_set() { &method } else { entry }, table::LDAP_HASH);
+        }
+        method.ignore_keys("bind_password password_attribute", "it belongs to the other method");
+    }
+
     fn read_database(&mut self, entry: &Entry<'a>, purpose: SourcePurpose) {
-        if purpose == SourcePurpose::Login {
+        if purpose == SourcePurpose::Login && self.kind == SourceType::Ldap {
+            self.read_ldap_method(entry);
+        } else if purpose == SourcePurpose::Login {
             let hash = entry.get("password_hash_algorithm");
             self.set("password_hash", read_hash(&hash), &hash);
         }
@@ -218,8 +240,17 @@ impl<'a> Element<'a> {
             self.set("ssl", true, &ssl);
             self.read_tls(&ssl);
         } else {
-            ssl.accept();
+            self.read_unused_tls(&ssl);
         }
+    }
+
+    /// Keeps `verify_peer`, so that a tool that reads the source and only switches TLS on does not lose the verification.
+    fn read_unused_tls(&mut self, ssl: &Entry<'a>) {
+        let verify = ssl.get("verify");
+        if verify.is("verify_peer") {
+            self.set("ssl.verify", true, &verify);
+        }
+        ssl.accept();
     }
 
     fn read_tls(&mut self, ssl: &Entry<'a>) {
@@ -257,7 +288,9 @@ impl<'a> Element<'a> {
         };
         for (field, value, origin) in &self.values {
             // The text of a header may be a secret, so the warning does not quote it.
-            let is_template = ["url", "headers", "body", "query", "command", "filter", "claims"].contains(field);
+            let is_template =
+                ["url", "headers", "body", "query", "command", "filter", "claims", "base_dn", "search_filter"]
+                    .contains(field);
             if is_template && !template::unusable(value, has_value).is_empty() {
                 origin.warn("it has a placeholder without a value here, which stays as text");
             }

@@ -14,6 +14,8 @@ pub(super) enum Form {
     Seconds,
     Object,
     Query,
+    /// A text whose line ends mean nothing.
+    Lines,
     Servers,
 }
 
@@ -73,6 +75,35 @@ const MONGO_LOGIN: &[Row] = &[
     ("is_superuser_field", "superuser_field", Form::Text, "is_superuser"),
 ];
 const MONGO_ACL: &[Row] = &[("limit", "limit", Form::Integer, "1000"), ("skip", "skip", Form::Integer, "0")];
+const LDAP: &[Row] = &[
+    SERVER,
+    USERNAME,
+    PASSWORD,
+    ("base_dn", "base_dn", Form::Text, "!"),
+    ("filter", "search_filter", Form::Lines, "(objectClass=mqttUser)"),
+    ("query_timeout", "timeout", Form::Duration, "5s"),
+    ("request_timeout", "connect_timeout", Form::Duration, "10s"),
+];
+const LDAP_ACL: &[Row] = &[
+    ("publish_attribute", "publish_attribute", Form::Text, "mqttPublishTopic"),
+    ("subscribe_attribute", "subscribe_attribute", Form::Text, "mqttSubscriptionTopic"),
+    ("all_attribute", "all_attribute", Form::Text, "mqttPubSubTopic"),
+    ("acl_rule_attribute", "rule_attribute", Form::Text, "mqttAclRule"),
+];
+pub(super) const LDAP_HASH: &[Row] = &[
+    ("password_attribute", "hash_attribute", Form::Text, "userPassword"),
+    ("is_superuser_attribute", "superuser_attribute", Form::Text, "isSuperuser"),
+];
+pub(super) const LDAP_BIND: &[Row] = &[
+    ("bind_password", "bind_password", Form::Secret, ""),
+    ("is_superuser_attribute", "superuser_attribute", Form::Text, ""),
+];
+/// The usual `bind_password`. It is not stored, so that it is not masked as a secret.
+pub(super) const OWN_PASSWORD: &str = "${password}";
+const SCRAM: &[Row] = &[
+    ("algorithm", "algorithm", Form::Word(&["sha256", "sha512"]), "sha256"),
+    ("iteration_count", "iteration_count", Form::Integer, "4096"),
+];
 const USERS: &[Row] = &[
     ("user_id_type", "user_id", Form::Word(&["username", "clientid"]), "username"),
     ("bootstrap_type", "bootstrap_type", Form::Word(&["plain", "hash"]), "plain"),
@@ -87,6 +118,8 @@ pub(super) fn rows(purpose: SourcePurpose, kind: SourceType) -> Vec<Row> {
         SourceType::Http if is_login => [HTTP, &[("request_timeout", "timeout", Form::Duration, "5s")]],
         SourceType::Http => [HTTP, &[("request_timeout", "timeout", Form::Duration, "30s")]],
         SourceType::Jwt => [JWT, &[]],
+        SourceType::Ldap => [LDAP, if is_login { &[POOL] } else { LDAP_ACL }],
+        SourceType::Scram => [SCRAM, &[]],
         SourceType::Mongo => [MONGO, if is_login { MONGO_LOGIN } else { MONGO_ACL }],
         SourceType::Mysql if is_login => [MYSQL, &[("query_timeout", "timeout", Form::Duration, "5s")]],
         SourceType::Mysql => [MYSQL, &[]],
@@ -99,19 +132,24 @@ pub(super) fn rows(purpose: SourcePurpose, kind: SourceType) -> Vec<Row> {
 /// Returns the further keys that EMQX 5 has for a type, each of which only tunes its connections.
 pub(super) fn tuning_keys(kind: SourceType) -> &'static str {
     match kind {
-        SourceType::BuiltIn | SourceType::File => "",
+        SourceType::BuiltIn | SourceType::File | SourceType::Scram => "",
         SourceType::Http => "enable_pipelining max_retries retry_interval pool_type request max_inactive",
-        SourceType::Jwt => "pool_size",
+        SourceType::Jwt | SourceType::Ldap => "pool_size",
         SourceType::Mongo => "w_mode use_legacy_protocol topology",
         SourceType::Mysql | SourceType::Pgsql => "auto_reconnect prepare_statement disable_prepared_statements",
         SourceType::Redis => "auto_reconnect pool_size",
     }
 }
 
+/// Returns the `mechanism` of an authenticator.
+pub(super) fn mechanism_word(kind: SourceType) -> &'static str {
+    if matches!(kind, SourceType::Jwt | SourceType::Scram) { kind.word() } else { "password_based" }
+}
+
 /// Returns the `backend` of an authenticator, which is also the `type` of an ACL source.
 pub(super) fn back_end_word(kind: SourceType) -> &'static str {
     match kind {
-        SourceType::BuiltIn => "built_in_database",
+        SourceType::BuiltIn | SourceType::Scram => "built_in_database",
         SourceType::Mongo => "mongodb",
         SourceType::Pgsql => "postgresql",
         other => other.word(),

@@ -26,12 +26,16 @@ authentication = [
     """ }
   { mechanism = password_based, backend = redis, redis_type = sentinel, servers = "a:1, b:2", sentinel = m
     cmd = "HGET u:${username} password", password_hash_algorithm { name = pbkdf2, mac_fun = sha512, iterations = 9 } }
-  { mechanism = password_based, backend = ldap, enable = false, server = h }
+  { mechanism = gssapi, backend = kerberos, enable = false, principal = h }
+  { mechanism = password_based, backend = ldap, server = h, username = u, password = s3cret, base_dn = "dc=a"
+    method { type = bind, bind_password = "s3cret${password}" } }
+  { mechanism = scram, backend = built_in_database, algorithm = sha512 }
 ]
 authorization.sources = [
   { type = mongodb, mongo_type = rs, servers = "a,b", replica_set_name = r, r_mode = slave_ok, database = d, collection = c
     filter { u = "${username}" }, topology { pool_size = 8 }, ssl { enable = true, verify = verify_peer } }
   { type = postgresql, enable = false, server = h, database = d, username = u, query = "select 1" }
+  { type = ldap, server = h, base_dn = "dc=a", filter = "(uid=${username})", pool_size = 8 }
   { type = file, path = "${EMQX_ETC_DIR}/acl.conf" }
 ]
 "#;
@@ -41,7 +45,10 @@ fn each_type_is_translated_and_comes_back_the_same() {
     let (settings, root) = load(EVERY_TYPE).unwrap();
     let keys: Vec<String> =
         settings.back_ends.named.iter().map(|source| source.key().replace(".source.", " ")).collect();
-    assert_eq!(keys.join(","), "auth jwt,auth built_in,auth http,auth mysql,auth redis,acl mongo,acl pgsql,acl file");
+    assert_eq!(
+        keys.join(","),
+        "auth jwt,auth built_in,auth http,auth mysql,auth redis,auth ldap,auth scram,acl mongo,acl pgsql,acl ldap,acl file"
+    );
     for (key, value) in [
         ("auth.source.mysql.query", "select password_hash from t where a = '#' and u = ${username}"),
         ("auth.source.built_in.new_passwords", "bcrypt,10"),
@@ -73,10 +80,10 @@ fn each_type_is_translated_and_comes_back_the_same() {
 fn protection_that_cannot_be_applied_stops_the_start() {
     let http = "mechanism = password_based, backend = http, method = post, url = \"https://h\"";
     for (conf, cause) in [
-        ("authentication = [{ mechanism = password_based, backend = ldap }]".to_owned(), "not available"),
-        ("authentication { mechanism = scram, backend = built_in_database }".to_owned(), "not available"),
+        ("authentication = [{ mechanism = password_based, backend = ldap }]".to_owned(), "base_dn: is missing"),
+        ("authentication { mechanism = scram, backend = http }".to_owned(), "not available"),
         ("authentication { backend = http }".to_owned(), "mechanism: is missing"),
-        ("authorization.sources = [{ type = ldap }]".to_owned(), "not available"),
+        ("authorization.sources = [{ type = other }]".to_owned(), "not available"),
         (format!("authentication {{ {http}, ssl.versions = [\"tlsv1.3\"] }}"), "ssl.versions"),
         (format!("authentication {{ {http}, precondition = x }}"), "precondition"),
         (format!("authentication = [{{ {http} }}, {{ {http} }}]"), "already"),

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 
 use auth::passwords::{import_hash, import_salted_sha256};
 use auth::{
-    Account, AccountKind, AclList, AclRule, Action, Ban, BanTarget, Kind, Restriction, Role, User, is_valid_name,
+    Account, AccountKind, AclList, AclRule, Action, Ban, BanTarget, Kind, Mechanism, Restriction, Role, ScramKeys,
+    User, is_valid_name,
 };
 use config::erlang_term::Term;
-use config::{Settings, UserHash};
+use config::{Settings, SourcePurpose, UserHash};
 use emqx4::terms::{
     ip_address, map_value, message_number, parse_message_record, record_key, term_as_text, term_as_time, tuple_elements,
 };
@@ -38,7 +39,7 @@ pub(super) const TABLES: [Table; 10] = [
     Table { name: "emqx_app", protects: true, convert: api_key },
     Table { name: "emqx_retainer_message", protects: false, convert: retained_message },
     Table { name: "emqx_delayed", protects: false, convert: delayed_message },
-    Table { name: "emqx_authn_scram_mnesia", protects: false, convert: |_, _| Ok(Row::Skipped("SCRAM users")) },
+    Table { name: "emqx_authn_scram_mnesia", protects: true, convert: scram_user },
     Table {
         name: "emqx_psk",
         protects: false,
@@ -155,6 +156,27 @@ fn user(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, String> {
         Some(hash) => Row::Records(vec![record(hash)]),
         None => Row::Locked(record(impossible_hash())),
     })
+}
+
+/// Converts `{Authenticator, Name}, StoredKey, ServerKey, Salt, IsSuperuser`. Only the configuration has the iterations.
+fn scram_user(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, String> {
+    const SHA512_BYTES: usize = 64;
+    let [Term::Tuple(key), Term::Binary(stored), Term::Binary(server), Term::Binary(salt), is_superuser] = fields
+    else {
+        return Err(UNKNOWN_FORM.into());
+    };
+    let Some(name) = key.get(1).and_then(name_of) else { return Ok(Row::Skipped("users without a valid name")) };
+    let mechanism = if stored.len() == SHA512_BYTES { Mechanism::Sha512 } else { Mechanism::Sha256 };
+    let sources = conversion.settings.back_ends.built_in(SourcePurpose::Login);
+    let sources = sources.filter_map(|(source, users)| Some((source.is_enabled, &users.group, users.scram?)));
+    let best = sources.min_by_key(|(is_enabled, _, scram)| (Mechanism::of_source(*scram) != mechanism, !*is_enabled));
+    let Some((_, group, scram)) = best else { return Ok(Row::Skipped(USERS_WITHOUT_CHAIN)) };
+    let user = User {
+        scram: Some(ScramKeys::import(mechanism, [&stored[..], &server[..]], salt, scram.rounds)),
+        is_superuser: is_atom(is_superuser, "true"),
+        ..User::new(impossible_hash(), conversion.now.0)
+    };
+    Ok(Row::Records(vec![Record::new("users", User::key_in(group, Kind::Username, &name), json!(user))]))
 }
 
 /// Converts `Who, Rules`.

@@ -1,5 +1,7 @@
 //! The sections that become our plugins and modules, and those that have no effect here.
 
+use std::collections::BTreeMap;
+
 use config::Settings;
 use serde_json::{Value, json};
 
@@ -22,6 +24,7 @@ const KEYS: &[Key] = &[
     key("psk_authentication.separator", "psk.file.delimiter", Form::Text),
     key("crl_cache.refresh_interval", "crl_cache_refresh_interval", Form::Duration),
     key("crl_cache.http_timeout", "crl_cache_http_timeout", Form::Duration),
+    key("crl_cache.capacity", "crl_cache_capacity", Form::Integer),
     key("banned.bootstrap_file", "ban_bootstrap_file", Form::Path),
     key("sys_topics.sys_msg_interval", "broker.sys_interval", Form::Duration).or("disabled", NEVER),
     key("sys_topics.sys_heartbeat_interval", "broker.sys_heartbeat", Form::Duration).or("disabled", NEVER),
@@ -57,7 +60,7 @@ const WITHOUT_EFFECT: [(&str, &str); 10] = [
         "retainer.msg_expiry_interval_override retainer.allow_never_expire",
         "the expiry interval of a message itself always counts",
     ),
-    ("sysmon psk_authentication.chunk_size crl_cache.capacity trace", "there is no Erlang virtual machine here"),
+    ("sysmon psk_authentication.chunk_size trace", "there is no Erlang virtual machine here"),
     ("limiter", "the listeners have the limits"),
     ("durable_storage", "persistent sessions are always replicated to disks"),
     ("telemetry license", "FlockMQ needs no licence, and never sends usage data"),
@@ -86,10 +89,11 @@ pub(super) fn translate(root: &Entry, out: &mut Translation) {
     WITHOUT_EFFECT.iter().for_each(|(paths, why)| root.ignore_keys(paths, why));
 }
 
-/// Stops the start for hook servers and plugins that are on. Either may refuse clients, and neither runs here.
+/// Stops the start for hook servers, validations and plugins that are on. Each may refuse something, and none runs here.
 fn refuse_extensions(root: &Entry) {
     let kinds = [
         ("exhook.servers", "the gRPC package emqx.exhook.v2 is not spoken here, and this server may check clients"),
+        ("schema_validation.validations", "messages are not validated here, and this validation may refuse some"),
         ("plugins.states", "plugins in Erlang do not run here, and this one may check clients"),
     ];
     for (path, why) in kinds {
@@ -159,8 +163,15 @@ pub(super) fn show(settings: &Settings) -> Value {
         ("subscribe", &rewriting.subscribe_rules),
         ("all", &rewriting.common_rules),
     ];
-    let rules = lists.into_iter().flat_map(|(action, rules)| rules.iter().rev().map(move |(_, text)| (action, text)));
-    let rules = rules.filter(|_| modules.loaded.is_on("emqx_mod_rewrite")).filter_map(|(action, text)| {
+    // A rule for both actions has the same id in both lists.
+    let mut rules = BTreeMap::new();
+    for (action, list) in lists {
+        for (key, text) in list {
+            rules.entry((action == "all", key.rsplit('.').next(), text)).and_modify(|it| *it = "all").or_insert(action);
+        }
+    }
+    let rules = rules.into_iter().filter(|_| modules.loaded.is_on("emqx_mod_rewrite"));
+    let rules = rules.filter_map(|((_, _, text), action)| {
         let [filter, expression, target] = text.split_ascii_whitespace().collect::<Vec<_>>()[..] else { return None };
         Some(json!({"action": action, "source_topic": filter, "re": expression, "dest_topic": theirs(target)}))
     });

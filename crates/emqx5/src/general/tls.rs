@@ -101,15 +101,17 @@ pub(super) fn refuse_unusual(options: &Entry, prefix: &str, out: &Translation) {
     options.get("ocsp").ignore("this kind of listener has no such setting");
 }
 
-/// Stops the start where our listeners need more than EMQX 5 does. It runs when the section `flockmq` has been applied.
-pub(super) fn check_revocation_sources(listener: &Entry, prefix: &str, out: &Translation) {
-    let is_set = |word: &str| out.value(&format!("{prefix}{word}")).is_some();
-    if out.value(&format!("{prefix}enable_crl_check")) == Some("true")
-        && !is_set("crl_cache_urls")
-        && !is_set("crlfile")
-    {
+/// Takes the revocation lists from the certificates, unless the section `flockmq` has named others.
+pub(super) fn check_revocation_sources(listener: &Entry, prefix: &str, out: &mut Translation) {
+    let has_lists = ["crl_cache_urls", "crlfile"].iter().any(|word| out.value(&format!("{prefix}{word}")).is_some());
+    if has_lists || out.value(&format!("{prefix}enable_crl_check")) != Some("true") {
+        return;
+    }
+    if prefix.starts_with("listener.ssl.") {
+        out.set_default(format!("{prefix}crl_from_certificates"), "true");
+    } else {
         listener.get("ssl_options.enable_crl_check").refuse(format!(
-            "the addresses of revocation lists are not taken from client certificates here. Name them in flockmq.{prefix}crl_cache_urls"
+            "this kind of listener takes no revocation lists from client certificates. Name them in flockmq.{prefix}crl_cache_urls"
         ));
     }
 }

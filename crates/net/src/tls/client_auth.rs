@@ -19,6 +19,7 @@ use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::certificates::{add_intermediates, openssl_error_text, read_chain};
+use super::distribution_points::CrlCache;
 use super::error::TlsError;
 use super::ffi;
 use super::weak::{TlsWeaknesses, has_forgeable_signature};
@@ -55,6 +56,8 @@ pub struct RevocationLists {
     pub urls: Vec<String>,
     /// The CRLs that were fetched from `urls`.
     pub fetched: Arc<FetchedCrls>,
+    /// `Some` if the certificates name their lists. Only a TLS stream makes that check, at the end of its handshake.
+    pub of_certificates: Option<Arc<CrlCache>>,
 }
 
 /// Fetched certificate revocation lists (CRLs) by URL.
@@ -98,7 +101,7 @@ impl ClientAuth {
         let mut flags = X509VerifyFlags::TRUSTED_FIRST;
         flags.set(X509VerifyFlags::PARTIAL_CHAIN, !self.needs_root);
         // With CRL checks, a client certificate is refused if its issuer has no current CRL.
-        flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some());
+        flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some() && self.crl_cache().is_none());
         let lists = self.revoked.as_ref().map(RevocationLists::load_crls).transpose()?.unwrap_or_default();
         for list in &lists {
             ffi::add_revocation_list(&mut store, list).map_err(broken)?;
@@ -111,6 +114,10 @@ impl ClientAuth {
         param.set_depth(i32::try_from(self.depth).unwrap_or(i32::MAX));
         store.set_param(&param).map_err(broken)?;
         Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists })
+    }
+
+    pub(super) fn crl_cache(&self) -> Option<&CrlCache> {
+        self.revoked.as_ref()?.of_certificates.as_deref()
     }
 
     fn select_trusted(&self, mut all: Vec<X509>) -> Result<Vec<X509>, TlsError> {
@@ -128,12 +135,17 @@ impl ClientAuth {
 impl Verifier {
     /// Verifies a certificate and its chain without an OpenSSL handshake.
     pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), X509VerifyResult> {
+        self.verified_path(own, others).map(drop)
+    }
+
+    /// Like [`Verifier::verify`]. Returns the path from the certificate to a trusted one.
+    pub(super) fn verified_path(&self, own: &X509, others: Vec<X509>) -> Result<Vec<X509>, X509VerifyResult> {
         let run = || {
             let mut chain = Stack::new()?;
             others.into_iter().try_for_each(|other| chain.push(other))?;
             X509StoreContext::new()?.init(&self.store, own, &chain, |context| {
                 if context.verify_cert()? {
-                    return Ok(self.check_listener_rules(context));
+                    return Ok(self.check_listener_rules(context).map(|()| path_of(context)));
                 }
                 Ok(Err(context.error()))
             })
@@ -143,7 +155,7 @@ impl Verifier {
 
     /// Applies the listener's own rules to a certificate path that OpenSSL has found valid.
     pub fn check_listener_rules(&self, verified: &X509StoreContextRef) -> Result<(), X509VerifyResult> {
-        let path: Vec<X509> = verified.chain().into_iter().flatten().map(X509Ref::to_owned).collect();
+        let path = path_of(verified);
         // The signature on the trust anchor itself is never checked, so it may be weak.
         let (Some(own), Some((_, signed))) = (path.first(), path.split_last()) else {
             return verify_error(sys::X509_V_ERR_UNSPECIFIED);
@@ -166,7 +178,7 @@ impl Verifier {
                 _ => {}
             }
         }
-        if self.has_revoked_authority(path) {
+        if self.rules.crl_cache().is_some_and(|cache| cache.revokes(&path)) || self.has_revoked_authority(path) {
             return verify_error(sys::X509_V_ERR_CERT_REVOKED);
         }
         Ok(())
@@ -207,7 +219,11 @@ impl Verifier {
     }
 }
 
-fn verify_error(code: i32) -> Result<(), X509VerifyResult> {
+fn path_of(verified: &X509StoreContextRef) -> Vec<X509> {
+    verified.chain().into_iter().flatten().map(X509Ref::to_owned).collect()
+}
+
+fn verify_error<T>(code: i32) -> Result<T, X509VerifyResult> {
     Err(ffi::verify_result(code))
 }
 

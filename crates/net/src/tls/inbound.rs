@@ -10,7 +10,12 @@ use std::io::{self, IoSlice, Read};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
+use std::task::Poll;
 
+use openssl::x509::X509;
+
+use super::client_auth::Verifier;
+use super::distribution_points::RevocationCheck;
 use super::listener::StreamTls;
 use super::weak::TlsWeaknesses;
 use crate::pieces;
@@ -50,6 +55,14 @@ pub struct InboundTls {
     end: Option<io::Result<()>>,
     /// The host name that the client has asked for (SNI), until the client has logged in.
     pub(crate) server_name: Option<Box<str>>,
+    /// `Some` until the list that the client's certificate names has cleared it. No plain text passes before that.
+    revocation: Option<Box<PendingRevocation>>,
+}
+
+struct PendingRevocation {
+    verifier: Arc<Verifier>,
+    /// `None` until the library has finished its handshake.
+    check: Option<RevocationCheck>,
 }
 
 enum InboundTlsState {
@@ -72,6 +85,8 @@ trait TlsEngine: Send + Sync {
     fn is_handshaking(&self) -> bool;
     fn is_older_than_tls_1_2(&self) -> bool;
     fn peer_certificate(&self) -> Option<Vec<u8>>;
+    /// Returns the further certificates that the client has sent.
+    fn peer_intermediates(&self) -> Vec<X509>;
     fn psk_identity(&self) -> Option<&[u8]> {
         None
     }
@@ -86,6 +101,8 @@ struct PlainTextSink<'a> {
 
 impl InboundTls {
     pub fn accept(socket: Socket, config: Arc<StreamTls>) -> InboundTls {
+        let revocation =
+            config.late_verifier.clone().map(|verifier| Box::new(PendingRevocation { verifier, check: None }));
         let state = InboundTlsState::Greeting { config, received: Vec::new() };
         InboundTls {
             socket,
@@ -95,6 +112,7 @@ impl InboundTls {
             is_drained: false,
             end: None,
             server_name: None,
+            revocation,
         }
     }
 
@@ -108,7 +126,11 @@ impl InboundTls {
     }
 
     pub fn is_handshaking(&self) -> bool {
-        self.engine().is_none_or(TlsEngine::is_handshaking)
+        self.revocation.is_some() || self.engine().is_none_or(TlsEngine::is_handshaking)
+    }
+
+    pub fn awaits_revocation_list(&self) -> bool {
+        self.revocation.as_ref().is_some_and(|pending| pending.check.is_some())
     }
 
     /// Returns the client's certificate as DER; `None` if there is none.
@@ -140,6 +162,9 @@ impl InboundTls {
 
     /// Reads like [`crate::wire::Wire::read_bounded`]. Returns 0 if the client has ended the stream.
     pub(crate) fn read_bounded(&mut self, buffer: &mut [u8], empty_reads_max: usize) -> io::Result<usize> {
+        if self.revocation.is_some() && !self.advance_handshake()? {
+            return Ok(0);
+        }
         if !self.unread.is_empty() {
             let count = buffer.len().min(self.unread.len());
             buffer[..count].copy_from_slice(&self.unread[..count]);
@@ -162,13 +187,34 @@ impl InboundTls {
 
     /// Advances the handshake. See [`crate::stream::Stream::advance_handshake`].
     pub fn advance_handshake(&mut self) -> io::Result<bool> {
-        while self.is_handshaking() {
+        while self.engine().is_none_or(TlsEngine::is_handshaking) {
             if self.has_ended()? {
                 return Ok(false);
             }
             self.receive(&mut [])?;
         }
+        self.check_revocation()?;
+        self.revocation = None;
         Ok(true)
+    }
+
+    /// Looks the client's certificate up in the list that it names. Fails with `WouldBlock` during the download.
+    fn check_revocation(&mut self) -> io::Result<()> {
+        let (Some(pending), InboundTlsState::Served(engine)) = (&mut self.revocation, &self.state) else {
+            return Ok(());
+        };
+        let refused = |why| invalid_data_error(format!("invalid peer certificate: {why}"));
+        if pending.check.is_none() {
+            let Some(own) = engine.peer_certificate() else { return Ok(()) };
+            let path = pending.verifier.verified_path(&X509::from_der(&own)?, engine.peer_intermediates());
+            pending.check = RevocationCheck::new(&path.map_err(refused)?);
+        }
+        let (check, cache) =
+            pending.check.as_mut().zip(pending.verifier.rules.crl_cache()).ok_or(io::ErrorKind::InvalidData)?;
+        match check.poll(cache) {
+            Poll::Ready(verdict) => verdict.map_err(refused),
+            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+        }
     }
 
     /// Returns whether the input has ended. If an error has ended the input, that error is returned once.
@@ -322,7 +368,8 @@ mod tests {
     fn a_read_of_the_overflow_alone_does_not_count_the_socket_as_drained() {
         let (socket, _client) = mio::net::UnixStream::pair().unwrap();
         let openssl = SslContext::builder(SslMethod::tls_server()).unwrap().build();
-        let mut tls = InboundTls::accept(socket.into(), Arc::new(StreamTls { rustls: None, openssl }));
+        let mut tls =
+            InboundTls::accept(socket.into(), Arc::new(StreamTls { rustls: None, openssl, late_verifier: None }));
         (tls.unread, tls.is_drained) = (b"rest".to_vec(), true);
         assert_eq!(tls.read_bounded(&mut [0; 100], 1).unwrap(), 4);
         assert!(tls.may_have_buffered_input(), "more input may have come since the socket was read");

@@ -127,6 +127,8 @@ pub struct StreamTls {
     /// `None` if rustls cannot serve any client with these settings or keys.
     pub rustls: Option<Arc<rustls::ServerConfig>>,
     pub openssl: SslContext,
+    /// The verifier, if client certificates name their revocation lists.
+    pub(super) late_verifier: Option<Arc<Verifier>>,
 }
 
 /// Contents of the files that the settings name.
@@ -185,7 +187,12 @@ impl ListenerTls {
             // Do not use rustls if pre-shared keys are enabled: it would send a certificate to a device that offers such a
             // key.
             let rustls = rustls.ok().filter(|_| self.psk.is_none()).map(Arc::new);
-            ServerTls::Stream(Arc::new(StreamTls { rustls, openssl: openssl_config::new(self, suites, files)? }))
+            let late_verifier = verifier.clone().filter(|it| it.rules.crl_cache().is_some());
+            ServerTls::Stream(Arc::new(StreamTls {
+                rustls,
+                late_verifier,
+                openssl: openssl_config::new(self, suites, files)?,
+            }))
         };
         if let Some(stapled) = &self.stapled {
             stapled.staple.certificate.send_replace(own.first().map(|first| first.chain[0].clone()));

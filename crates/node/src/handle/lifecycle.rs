@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, spawn_blocking, spawn_local};
 
 use super::Node;
 use crate::control::message::ControlCommand;
-use crate::listeners::crl;
+use crate::listeners::{crl, distribution_points};
 use crate::ready::StartupReporter;
 use crate::replica::is_replication_enabled;
 use crate::settings::broker_settings;
@@ -77,6 +77,10 @@ impl Node {
         let all = listeners.clone();
         let refresh = move |pace| crl::refresh_crls_periodically(all.clone(), pace, has_all_crls);
         let mut tasks = vec![spawn_local(self.clone().run_with_settings(|settings| settings.revocation, refresh))];
+        // The first client may come before the task has run.
+        distribution_points::CACHE.set_capacity(self.settings().revocation.capacity);
+        let download = distribution_points::download_when_due;
+        tasks.push(spawn_local(self.clone().run_with_settings(|settings| settings.revocation, download)));
         if shared.stores_sessions {
             let (node, data_dir) = (self.clone(), self.settings().node.data_dir.clone());
             tasks.push(spawn_local(async move { downtime::record_last_run(data_dir, &node.shared.clock).await }));

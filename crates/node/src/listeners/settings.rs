@@ -203,6 +203,8 @@ pub(super) fn tls_settings(from: &config::ListenerTls, protocol: Protocol) -> Re
                 file: lists.file.clone(),
                 urls: lists.urls.clone(),
                 fetched: Arc::default(),
+                of_certificates: (lists.from_certificates && protocol == Protocol::Ssl)
+                    .then(|| super::distribution_points::CACHE.clone()),
             }),
         }),
     };

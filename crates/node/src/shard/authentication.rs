@@ -1,9 +1,11 @@
 //! Enhanced authentication of MQTT 5.0 (§4.12): a client proves that it knows its password in AUTH packets, by SCRAM.
 
-use auth::{AccessControl, Mechanism, ScramExchange};
+use auth::{AccessControl, Mechanism, ScramExchange, ScramRequest, Sources};
 use mqtt::packet::{Auth, Connect};
 use mqtt::session::{OutputBuffer, send_auth_packet};
 use mqtt::{Packet, Properties, Property, Reason, Version, frame_for_version};
+
+use crate::listener::Listener;
 
 /// Returns the authentication method that a packet names.
 pub fn authentication_method<'a>(properties: &Properties<'a>) -> Option<&'a str> {
@@ -13,12 +15,13 @@ pub fn authentication_method<'a>(properties: &Properties<'a>) -> Option<&'a str>
 /// Writes the AUTH challenge for a CONNECT that names an authentication method. An error is the reason code for refusal.
 pub fn send_challenge(
     connect: &Connect<'_>,
+    listener: &Listener,
     access: &AccessControl,
     out: &mut OutputBuffer,
 ) -> Result<ScramExchange, Reason> {
     let name = authentication_method(&connect.properties).unwrap_or_default();
     let mechanism = Mechanism::parse(name).ok_or(Reason::BadAuthenticationMethod)?;
-    let exchange = begin_scram_exchange(mechanism, &connect.properties, access, |answer| {
+    let exchange = begin_scram_exchange(scram_request(mechanism, listener), &connect.properties, access, |answer| {
         send_auth_packet(connect, Reason::ContinueAuthentication, name, answer, out);
     })?;
     // If the CONNECT has a user name, it must equal the user name of the SCRAM exchange.
@@ -63,15 +66,21 @@ impl EnhancedAuthState {
     pub fn handle_auth_packet(
         &mut self,
         auth: &Auth<'_>,
+        listener: &Listener,
         access: &AccessControl,
         out: &mut OutputBuffer,
     ) -> Result<(), Reason> {
         let (name, client) = (self.mechanism.name(), self.capabilities);
         match (auth.reason, self.exchange.take()) {
             (Reason::ReAuthenticate, None) if authentication_method(&auth.properties) == Some(name) => {
-                let exchange = begin_scram_exchange(self.mechanism, &auth.properties, access, |answer| {
-                    send_auth_packet(client, Reason::ContinueAuthentication, name, answer, out);
-                })?;
+                let exchange = begin_scram_exchange(
+                    scram_request(self.mechanism, listener),
+                    &auth.properties,
+                    access,
+                    |answer| {
+                        send_auth_packet(client, Reason::ContinueAuthentication, name, answer, out);
+                    },
+                )?;
                 if exchange.username != self.username {
                     return Err(Reason::NotAuthorized);
                 }
@@ -88,14 +97,24 @@ impl EnhancedAuthState {
     }
 }
 
+/// Returns whether a client that has passed the exchange is a superuser.
+pub fn is_superuser(connect: &Connect<'_>, listener: &Listener, sources: &Sources) -> bool {
+    let login = authentication_method(&connect.properties).and_then(Mechanism::parse).zip(connect.username);
+    login.is_some_and(|(mechanism, name)| sources.is_scram_superuser(scram_request(mechanism, listener), name))
+}
+
+fn scram_request(mechanism: Mechanism, listener: &Listener) -> ScramRequest<'_> {
+    ScramRequest { mechanism, listener: &listener.id, zone: &listener.zone }
+}
+
 fn begin_scram_exchange(
-    mechanism: Mechanism,
+    request: ScramRequest<'_>,
     properties: &Properties<'_>,
     access: &AccessControl,
     send: impl FnOnce(&[u8]),
 ) -> Result<ScramExchange, Reason> {
     let (exchange, answer) =
-        access.begin_scram(mechanism, authentication_data(properties)).ok_or(Reason::NotAuthorized)?;
+        access.begin_scram(request, authentication_data(properties)).ok_or(Reason::NotAuthorized)?;
     send(answer.as_bytes());
     Ok(exchange)
 }

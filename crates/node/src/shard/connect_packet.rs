@@ -136,6 +136,9 @@ pub fn admit_client(
         Decision::Later(check) => return Ok(Admitted::Later(check)),
         Decision::Deny(denial) => return Err(reason_code(denial)),
     };
+    if login.proof.is_some() && super::authentication::is_superuser(&connect, listener, sources) {
+        Arc::make_mut(grant.get_or_insert_default()).is_superuser = true;
+    }
     if let Some(id) = pending.acts_as() {
         Arc::make_mut(grant.get_or_insert_default()).acts_as = Some(id.clone());
     }

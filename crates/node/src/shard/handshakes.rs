@@ -16,7 +16,7 @@ use slab::Slab;
 use super::message::{ShardMessage, TransferredConnection};
 
 const WAKE: Token = Token(usize::MAX);
-/// Milliseconds between two checks of the handshake deadlines.
+/// Milliseconds between two checks of the handshake deadlines, and of awaited revocation lists.
 const SWEEP_MS: u64 = 250;
 
 /// A connection whose handshake has to end before a deadline.
@@ -68,6 +68,13 @@ impl HandshakeThread {
             let now = self.clock.now();
             if now.since(swept_at) >= SWEEP_MS {
                 swept_at = now;
+                let waiting = self
+                    .under_way
+                    .iter_mut()
+                    .filter_map(|(at, it)| it.conn.stream.awaits_revocation_list().then_some(at));
+                for at in waiting.collect::<Vec<_>>() {
+                    self.continue_handshake(at);
+                }
                 let overdue = self.under_way.iter().filter(|(_, handshake)| now >= handshake.deadline);
                 for at in overdue.map(|(at, _)| at).collect::<Vec<_>>() {
                     self.finish_handshake(at, Err(io::ErrorKind::TimedOut.into()));

@@ -25,9 +25,9 @@ settings! {
         /// Type of the source. Each type has its own further settings. While a source of authentication is on for a listener,
         /// `allow_anonymous` does not count there: a client that no source accepts is refused.
         kind: Option<SourceType> = |it| SourceType::parse(it.text()?), [
-            "auth.source.$name.type": OneOf["built_in", "http", "jwt", "mongo", "mysql", "pgsql", "redis"];
+            "auth.source.$name.type": OneOf["built_in", "http", "jwt", "ldap", "mongo", "mysql", "pgsql", "redis", "scram"];
             /// Type of the source. Each type has its own further settings.
-            "acl.source.$name.type": OneOf["built_in", "file", "http", "mongo", "mysql", "pgsql", "redis"]
+            "acl.source.$name.type": OneOf["built_in", "file", "http", "ldap", "mongo", "mysql", "pgsql", "redis"]
         ];
         /// `false`: the source is not asked.
         is_enabled: bool = flag, ["{auth,acl}.source.$name.enable": Boolean = "true"];
@@ -68,7 +68,7 @@ pub struct NamedSource {
     pub position: i32,
     /// Empty, a protocol such as `mqtt`, or the full name of a listener.
     pub listener: String,
-    /// The settings of the type `built_in`, also while the source is off: its users and rules can still be edited.
+    /// The settings of the types `built_in` and `scram`, also while the source is off: its users and rules can still be edited.
     pub built_in: Option<BuiltInSource>,
     /// Files that the settings name: secrets, keys, certificates.
     pub files: Vec<PathBuf>,
@@ -116,7 +116,9 @@ impl NamedSource {
                 }
             }
         }
-        let built_in = match (is_enabled || kind == SourceType::BuiltIn).then(|| SourceSettings::read(&reader, kind)) {
+        let built_in = match (is_enabled || matches!(kind, SourceType::BuiltIn | SourceType::Scram))
+            .then(|| SourceSettings::read(&reader, kind))
+        {
             Some(SourceSettings::BuiltIn(settings)) => Some(settings),
             _ => None,
         };

@@ -18,10 +18,12 @@ const USUAL = {
   file: "file",
   http: "url method body headers",
   jwt: "from secret base64 pubkey public_key jwks_url claims",
+  ldap: "server username password base_dn search_filter bind_as_user",
   mongo: `${DATABASE} topology replica_set collection password_hash filter`,
   mysql: `${DATABASE} password_hash query`,
   pgsql: `${DATABASE} password_hash query`,
   redis: `${DATABASE} topology sentinel password_hash command`,
+  scram: "algorithm group",
 };
 
 /** The fields of each way to check the signature of a token. @type {Record<string, string[]>} */
@@ -49,8 +51,13 @@ export function sectionsOf({ type, fields }, values, keyKind) {
 export const labelOf = (name) =>
   ({
     acl_claim_name: t("Claim with the ACL"),
+    algorithm: t("Hash function"),
+    all_attribute: t("Attribute for both actions"),
     auth_source: t("Database of the account"),
     base64: t("Secret in base64"),
+    base_dn: t("Base DN"),
+    bind_as_user: t("Bind as the client"),
+    bind_password: t("Password of the bind"),
     body: t("Request body"),
     bootstrap_file: t("File with first users"),
     bootstrap_type: t("Content of that file"),
@@ -64,7 +71,9 @@ export const labelOf = (name) =>
     filter: t("Filter of the documents"),
     from: t("The token is in"),
     group: t("Group of users"),
+    hash_attribute: t("Attribute of the hash"),
     headers: t("Headers"),
+    iteration_count: t("Iterations"),
     jwks_url: t("URL of the key set"),
     limit: t("Maximum documents"),
     max_rules: t("Maximum rules in a list"),
@@ -77,11 +86,14 @@ export const labelOf = (name) =>
     prefer_secondary: t("Prefer secondaries"),
     pubkey: t("Key file on each node"),
     public_key: t("Or the public key itself"),
+    publish_attribute: t("Attribute for publishing"),
     query: t("SQL query"),
     refresh_interval: t("Refresh interval"),
     replica_set: t("Replica set"),
+    rule_attribute: t("Attribute of the rules"),
     rules: t("Rules"),
     salt_field: t("Field of the salt"),
+    search_filter: t("Search filter"),
     secret: t("Secret"),
     sentinel: t("Name of the master"),
     server: t("Server"),
@@ -93,6 +105,8 @@ export const labelOf = (name) =>
     "ssl.keyfile": t("Key file on each node"),
     "ssl.server_name_indication": t("Server name"),
     "ssl.verify": t("Verify the server"),
+    subscribe_attribute: t("Attribute for subscribing"),
+    superuser_attribute: t("Attribute of the superuser flag"),
     superuser_field: t("Field of the superuser flag"),
     timeout: t("Request timeout"),
     topology: t("Topology"),
@@ -105,13 +119,14 @@ export const labelOf = (name) =>
 export const examplesOf = (type) => ({
   url: "https://auth.example.com/mqtt",
   jwks_url: "https://auth.example.com/jwks.json",
-  server: `db.example.com:${{ mongo: 27017, mysql: 3306, pgsql: 5432, redis: 6379 }[type]}`,
+  server: `db.example.com:${{ ldap: 389, mongo: 27017, mysql: 3306, pgsql: 5432, redis: 6379 }[type]}`,
   database: type === "redis" ? "0" : "mqtt",
   headers: '{"authorization": "Bearer …"}',
   claims: `{"sub": "\${clientid}"}`,
   public_key: "-----BEGIN PUBLIC KEY-----",
   pubkey: "etc/certs/jwt.pem",
   sentinel: "mymaster",
+  base_dn: `uid=\${username},ou=device,dc=example`,
   bootstrap_file: "etc/users.csv",
 });
 
@@ -145,6 +160,8 @@ export function summaryOf(purpose, type) {
       file: t("Rules in the syntax of acl.conf."),
       http: t("A web service decides."),
       jwt: t("Clients bring a signed token."),
+      ldap: t("Entries in your directory."),
+      scram: t("Built-in users prove their password without sending it."),
     }[type] ?? (isLogin ? t("Password hashes in your database.") : t("Rules in your database."))
   );
 }

@@ -33,6 +33,7 @@ export const typeName = (type) =>
     mysql: "MySQL",
     pgsql: "PostgreSQL",
     redis: "Redis",
+    scram: "SCRAM",
   })[type] ?? type;
 
 /** @param {Pick<Source, "purpose" | "name">} source */

@@ -4,6 +4,7 @@ use std::io::{self, Cursor};
 
 use openssl::error::ErrorStack;
 use openssl::ssl::{Error, ErrorCode, Ssl, SslContextRef, SslStream, SslVersion};
+use openssl::x509::{X509, X509Ref};
 
 use super::{PlainTextSink, TlsEngine, invalid_data_error};
 use crate::tls::openssl_io::{MemoryTransport, describe_failure};
@@ -87,6 +88,10 @@ impl TlsEngine for OpensslEngine {
 
     fn is_older_than_tls_1_2(&self) -> bool {
         matches!(self.stream.ssl().version2(), Some(SslVersion::TLS1 | SslVersion::TLS1_1))
+    }
+
+    fn peer_intermediates(&self) -> Vec<X509> {
+        self.stream.ssl().peer_cert_chain().into_iter().flatten().map(X509Ref::to_owned).collect()
     }
 
     fn peer_certificate(&self) -> Option<Vec<u8>> {

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use openssl::x509::X509;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, WriteTraffic};
 use rustls::{CertificateError, ServerConfig};
@@ -143,6 +144,10 @@ impl TlsEngine for RustlsEngine {
 
     fn is_older_than_tls_1_2(&self) -> bool {
         false
+    }
+
+    fn peer_intermediates(&self) -> Vec<X509> {
+        self.tls.peer_certificates().into_iter().flatten().skip(1).filter_map(|der| X509::from_der(der).ok()).collect()
     }
 
     fn peer_certificate(&self) -> Option<Vec<u8>> {

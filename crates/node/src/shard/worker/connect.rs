@@ -100,7 +100,12 @@ impl Worker {
             && authentication::authentication_method(&login.connect.as_connect().properties).is_some()
         {
             let out = self.effects.out(ConnId(at));
-            return match authentication::send_challenge(&login.effective_connect(), &self.shared.access_control, out) {
+            return match authentication::send_challenge(
+                &login.effective_connect(),
+                listener,
+                &self.shared.access_control,
+                out,
+            ) {
                 Ok(exchange) => pending.step = PendingStep::Auth(login, Box::new(exchange)),
                 Err(reason) => self.deny_login(at, &login, reason, now),
             };

@@ -478,7 +478,9 @@ impl Worker {
         self.shard.on_partial_packet(ConnId(at), now);
         let out = self.effects.out(ConnId(at));
         let answered = match Packet::decode(Version::V5, frame) {
-            Ok(Packet::Auth(auth)) => client.handle_auth_packet(&auth, &self.shared.access_control, out),
+            Ok(Packet::Auth(auth)) => {
+                client.handle_auth_packet(&auth, &self.conns[at as usize].listener, &self.shared.access_control, out)
+            }
             _ => Err(Reason::MalformedPacket),
         };
         if let Err(reason) = answered {

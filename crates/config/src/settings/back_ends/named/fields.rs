@@ -28,10 +28,12 @@ pub enum SourceType {
     File,
     Http,
     Jwt,
+    Ldap,
     Mongo,
     Mysql,
     Pgsql,
     Redis,
+    Scram,
 }
 
 /// One setting of a source, as a form shows it.
@@ -53,12 +55,22 @@ pub const JSON_FIELDS: [&str; 4] = ["headers", "body", "filter", "claims"];
 const TLS: &str = "ssl.verify ssl.server_name_indication ssl.cacertfile ssl.certfile ssl.keyfile";
 
 impl SourceType {
-    pub const ALL: [SourceType; 8] =
-        [Self::BuiltIn, Self::File, Self::Http, Self::Jwt, Self::Mongo, Self::Mysql, Self::Pgsql, Self::Redis];
+    pub const ALL: [SourceType; 10] = [
+        Self::BuiltIn,
+        Self::File,
+        Self::Http,
+        Self::Jwt,
+        Self::Ldap,
+        Self::Mongo,
+        Self::Mysql,
+        Self::Pgsql,
+        Self::Redis,
+        Self::Scram,
+    ];
 
     /// Returns the value of the setting `type`.
     pub fn word(self) -> &'static str {
-        ["built_in", "file", "http", "jwt", "mongo", "mysql", "pgsql", "redis"][self as usize]
+        ["built_in", "file", "http", "jwt", "ldap", "mongo", "mysql", "pgsql", "redis", "scram"][self as usize]
     }
 
     pub fn parse(word: &str) -> Option<SourceType> {
@@ -66,7 +78,7 @@ impl SourceType {
     }
 
     pub fn serves(self, purpose: SourcePurpose) -> bool {
-        !matches!((self, purpose), (Self::File, SourcePurpose::Login) | (Self::Jwt, SourcePurpose::Acl))
+        !matches!((self, purpose), (Self::File, SourcePurpose::Login) | (Self::Jwt | Self::Scram, SourcePurpose::Acl))
     }
 
     /// Returns the names of the type's settings, each with whether it must be set.
@@ -81,6 +93,12 @@ impl SourceType {
                            disconnect_after_expire";
                 [all, "", ""]
             }
+            Self::Ldap => [
+                "server! username password base_dn! search_filter timeout connect_timeout ssl",
+                "bind_as_user bind_password hash_attribute superuser_attribute pool_size",
+                "publish_attribute subscribe_attribute all_attribute rule_attribute",
+            ],
+            Self::Scram => ["", "group algorithm iteration_count", ""],
             Self::Mongo => [
                 "server! database! username password collection! filter topology replica_set srv_record auth_source \
                  prefer_secondary pool_size timeout ssl",
@@ -99,7 +117,7 @@ impl SourceType {
             ],
         };
         let own = if purpose == SourcePurpose::Login { [login, "listener"] } else { [acl, ""] };
-        let tls = if matches!(self, Self::BuiltIn | Self::File) { "" } else { TLS };
+        let tls = if matches!(self, Self::BuiltIn | Self::File | Self::Scram) { "" } else { TLS };
         let words = ["type! enable position", both, own[0], tls, own[1]].into_iter().flat_map(str::split_whitespace);
         words.map(|word| (word.trim_end_matches('!'), word.ends_with('!')))
     }

@@ -24,6 +24,7 @@ pub enum SourceSettings {
     File(FileSource),
     Http(Box<HttpSource>),
     Jwt(Box<JwtSource>),
+    Ldap(Box<LdapSource>),
     Mongo(Box<MongoSource>),
     Mysql(Box<SqlSource>),
     Pgsql(Box<SqlSource>),
@@ -37,6 +38,11 @@ impl SourceSettings {
             SourceType::File => SourceSettings::File(FileSource::read(reader)),
             SourceType::Http => SourceSettings::Http(HttpSource::read(reader).into()),
             SourceType::Jwt => SourceSettings::Jwt(JwtSource::read(reader).into()),
+            SourceType::Ldap => SourceSettings::Ldap(LdapSource::read(reader).into()),
+            SourceType::Scram => SourceSettings::BuiltIn(BuiltInSource {
+                scram: Some(ScramSource::read(reader)),
+                ..BuiltInSource::read(reader)
+            }),
             SourceType::Mongo => SourceSettings::Mongo(MongoSource::read(reader).into()),
             SourceType::Mysql => SourceSettings::Mysql(SqlSource::read(reader, 3306).into()),
             SourceType::Pgsql => SourceSettings::Pgsql(SqlSource::read(reader, 5432).into()),
@@ -46,8 +52,8 @@ impl SourceSettings {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let local = [BuiltInSource::rows(), FileSource::rows()];
-    let remote = [HttpSource::rows(), JwtSource::rows(), SourceDatabase::rows(), SqlSource::rows()];
+    let local = [BuiltInSource::rows(), ScramSource::rows(), FileSource::rows()];
+    let remote = [HttpSource::rows(), JwtSource::rows(), SourceDatabase::rows(), SqlSource::rows(), LdapSource::rows()];
     let others = [RedisSource::rows(), MongoSource::rows(), SourceConnection::rows(), SourceHeaders::rows()];
     [local.concat(), remote.concat(), others.concat()].concat()
 }
@@ -70,6 +76,17 @@ settings! {
             ["auth.source.$name.bootstrap_type": OneOf["auto", "plain", "hash"] = "auto"];
         /// Maximum number of rules in one list of built-in ACL rules.
         max_rules: usize = positive_number, ["acl.source.$name.max_rules": Integer = "100"];
+        /// `Some` for the type `scram`, whose users log in only by that exchange.
+        scram: Option<ScramSource> = None;
+    }
+
+    /// The SCRAM exchange of a group of built-in users.
+    #[derive(Debug, Clone, Copy)]
+    pub struct ScramSource(reader) @ AtOnce {
+        /// Hash function: clients name the method `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+        is_sha512: bool = |it| it.has_value("sha512"), ["auth.source.$name.algorithm": OneOf["sha256", "sha512"] = "sha256"];
+        /// Number of iterations for new passwords. A client computes them at each login.
+        rounds: u32 = |it| number::<u32>(it).max(1), ["auth.source.$name.iteration_count": Integer = "4096"];
     }
 
     /// ACL rules in the syntax of `acl.conf`.
@@ -148,6 +165,32 @@ settings! {
         password_hash: HashScheme = |it| it.parse(HashScheme::parse).unwrap_or(USUAL_HASH),
             ["auth.source.$name.password_hash": Text = "salt,sha256"];
         connection: SourceConnection = SourceConnection::read(reader);
+    }
+
+    /// An LDAP directory.
+    #[derive(Debug, Clone)]
+    pub struct LdapSource(reader) @ AtOnce {
+        database: SourceDatabase = SourceDatabase::read(reader, 389);
+        /// Entry at which the search for a client begins, such as `uid=${username},ou=device,dc=example`.
+        base_dn: String = string, ["{auth,acl}.source.$name.base_dn": Text];
+        /// LDAP filter that selects one entry. It may have placeholders.
+        filter: String = string, ["{auth,acl}.source.$name.search_filter": Text = "(objectClass=mqttUser)"];
+        /// `true`: the directory checks the password, by a bind as the client. `false`: the node compares it with the hash in the entry.
+        bind_as_user: bool = flag, ["auth.source.$name.bind_as_user": Boolean = "false"];
+        /// Password of that bind, with placeholders. Without a line: `${password}`.
+        bind_password: Option<Secret> = nonempty_secret, ["auth.source.$name.bind_password": Text];
+        /// Attribute with the password hash.
+        hash_attribute: String = string, ["auth.source.$name.hash_attribute": Text = "userPassword"];
+        /// Attribute that is `TRUE` for a superuser.
+        superuser_attribute: Option<String> = optional(string), ["auth.source.$name.superuser_attribute": Text];
+        /// Attribute with the topic filters to which the client may publish.
+        publish_attribute: String = string, ["acl.source.$name.publish_attribute": Text = "mqttPublishTopic"];
+        /// Attribute with the topic filters to which the client may subscribe.
+        subscribe_attribute: String = string, ["acl.source.$name.subscribe_attribute": Text = "mqttSubscriptionTopic"];
+        /// Attribute with the topic filters for both actions.
+        all_attribute: String = string, ["acl.source.$name.all_attribute": Text = "mqttPubSubTopic"];
+        /// Attribute with ACL rules in JSON. They count if none of these filters matches.
+        rule_attribute: String = string, ["acl.source.$name.rule_attribute": Text = "mqttAclRule"];
     }
 
     /// MySQL or PostgreSQL.

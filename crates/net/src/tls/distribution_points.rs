@@ -1,0 +1,238 @@
+//! Revocation lists from the addresses in verified client certificates (ADR 0128). Handshakes ask this cache for lists, and a
+//! task of the node downloads them. Nothing here waits for the network.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use openssl::error::ErrorStack;
+use openssl::stack::Stack;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::X509VerifyFlags;
+use openssl::x509::{CrlStatus, X509, X509Crl, X509StoreContext, X509VerifyResult};
+use openssl_sys as sys;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::ffi;
+
+/// Maximum size of one download.
+pub const DOWNLOAD_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of all downloads in the cache.
+const CACHE_BYTES_MAX: usize = 4 * DOWNLOAD_BYTES_MAX;
+/// Maximum number of addresses that count in one certificate.
+const POINTS_MAX: usize = 4;
+/// Minimum time between a download and the next one that clients can cause.
+const REQUEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// The revocation lists of the distribution points that clients have used most recently.
+#[derive(Default)]
+pub struct CrlCache {
+    state: Mutex<CacheState>,
+    requested: Notify,
+}
+
+#[derive(Default)]
+struct CacheState {
+    entries: BTreeMap<DistributionPoint, CacheEntry>,
+    capacity: usize,
+    /// Number of downloads that have ended.
+    downloads: u64,
+}
+
+struct CacheEntry {
+    lists: Arc<[X509Crl]>,
+    bytes: usize,
+    /// True while handshakes wait for a download.
+    is_requested: bool,
+    has_failed: bool,
+    tried_at: Instant,
+    used_at: Instant,
+}
+
+/// The address of a list, and the authority that must have signed the list.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DistributionPoint {
+    pub url: String,
+    issuer: X509,
+}
+
+/// The revocation check of a client that has proved to own a trusted certificate.
+pub(super) struct RevocationCheck {
+    certificate: X509,
+    points: Vec<DistributionPoint>,
+    /// [`CacheState::downloads`] when the check began to wait.
+    waits_since: Option<u64>,
+}
+
+impl CrlCache {
+    /// Sets the maximum number of distribution points.
+    pub fn set_capacity(&self, capacity: usize) {
+        let mut state = self.state.lock();
+        state.capacity = capacity;
+        while state.entries.len() > capacity && state.evict_one() {}
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.state.lock().entries.is_empty()
+    }
+
+    /// Waits until a handshake asks for a download.
+    pub async fn next_request(&self) {
+        self.requested.notified().await;
+    }
+
+    /// Returns the points to download, the requested ones first. `retry` is the interval after a failure.
+    pub fn due(&self, every: Duration, retry: Duration) -> Vec<DistributionPoint> {
+        let state = self.state.lock();
+        let is_old = |entry: &CacheEntry| entry.tried_at.elapsed() >= if entry.has_failed { retry } else { every };
+        let mut due: Vec<_> = state.entries.iter().filter(|(_, entry)| entry.is_requested || is_old(entry)).collect();
+        due.sort_by_key(|(_, entry)| (!entry.is_requested, entry.tried_at));
+        due.into_iter().map(|(point, _)| point.clone()).collect()
+    }
+
+    /// Stores the lists of a download with its size. After a failure the previous lists stay until they expire.
+    pub fn finish_download(&self, point: &DistributionPoint, download: Option<(Vec<X509Crl>, usize)>) {
+        let mut state = self.state.lock();
+        state.downloads += 1;
+        let Some(entry) = state.entries.get_mut(point) else { return };
+        (entry.tried_at, entry.has_failed) = (Instant::now(), download.is_none());
+        if std::mem::take(&mut entry.is_requested) {
+            entry.used_at = entry.tried_at;
+        }
+        if let Some((lists, bytes)) = download {
+            (entry.lists, entry.bytes) = (lists.into(), bytes);
+        }
+        while state.entries.values().map(|entry| entry.bytes).sum::<usize>() > CACHE_BYTES_MAX && state.evict_one() {}
+    }
+
+    /// Returns whether a list in the cache revokes the first certificate of a verified path. Requests no download.
+    pub(super) fn revokes(&self, path: &[X509]) -> bool {
+        let Some(check) = RevocationCheck::new(path) else { return false };
+        let revokes = |list: &X509Crl| matches!(list.get_by_cert(&check.certificate), CrlStatus::Revoked(_));
+        check.points.iter().filter_map(|point| self.lists_of(point)).any(|lists| lists.iter().any(revokes))
+    }
+
+    fn lists_of(&self, point: &DistributionPoint) -> Option<Arc<[X509Crl]>> {
+        let mut state = self.state.lock();
+        let entry = state.entries.get_mut(point)?;
+        entry.used_at = Instant::now();
+        Some(entry.lists.clone())
+    }
+
+    /// Asks for a download. Returns false if none will come.
+    fn request(&self, point: &DistributionPoint) -> bool {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        if !state.entries.contains_key(point) && state.entries.len() >= state.capacity && !state.evict_one() {
+            return false;
+        }
+        let entry = state.entries.entry(point.clone()).or_insert_with(|| CacheEntry {
+            lists: Arc::default(),
+            bytes: 0,
+            is_requested: true,
+            has_failed: false,
+            tried_at: now,
+            used_at: now,
+        });
+        entry.is_requested |= entry.tried_at.elapsed() >= REQUEST_PAUSE;
+        if entry.is_requested {
+            self.requested.notify_one();
+        }
+        entry.is_requested
+    }
+}
+
+impl std::fmt::Debug for CrlCache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CrlCache").finish_non_exhaustive()
+    }
+}
+
+impl CacheState {
+    /// Removes the least recently used entry for which no handshake waits. Returns false if there is none.
+    fn evict_one(&mut self) -> bool {
+        let idle = self.entries.iter().filter(|(_, entry)| !entry.is_requested);
+        let oldest = idle.min_by_key(|(_, entry)| entry.used_at).map(|(point, _)| point.clone());
+        oldest.is_some_and(|point| self.entries.remove(&point).is_some())
+    }
+}
+
+impl DistributionPoint {
+    /// Returns whether the issuer has signed a list.
+    pub fn is_authentic(&self, list: &X509Crl) -> bool {
+        self.issuer.public_key().and_then(|key| list.verify(&key)).unwrap_or(false)
+    }
+
+    /// Looks a certificate up. OpenSSL also checks the dates and the scope of the lists.
+    fn look_up(&self, certificate: &X509, lists: &[X509Crl]) -> Result<Result<(), X509VerifyResult>, ErrorStack> {
+        let (mut store, chain) = (X509StoreBuilder::new()?, Stack::new()?);
+        store.add_cert(self.issuer.clone())?;
+        store.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::CRL_CHECK)?;
+        lists.iter().try_for_each(|list| ffi::add_revocation_list(&mut store, list))?;
+        X509StoreContext::new()?.init(&store.build(), certificate, &chain, |context| {
+            Ok(if context.verify_cert()? { Ok(()) } else { Err(context.error()) })
+        })
+    }
+}
+
+impl RevocationCheck {
+    /// `path` is verified, and begins with the client's certificate.
+    pub fn new(path: &[X509]) -> Option<RevocationCheck> {
+        let certificate = path.first()?;
+        let (issuer, named) = (path.get(1).unwrap_or(certificate), certificate.crl_distribution_points());
+        let names = named.iter().flatten().filter_map(|point| point.distpoint()?.fullname()).flatten();
+        let urls =
+            names.filter_map(|name| name.uri()).filter(|url| url.starts_with("http://") || url.starts_with("https://"));
+        let points = urls
+            .take(POINTS_MAX)
+            .map(|url| DistributionPoint { url: url.to_owned(), issuer: issuer.clone() })
+            .collect();
+        Some(RevocationCheck { certificate: certificate.clone(), points, waits_since: None })
+    }
+
+    /// Returns the verdict of the first current list. Without such a list the client waits for a download, or is refused.
+    pub fn poll(&mut self, cache: &CrlCache) -> Poll<Result<(), X509VerifyResult>> {
+        let downloads = Some(cache.state.lock().downloads);
+        if self.waits_since == downloads {
+            return Poll::Pending;
+        }
+        let mut refusal = ffi::verify_result(sys::X509_V_ERR_UNABLE_TO_GET_CRL);
+        for point in &self.points {
+            match cache.lists_of(point).and_then(|lists| point.look_up(&self.certificate, &lists).ok()) {
+                Some(Err(why)) if why.as_raw() != sys::X509_V_ERR_CERT_REVOKED => refusal = why,
+                Some(verdict) => return Poll::Ready(verdict),
+                None => {}
+            }
+        }
+        let requests = self.points.iter().filter(|point| cache.request(point)).count();
+        // A download that has ended since the look-up may have brought the list.
+        if requests == 0 && downloads == Some(cache.state.lock().downloads) {
+            return Poll::Ready(Err(refusal));
+        }
+        self.waits_since = downloads;
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_limits_its_entries_its_bytes_and_its_downloads() {
+        let made = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
+        let issuer = X509::from_der(made.cert.der()).unwrap();
+        let [a, b, c] = ["a", "b", "c"].map(|url| DistributionPoint { url: url.into(), issuer: issuer.clone() });
+        let cache = CrlCache::default();
+        cache.set_capacity(2);
+        assert_eq!([&a, &a, &b, &c].map(|point| cache.request(point)), [true, true, true, false]);
+        assert_eq!(cache.due(Duration::MAX, Duration::MAX).len(), 2);
+        cache.finish_download(&a, None);
+        assert!(!cache.request(&a), "a failed server gets a pause");
+        assert!(cache.request(&c) && cache.lists_of(&a).is_none());
+        cache.finish_download(&b, Some((Vec::new(), CACHE_BYTES_MAX)));
+        cache.finish_download(&c, Some((Vec::new(), 1)));
+        assert_eq!([&b, &c].map(|point| cache.lists_of(point).is_some()), [false, true]);
+    }
+}
