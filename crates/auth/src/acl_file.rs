@@ -15,6 +15,10 @@ pub use user_index::UserIndex;
 
 /// Maximum number of regular expressions in a file. Each needs time to compile, and memory in each thread.
 const PATTERNS_MAX: usize = 2_000;
+/// The copy of a rule takes about as long as skipping this many rules.
+const COPY_COST: usize = 32;
+/// Number of rules for all clients and all topics with which each later rule is compared, for a warning.
+const CATCH_ALL_RULES_MAX: usize = 16;
 
 /// Contents of an `acl_file`.
 #[derive(Debug, Default)]
@@ -26,7 +30,7 @@ pub struct RuleFile {
     pub warnings: Vec<String>,
     /// The whole text, with its comments.
     pub text: String,
-    /// The index of `rules`, if the file is large and nearly all its rules are for single users.
+    /// The index of `rules`, if many of them are for single users or for zones.
     pub index: Option<UserIndex>,
 }
 
@@ -35,14 +39,15 @@ impl RuleFile {
     #[inline]
     pub fn first_match(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<(usize, &Rule)> {
         let Some(index) = &self.index else { return self.rules.first_match(who, operation, topic) };
-        let mut rules = index.numbers_for(who.username).map(|number| (number, &self.rules.0[number]));
+        let mut rules = index.numbers_for(who).map(|number| (number, &self.rules.0[number]));
         rules.find(|(_, rule)| rule.matches(who, operation, topic))
     }
 
     /// Returns the rules that may apply to a client, in their order.
     pub(crate) fn rules_for(&self, who: &AclSubject<'_>) -> Cow<'_, Rules> {
-        let Some(index) = &self.index else { return Cow::Borrowed(&self.rules) };
-        Cow::Owned(Rules(index.numbers_for(who.username).map(|number| self.rules.0[number].clone()).collect()))
+        let selects_few = |index: &&UserIndex| index.numbers_for(who).nth(self.rules.0.len() / COPY_COST).is_none();
+        let Some(index) = self.index.as_ref().filter(selects_few) else { return Cow::Borrowed(&self.rules) };
+        Cow::Owned(Rules(index.numbers_for(who).map(|number| self.rules.0[number].clone()).collect()))
     }
 
     /// Returns a digest of the rules that does not depend on comments and layout.
@@ -98,7 +103,9 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
                     .chain(name_placeholder_warning(&rule.clients))
                     .chain(unreachable_rule_warning(&rule, &for_all));
                 warnings.extend(doubts.map(|doubt| format!("line {line}: {doubt}")));
-                for_all.extend((rule.clients == ClientMatcher::All).then(|| rule.clone()));
+                if for_all.len() < CATCH_ALL_RULES_MAX {
+                    for_all.extend(catch_all_part(&rule));
+                }
                 rules.push(rule);
                 sources.push(format!("line {line}: {term}"));
             }
@@ -109,6 +116,13 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
         return Err(wrong);
     }
     Ok(RuleFile { index: UserIndex::new(&rules), rules: Rules(rules.into()), sources, warnings, text: text.to_owned() })
+}
+
+/// Returns a rule for all clients with only that topic which matches all others.
+fn catch_all_part(rule: &Rule) -> Option<Rule> {
+    let matches_all = |topics: &&Topics| **topics == Topics::All || matches!(topics, Topics::Filter(it) if it == "#");
+    let topics = rule.topics.iter().find(matches_all).filter(|_| rule.clients == ClientMatcher::All)?;
+    Some(Rule { topics: vec![topics.clone()], ..rule.clone() })
 }
 
 fn count_patterns(term: &Term) -> usize {

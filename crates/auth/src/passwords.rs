@@ -3,6 +3,7 @@
 //! Hashing and verifying take milliseconds on purpose: never call them on a shard thread or the control thread, unless the hash
 //! [`is_fast`].
 
+mod go_auth;
 mod long_salt;
 pub mod scheme;
 
@@ -11,6 +12,7 @@ use argon2::{Algorithm, Argon2, Params, Version};
 pub use config::DigestAlgorithm as LegacyHash;
 use config::{HashScheme, SaltPosition, UserHash};
 
+pub use go_auth::GoAuthHash;
 use long_salt::LongSaltHash;
 pub use scheme::import_hash;
 use scheme::{StoredHash, digest};
@@ -98,7 +100,9 @@ pub fn is_legacy(hash: &str) -> bool {
 
 /// Returns whether the text is a hash that names its scheme and has bounded costs. The text may come from an imported file.
 pub fn is_self_describing(text: &str) -> bool {
-    StoredHash::parse(text).is_some() || is_bounded_argon2id_hash(text)
+    StoredHash::parse(text).is_some()
+        || is_bounded_argon2id_hash(text)
+        || GoAuthHash::parse(text.as_bytes()).is_some_and(|hash| hash.is_bounded())
 }
 
 /// True if the hash is verified in microseconds.
@@ -143,6 +147,9 @@ pub fn verify(hash: &str, password: &[u8]) -> bool {
     }
     if let Some(stored) = StoredHash::parse(hash) {
         return scheme::matches(stored.scheme, &stored.hash, &stored.salt, password) == Ok(true);
+    }
+    if let Some(stored) = GoAuthHash::parse(hash.as_bytes()) {
+        return stored.matches(password) == Ok(true);
     }
     let Ok(parsed) = PasswordHash::new(hash) else {
         return LongSaltHash::parse(hash).is_some_and(|hash| hash.matches(password));

@@ -1,15 +1,23 @@
-//! Lets a check skip the rules of other users in a large ACL file.
+//! Lets a check skip the rules of other users and other zones in a large ACL file.
 
 use std::collections::HashMap;
 
+use broker::access::AclSubject;
 use broker::access::rules::{ClientMatcher, Rule};
 
-/// A file gets an index if it has this many rules for single users, for each of its other rules. A shorter search gains nothing.
-const USER_RULES_FACTOR_MIN: usize = 32;
+/// A file gets an index if it has this many rules for single users or for zones. A shorter search gains nothing.
+const INDEXED_RULES_MIN: usize = 32;
+
+/// The rules of a file by their zones and users.
+#[derive(Debug, Default)]
+pub struct UserIndex {
+    by_zone: HashMap<String, RuleNumbers>,
+    any_zone: RuleNumbers,
+}
 
 /// The numbers of rules, in ascending order.
 #[derive(Debug, Default)]
-pub struct UserIndex {
+struct RuleNumbers {
     by_user: HashMap<String, Vec<usize>>,
     general: Vec<usize>,
 }
@@ -18,22 +26,50 @@ impl UserIndex {
     pub(super) fn new(rules: &[Rule]) -> Option<UserIndex> {
         let mut index = UserIndex::default();
         for (number, rule) in rules.iter().enumerate() {
-            match only_user(&rule.clients) {
-                Some(name) => index.by_user.entry(name.to_owned()).or_default().push(number),
-                None => index.general.push(number),
+            let user = only_user(&rule.clients);
+            let Some(zones) = only_zones(&rule.clients) else {
+                index.any_zone.add(user, number);
+                continue;
+            };
+            for zone in zones {
+                index.by_zone.entry(zone.to_owned()).or_default().add(user, number);
             }
         }
-        let general = index.general.len();
-        (rules.len() - general >= USER_RULES_FACTOR_MIN * general.max(1)).then_some(index)
+        (rules.len() - index.any_zone.general.len() >= INDEXED_RULES_MIN).then_some(index)
     }
 
-    /// Returns the numbers of all rules but those of other users, in ascending order.
-    pub(super) fn numbers_for(&self, username: Option<&str>) -> impl Iterator<Item = usize> {
-        let mut own = username.and_then(|name| self.by_user.get(name)).into_iter().flatten().copied().peekable();
-        let mut general = self.general.iter().copied().peekable();
+    /// Returns the numbers of all rules but those of other users and zones, in ascending order.
+    pub(super) fn numbers_for<'a>(&'a self, who: &AclSubject<'_>) -> impl Iterator<Item = usize> + use<'a> {
+        let of_zone = self.by_zone.get(who.zone).map(|zone| zone.lists_for(who.username));
+        let mut lists = [self.any_zone.lists_for(who.username), of_zone.unwrap_or_default()];
         std::iter::from_fn(move || {
-            own.next_if(|number| general.peek().is_none_or(|other| number < other)).or_else(|| general.next())
+            let next = lists.iter_mut().flatten().filter(|list| !list.is_empty()).min_by_key(|list| list[0])?;
+            next.split_off_first().copied()
         })
+    }
+}
+
+impl RuleNumbers {
+    fn add(&mut self, user: Option<&str>, number: usize) {
+        match user {
+            Some(name) => self.by_user.entry(name.to_owned()).or_default().push(number),
+            None => self.general.push(number),
+        }
+    }
+
+    fn lists_for(&self, user: Option<&str>) -> [&[usize]; 2] {
+        let own = user.and_then(|name| self.by_user.get(name));
+        [own.map(Vec::as_slice).unwrap_or_default(), self.general.as_slice()]
+    }
+}
+
+/// Returns `None` if a client of any zone may match.
+fn only_zones(clients: &ClientMatcher) -> Option<Vec<&str>> {
+    match clients {
+        ClientMatcher::Zone(name) => Some(vec![name.as_str()]),
+        ClientMatcher::And(all) => all.iter().find_map(only_zones),
+        ClientMatcher::Or(some) => Some(some.iter().map(only_zones).collect::<Option<Vec<_>>>()?.concat()),
+        _ => None,
     }
 }
 
@@ -48,6 +84,24 @@ fn only_user(clients: &ClientMatcher) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use broker::access::{AclSubject, Operation};
+
+    #[test]
+    fn the_rules_of_other_zones_are_skipped_however_many_they_are() {
+        let section = |n| {
+            let zones = format!("{{'or', [{{zone, \"z{n}\"}}, {{zone, \"tls{n}\"}}]}}");
+            format!("{{deny, {{'and', [{zones}, {{user, \"u\"}}]}}, publish, [\"a\"]}}.\n{{allow, {zones}}}.\n")
+        };
+        let last = "{deny, {'or', [{zone, \"z1\"}, {user, \"u\"}]}}.";
+        let file = crate::acl_file::parse(&((0..100).map(section).collect::<Vec<_>>().concat() + last)).unwrap();
+        for (zone, name, count) in [("z7", "u", 3), ("tls99", "u", 3), ("z7", "x", 2), ("other", "u", 1)] {
+            let who = AclSubject { zone, ..AclSubject::new("c", Some(name), ([127, 0, 0, 1], 1).into()) };
+            assert_eq!(file.rules_for(&who).0.len(), count);
+            for topic in ["a", "b"] {
+                let expected = file.rules.first_match(&who, Operation::PUBLISH, topic);
+                assert_eq!(file.first_match(&who, Operation::PUBLISH, topic), expected);
+            }
+        }
+    }
 
     #[test]
     fn the_index_skips_other_users_and_changes_no_verdict() {

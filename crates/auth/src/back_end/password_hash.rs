@@ -6,7 +6,7 @@ use config::{HashScheme, SaltPosition};
 use connectors::Fault;
 use tokio::sync::Semaphore;
 
-use crate::passwords::{PASSWORD_BYTES_MAX, scheme};
+use crate::passwords::{GoAuthHash, PASSWORD_BYTES_MAX, scheme};
 
 /// Characters of the version, the cost and the salt at the beginning of a bcrypt hash.
 const BCRYPT_SALT_CHARS: usize = 29;
@@ -36,6 +36,9 @@ impl PasswordHash {
         let Some(password) = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX) else {
             return Ok(false);
         };
+        if let Some(hash) = GoAuthHash::parse(stored) {
+            return matches_go_auth(hash, password).await;
+        }
         let needs_salt =
             !matches!(self.0, HashScheme::Digest(_, SaltPosition::None) | HashScheme::Bcrypt { has_salt: false, .. });
         let salt = match salt {
@@ -58,6 +61,7 @@ impl PasswordHash {
 }
 
 /// Returns whether a stored hash was made from this password. A salt that the scheme does not need is ignored.
+/// A hash of mosquitto-go-auth names its own scheme.
 ///
 /// bcrypt and pbkdf2 are slow on purpose, so they run on other threads, using at most half of the cores. Needs a tokio runtime.
 ///
@@ -72,6 +76,9 @@ pub(crate) async fn matches_scheme(
     if password.len() > PASSWORD_BYTES_MAX {
         return Ok(false);
     }
+    if let Some(hash) = GoAuthHash::parse(stored) {
+        return matches_go_auth(hash, password).await;
+    }
     let matches = if scheme::is_slow(hash) {
         let [stored, salt, password] = [stored, salt, password].map(<[u8]>::to_vec);
         compute_slow_hash(move || scheme::matches(hash, &stored, &salt, &password)).await?
@@ -79,6 +86,12 @@ pub(crate) async fn matches_scheme(
         scheme::matches(hash, stored, salt, password)
     };
     matches.map_err(Fault::BadAnswer)
+}
+
+/// Like [`matches_scheme`], for a hash that is parsed.
+pub(crate) async fn matches_go_auth(hash: GoAuthHash, password: &[u8]) -> Result<bool, Fault> {
+    let password = password.to_vec();
+    compute_slow_hash(move || hash.matches(&password)).await?.map_err(Fault::BadAnswer)
 }
 
 /// Computes a slow hash on a blocking thread, once the concurrency limit allows it.

@@ -22,6 +22,7 @@ pub fn read_file(path: &Path, now: u64) -> Result<Vec<(Kind, String, Ban)>, Stri
 /// The first mistake in the file.
 pub fn read(bytes: &[u8], now: u64) -> Result<Vec<(Kind, String, Ban)>, FileError> {
     let table = table::read(bytes, [&["as"], &["who"], &["by"], &["reason"], &["at"], &["until"]])?;
+    table.notes.iter().for_each(|note| tracing::warn!(note, "a remark about a file of bans"));
     let ban = |Row { line, cells, .. }| read_row(cells, now).map_err(|cause| FileError::at(line, cause));
     table.rows.into_iter().map(ban).collect()
 }

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::{fmt, fs};
 
 use config::{foreign_file, text_file};
+use serde::de::{Deserialize, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -22,6 +23,12 @@ pub const ROWS_MAX: usize = 1_000_000;
 const CELLS_MAX: usize = 16_384;
 /// Number of lines in which the head line is searched. A title may stand above it.
 const HEAD_LINES_MAX: usize = 50;
+/// Number of bytes in which the head line is searched. Each line there is read once for each separator.
+const HEAD_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of lines of CSV. A spreadsheet may save all its empty rows too.
+const LINES_MAX: usize = 3 * ROWS_MAX;
+/// Maximum size of an item of JSON. Its parsed form may be 40 times as large.
+const ITEM_BYTES_MAX: usize = 1 << 20;
 const SEPARATORS: [char; 5] = [',', ';', '\t', '|', ' '];
 /// The letters of the bytes 0x80 to 0x9F in Windows-1252. Its other bytes are those of Latin-1.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
@@ -41,6 +48,12 @@ impl FileError {
 
     pub fn of_file(cause: impl Into<String>) -> FileError {
         FileError { line: None, cause: cause.into() }
+    }
+
+    /// Names a guessed encoding, as that may be the real cause.
+    pub(super) fn read_as(mut self, encoding: Option<&str>) -> FileError {
+        self.cause.extend(encoding.map(|encoding| format!(" (the file was read as {encoding})")));
+        self
     }
 
     /// Returns the message for an operator: file, line and cause.
@@ -64,6 +77,7 @@ pub(super) struct Table<const N: usize> {
     pub rows: Vec<Row<N>>,
     /// Remarks for the operator about guesses of the reader.
     pub notes: Vec<String>,
+    pub guessed_encoding: Option<&'static str>,
 }
 
 /// The wanted columns, each with the names that it may have. The first column must exist.
@@ -104,36 +118,38 @@ fn read_with<const N: usize>(
     if bytes.len() > BYTES_MAX {
         return Err(FileError::of_file(format!("it is larger than {} MB; split it", BYTES_MAX >> 20)));
     }
-    let mut notes = Vec::new();
-    let text = decode(bytes, &mut notes)?;
+    let (text, guessed_encoding) = decode(bytes)?;
+    let notes = Vec::from_iter(guessed_encoding.map(|name| format!("The file is not UTF-8, and was read as {name}.")));
     let start = text.trim_start();
     let is_json = start.starts_with('{')
         || start.strip_prefix('[').is_some_and(|rest| !rest.starts_with(|next: char| next.is_alphabetic()));
-    let rows = if is_json { read_json(&text, columns)? } else { read_csv(&text, columns, find_head)? };
-    Ok(Table { rows, notes })
+    let rows = if is_json { read_json(&text, columns) } else { read_csv(&text, columns, find_head) };
+    Ok(Table { rows: rows.map_err(|error| error.read_as(guessed_encoding))?, notes, guessed_encoding })
 }
 
 /// Decodes UTF-8 and UTF-16. A file that has no sign of either is Windows-1252, which Excel saves by default.
-fn decode(bytes: &[u8], notes: &mut Vec<String>) -> Result<String, FileError> {
+/// Also returns the encoding if it is a guess.
+fn decode(bytes: &[u8]) -> Result<(String, Option<&'static str>), FileError> {
     if let Some(format) = foreign_file::binary_format(bytes) {
         return Err(FileError::of_file(format!("it is {format}; save the table as CSV")));
     }
     let has_mark = bytes.starts_with(b"\xFF\xFE") || bytes.starts_with(b"\xFE\xFF");
     let is_single_byte = || !has_mark && !bytes.contains(&0) && bytes.utf8_chunks().all(|part| part.valid().is_ascii());
-    let text = match text_file::decode(bytes, None) {
-        Ok(text) => text,
+    let (text, guess) = match text_file::decode(bytes, None) {
+        Ok(text) => (text, matches!(bytes, [1..=255, 0, ..] | [0, 1..=255, ..]).then_some("UTF-16")),
         Err(_) if is_single_byte() => {
-            notes.push("The file is not UTF-8, and was read as Windows-1252.".to_owned());
+            let letters: Vec<char> = WINDOWS_1252.chars().collect();
             let letter = |byte: &u8| {
-                let special = byte.checked_sub(0x80).and_then(|number| WINDOWS_1252.chars().nth(number.into()));
+                let special = byte.checked_sub(0x80).and_then(|number| letters.get(usize::from(number)).copied());
                 special.unwrap_or(char::from(*byte))
             };
-            bytes.iter().map(letter).collect::<String>().replace("\r\n", "\n").replace('\r', "\n")
+            let text = bytes.iter().map(letter).collect::<String>().replace("\r\n", "\n");
+            (text.replace('\r', "\n"), Some("Windows-1252"))
         }
         Err(why) => return Err(FileError::of_file(why)),
     };
     // Programs of DOS end a file with Ctrl-Z.
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\x1a', '\0']).to_owned())
+    Ok((text.trim_start_matches('\u{feff}').trim_end_matches(['\x1a', '\0']).to_owned(), guess))
 }
 
 /// Returns the index of the wanted column that has this name. `User ID` and `userId` are both `user_id`.
@@ -167,7 +183,7 @@ fn read_json<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<
     if !text.trim_start().starts_with('[') {
         return Err(FileError::of_file("JSON must be a list of objects, which begins with ["));
     }
-    let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| {
+    let FirstItems(items) = serde_json::from_str::<FirstItems<'_>>(text).map_err(|error| {
         let message = error.to_string();
         let cause = message.split(" at line ").next().unwrap_or_default();
         FileError::at(error.line(), format!("invalid JSON in column {}: {cause}", error.column()))
@@ -188,7 +204,35 @@ fn read_json<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<
     Ok(rows)
 }
 
+/// The items of a list, up to the first one beyond [`ROWS_MAX`].
+struct FirstItems<'a>(Vec<&'a RawValue>);
+
+impl<'a> Deserialize<'a> for FirstItems<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(FirstItems(Vec::new()))
+    }
+}
+
+impl<'a> Visitor<'a> for FirstItems<'a> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut list: A) -> Result<Self, A::Error> {
+        while self.0.len() <= ROWS_MAX {
+            let Some(item) = list.next_element()? else { return Ok(self) };
+            self.0.push(item);
+        }
+        IgnoredAny.visit_seq(list).map(|_| self)
+    }
+}
+
 fn json_row<const N: usize>(line: usize, item: &str, columns: Columns<'_, N>) -> Result<Row<N>, String> {
+    if item.len() > ITEM_BYTES_MAX {
+        return Err(format!("it is larger than {} MB; split it", ITEM_BYTES_MAX >> 20));
+    }
     let Ok(Value::Object(fields)) = serde_json::from_str(item) else { return Err("it is no object".to_owned()) };
     let (names, values): (Vec<String>, Vec<Value>) = fields.into_iter().unzip();
     let mut cells = [const { String::new() }; N];
@@ -226,6 +270,9 @@ fn read_csv<const N: usize>(
     let mut rows = Vec::new();
     while !reader.rest.is_empty() {
         let line = reader.line;
+        if line > LINES_MAX {
+            return Err(too_many_rows(line));
+        }
         let cells = reader.next_row()?;
         // Files that were joined repeat their head line.
         if cells.iter().all(|cell| cell.is_empty()) || cells == head {
@@ -249,10 +296,19 @@ fn read_csv<const N: usize>(
     Ok(rows)
 }
 
+/// Returns the lines that may be the head line, with their numbers.
+fn first_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut bytes = 0;
+    (1..=HEAD_LINES_MAX).zip(text.split_inclusive('\n')).take_while(move |(_, line)| {
+        bytes += line.len();
+        bytes <= HEAD_BYTES_MAX
+    })
+}
+
 /// Returns a reader that stands at the head line: the first line with the first column and another one.
 fn find_head<'a, const N: usize>(text: &'a str, columns: Columns<'_, N>) -> Option<CsvReader<'a>> {
     let (mut rest, mut separators) = (text, SEPARATORS.to_vec());
-    for (line, content) in (1..=HEAD_LINES_MAX).zip(text.split_inclusive('\n')) {
+    for (line, content) in first_lines(text) {
         if let Some(named) = content.trim_start_matches('"').strip_prefix("sep=") {
             separators.splice(..0, named.chars().next().filter(|letter| !['\n', '"'].contains(letter)));
         }
@@ -273,7 +329,7 @@ fn find_head<'a, const N: usize>(text: &'a str, columns: Columns<'_, N>) -> Opti
 /// Returns a reader that stands at the first line with the first column. The separator is the one that gives it the most cells.
 fn find_head_of_list<'a, const N: usize>(text: &'a str, columns: Columns<'_, N>) -> Option<CsvReader<'a>> {
     let mut rest = text;
-    for (line, content) in (1..=HEAD_LINES_MAX).zip(text.split_inclusive('\n')) {
+    for (line, content) in first_lines(text) {
         let width = |separator: char| {
             let names = CsvReader { rest: content, line, separator }.next_row().ok()?;
             names.iter().any(|name| column_of(name, columns) == Some(0)).then_some((names.len(), separator))

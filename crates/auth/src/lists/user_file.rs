@@ -5,7 +5,7 @@ use config::{BuiltInSource, DigestAlgorithm, HashScheme, SaltPosition, UserHash}
 use super::table::{self, FileError, Row};
 pub use super::table::{BYTES_MAX, load};
 use super::{Kind, is_valid_name};
-use crate::passwords::{self, PASSWORD_BYTES_MAX};
+use crate::passwords::{self, GoAuthHash, PASSWORD_BYTES_MAX};
 
 /// The words of a spreadsheet for true and false, in the languages of most users.
 const TRUE: [&str; 9] = ["true", "1", "yes", "wahr", "vrai", "verdadero", "vero", "verdadeiro", "waar"];
@@ -105,7 +105,8 @@ pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
             .extend(first.map(|line| format!("Line {line} makes no superuser: is_superuser must be exactly true.")));
     }
     let user = |Row { line, cells, .. }| read_row(line, cells, format).map_err(|cause| FileError::at(line, cause));
-    Ok(UserFile { users: table.rows.into_iter().map(user).collect::<Result<_, _>>()?, notes: table.notes })
+    let users: Result<_, FileError> = table.rows.into_iter().map(user).collect();
+    Ok(UserFile { users: users.map_err(|error| error.read_as(table.guessed_encoding))?, notes: table.notes })
 }
 
 /// Removes the `'` from the names that [`ESCAPED_COLUMN`] marks. It is read apart, so that messages do not list that column.
@@ -176,6 +177,9 @@ fn is_one_of(cell: &str, words: [&str; 9]) -> bool {
 }
 
 fn import_hash(hash: &str, salt: &str, algorithm: UserHash) -> Result<String, String> {
+    if let Some(hash) = GoAuthHash::parse(hash.as_bytes()) {
+        return hash.import();
+    }
     let scheme = match algorithm {
         UserHash::Scheme(scheme) => scheme,
         UserHash::Sha256 => HashScheme::Digest(DigestAlgorithm::Sha256, SaltPosition::Before),

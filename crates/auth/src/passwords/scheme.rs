@@ -158,7 +158,7 @@ fn compute(scheme: HashScheme, salt: &[u8], password: &[u8]) -> Vec<u8> {
     }
 }
 
-fn is_bounded(scheme: HashScheme) -> bool {
+pub(super) fn is_bounded(scheme: HashScheme) -> bool {
     let HashScheme::Pbkdf2 { mac, rounds, key_bytes } = scheme else { return true };
     u64::from(rounds) * key_bytes.div_ceil(mac.key_bytes()) as u64 <= PBKDF2_ROUNDS_MAX
 }

@@ -60,3 +60,25 @@ fn an_error_names_the_line_and_quotes_no_cell() {
         assert!(message.starts_with(start) && !message.contains("secret"), "{message}");
     }
 }
+
+#[test]
+fn a_guessed_encoding_is_named_in_the_notes_and_in_an_error() {
+    let unmarked: Vec<u8> = "user_id,password\na,b".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let notes = |bytes: &[u8]| read(bytes, COLUMNS).expect("a table").notes.concat();
+    assert!(notes(&unmarked).ends_with("read as UTF-16."));
+    assert!(notes(b"user_id,password\n\xc8\xe2,b").ends_with("read as Windows-1252."));
+    assert_eq!(notes(b"user_id,password\na,b"), "");
+    assert!(cells(b"user_id,password\n\xc8\xe2,b,c").is_err_and(|why| why.ends_with("read as Windows-1252)")));
+}
+
+#[test]
+fn a_small_file_that_needs_much_work_is_refused() {
+    for (file, cause) in [
+        (format!("[{{\"tags\": [{}1]}}]", "1,".repeat(ITEM_BYTES_MAX)), "item 1: it is larger than 1 MB"),
+        (format!("[{}{{}}]", "{},".repeat(ROWS_MAX + 5)), "a file may have 1000000 rows"),
+        (format!("user_id,password{}a,b", "\n".repeat(LINES_MAX)), "a file may have 1000000 rows"),
+        (format!("{}\nuser_id,password", "-".repeat(HEAD_BYTES_MAX)), "no head line"),
+    ] {
+        assert!(cells(file.as_bytes()).is_err_and(|why| why.contains(cause)), "{cause}");
+    }
+}

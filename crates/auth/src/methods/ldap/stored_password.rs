@@ -7,8 +7,8 @@ use md5::{Digest, Md5};
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
-use crate::back_end::password_hash::matches_scheme;
-use crate::passwords::constant_time_eq;
+use crate::back_end::password_hash::{matches_go_auth, matches_scheme};
+use crate::passwords::{GoAuthHash, constant_time_eq};
 
 /// Hashes a password and its salt.
 type Hash = fn(&[u8], &[u8]) -> Vec<u8>;
@@ -33,6 +33,9 @@ pub(crate) async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<boo
 /// # Errors
 /// The scheme is unknown, or the value does not have the format of its scheme.
 async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
+    if let Some(hash) = GoAuthHash::parse(stored) {
+        return matches_go_auth(hash, password).await;
+    }
     // Some tools store the whole value in Base64 once more.
     let decoded = STANDARD.decode(stored).ok().filter(|inner| inner.starts_with(b"{"));
     let stored = String::from_utf8_lossy(decoded.as_deref().unwrap_or(stored));

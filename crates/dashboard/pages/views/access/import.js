@@ -74,7 +74,8 @@ function ImportForm({ groups }) {
   };
   const write = async (/** @type {Plan} */ { id, body }) => {
     const { data } = await request("POST", "auth_import", { query: { id }, body });
-    note(t("Imported users: {n}", { n: number(data.added + data.overwritten) }));
+    const remarks = /** @type {Counts} */ (data).notes.map((text) => reported(text));
+    note([t("Imported users: {n}", { n: number(data.added + data.overwritten) }), ...remarks].join(" · "));
     location.assign(href(["authentication", options.as === "clientid" ? "clientids" : "users"], { group: options.group }));
   };
   const submit = (/** @type {Event} */ event) => {
