@@ -9,6 +9,7 @@ mod tests;
 mod tokens;
 mod writer;
 
+use std::io;
 use std::path::Path;
 
 use config::{Origin, Problem, text_file};
@@ -35,6 +36,18 @@ pub fn parse(text: &str, name: &str) -> Result<Tree, Problem> {
 pub fn parse_bytes(bytes: &[u8], name: &str) -> Result<Tree, Problem> {
     let text = text_file::decode(bytes, Some('#'));
     parse(&text.map_err(|why| Problem::new(None, None, format!("{name} cannot be read: {why}")))?, name)
+}
+
+/// Returns the text of a file. It refuses a huge file unread, and so a pipe or a device, which could block or never end.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    let is_null = || path.canonicalize().is_ok_and(|real| real == Path::new("/dev/null"));
+    match path.metadata() {
+        Ok(found) if found.len() > BYTES_MAX as u64 => Err(io::Error::other("it is larger than 16 MB")),
+        Ok(found) if !found.is_file() && !found.is_dir() && !is_null() => {
+            Err(io::Error::other("it is no regular file"))
+        }
+        _ => text_file::read(path, Some('#')),
+    }
 }
 
 /// Parses the text of a file. `shown` is its path from `root`. An included file is looked for beside it, and then in `fallback`.

@@ -1,7 +1,11 @@
 //! The values of a configuration as a tree. Each value knows the line or the variable that has set it.
 
+mod members;
+
 use config::Origin;
 use serde_json::Value as Json;
+
+use members::Members;
 
 /// A value and its origin. The origin of an object or a list is the place that has named it first.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,13 +23,12 @@ pub(crate) enum Value {
     Number(String),
     Text(String),
     List(Vec<Tree>),
-    /// Members in the order of their first mention.
-    Object(Vec<(String, Tree)>),
+    Object(Members),
 }
 
 impl Tree {
     pub(crate) fn empty(origin: Origin) -> Tree {
-        Tree { value: Value::Object(Vec::new()), origin }
+        Tree { value: Value::Object(Members::default()), origin }
     }
 
     /// Converts JSON. All values get the same origin.
@@ -56,8 +59,10 @@ impl Tree {
 
     /// Puts this value into one object for each word of `path`.
     pub(crate) fn nested_under(self, path: &[String], origin: &Origin) -> Tree {
-        let wrap =
-            |inner, word: &String| Tree { value: Value::Object(vec![(word.clone(), inner)]), origin: origin.clone() };
+        let wrap = |inner, word: &String| Tree {
+            value: Value::Object(vec![(word.clone(), inner)].into()),
+            origin: origin.clone(),
+        };
         path.iter().rev().fold(self, wrap)
     }
 
@@ -73,13 +78,13 @@ impl Tree {
         }
     }
 
-    pub(crate) fn member(&self, name: &str) -> Option<&Tree> {
-        self.members().iter().find(|(known, _)| known == name).map(|(_, member)| member)
+    pub fn member(&self, name: &str) -> Option<&Tree> {
+        if let Value::Object(members) = &self.value { members.find(name) } else { None }
     }
 
-    pub(crate) fn remove(&mut self, name: &str) {
+    pub fn remove(&mut self, name: &str) {
         if let Value::Object(members) = &mut self.value {
-            members.retain(|(known, _)| known != name);
+            members.retain(|known, _| known != name);
         }
     }
 
@@ -94,20 +99,27 @@ impl Tree {
     /// Lays a later value over this one. Objects merge, and an object whose names are numbers changes those elements of a
     /// list. Every other value, also a list, replaces the earlier one.
     pub(crate) fn merge(&mut self, later: Tree) {
+        self.merge_measuring(later, &mut 0);
+    }
+
+    /// Like [`Tree::merge`]. Raises `widest` to the number of members of each object that it changes.
+    pub(crate) fn merge_measuring(&mut self, later: Tree, widest: &mut usize) {
         match (&mut self.value, later.value) {
             (Value::Object(members), Value::Object(more)) => {
-                for (name, member) in more {
-                    match members.iter_mut().find(|(known, _)| *known == name) {
-                        Some((_, earlier)) => earlier.merge(member),
-                        None => members.push((name, member)),
+                for (name, member) in more.into_vec() {
+                    match members.find_mut(&name) {
+                        Some(earlier) => earlier.merge_measuring(member, widest),
+                        None => members.push(name, member),
                     }
                 }
+                *widest = members.len().max(*widest);
             }
-            (Value::List(items), Value::Object(mut more)) if more.iter().all(|(name, _)| position(name).is_some()) => {
-                more.sort_by_key(|(name, _)| position(name));
+            (Value::List(items), Value::Object(more)) if more.iter().all(|(name, _)| position(name).is_some()) => {
+                let mut more = more.into_vec();
+                more.sort_by_cached_key(|(name, _)| position(name));
                 for (name, member) in more {
                     match position(&name).and_then(|at| items.get_mut(at)) {
-                        Some(earlier) => earlier.merge(member),
+                        Some(earlier) => earlier.merge_measuring(member, widest),
                         None => items.push(member),
                     }
                 }
@@ -125,7 +137,7 @@ impl Tree {
         };
         let child = match &mut self.value {
             Value::List(items) => position(word).and_then(|at| items.get_mut(at)),
-            Value::Object(members) => members.iter_mut().find(|(known, _)| known == word).map(|(_, member)| member),
+            Value::Object(members) => members.find_mut(word),
             _ => None,
         };
         match child {

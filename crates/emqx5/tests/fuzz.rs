@@ -1,9 +1,11 @@
-//! Fuzzing of the reader of HOCON and of the translators.
+//! Fuzzing of the readers of HOCON and of files of users, and of the translators.
 //! As a plain test each target has a fixed number of runs; `make fuzz SECONDS=n` runs each for that time.
 #![allow(clippy::unwrap_used, reason = "a test that meets what it does not expect has to fail there")]
 
 #[path = "../../mqtt/tests/fuzz/harness.rs"]
 mod harness;
+#[path = "fuzz/user_files.rs"]
+mod user_files;
 
 use config::Environment;
 use emqx5::hocon;

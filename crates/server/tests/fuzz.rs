@@ -11,8 +11,6 @@ mod harness;
 #[path = "../../auth/tests/back_ends/process/ports.rs"]
 #[allow(dead_code, reason = "other tests use the rest")]
 mod ports;
-#[path = "fuzz/user_files.rs"]
-mod user_files;
 
 use std::path::Path;
 

@@ -71,7 +71,7 @@ impl Archive {
         let mut configuration = parse(CONFIGURATION)?;
         // EMQX 5 does not import these either. They could close the port of the caller.
         if let Some(Tree { value: Value::Object(roots), .. }) = &mut configuration {
-            roots.retain(|(name, _)| !["dashboard", "api_key", "cluster", "node"].contains(&name.as_str()));
+            roots.retain(|name, _| !["dashboard", "api_key", "cluster", "node"].contains(&name));
         }
         if meta["edition"] == OWN_EDITION {
             let text = members.remove(OWN_EXPORT).and_then(|bytes| String::from_utf8(bytes).ok());

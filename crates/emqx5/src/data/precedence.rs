@@ -66,20 +66,19 @@ fn remove_own_definitions(backup: &mut Tree, own: &Tree, removed: &mut Vec<Strin
                 && own_name == name
         })
     };
-    for (section, kinds) in members_mut(backup).filter(|(section, _)| RULE_SECTIONS.contains(&section.as_str())) {
+    for (section, kinds) in members_mut(backup).filter(|(section, _)| RULE_SECTIONS.contains(section)) {
         for (kind, definitions) in members_mut(kinds) {
             let Value::Object(members) = &mut definitions.value else { continue };
-            let own = members.extract_if(.., |(name, _)| is_own(section, kind, name));
+            let own = members.iter().filter(|(name, _)| is_own(section, kind, name));
             removed.extend(own.map(|(name, _)| format!("{section}.{kind}.{name}")));
+            members.retain(|name, _| !is_own(section, kind, name));
         }
     }
 }
 
-fn members_mut(tree: &mut Tree) -> std::slice::IterMut<'_, (String, Tree)> {
-    match &mut tree.value {
-        Value::Object(members) => members.iter_mut(),
-        _ => Default::default(),
-    }
+fn members_mut(tree: &mut Tree) -> impl Iterator<Item = (&str, &mut Tree)> {
+    let members = if let Value::Object(members) = &mut tree.value { Some(members.iter_mut()) } else { None };
+    members.into_iter().flatten()
 }
 
 fn is_of_base_file(value: &Tree) -> bool {
@@ -88,7 +87,7 @@ fn is_of_base_file(value: &Tree) -> bool {
 
 fn remove_overridden(backup: &mut Tree, own: &Tree, prefix: &str, removed: &mut Vec<String>) {
     let Value::Object(members) = &mut backup.value else { return };
-    members.retain_mut(|(name, member)| {
+    members.retain(|name, member| {
         let (Some(own), key) = (own.member(name), format!("{prefix}{name}")) else { return true };
         match (&mut member.value, &own.value) {
             (Value::List(items), Value::Object(places)) if places.iter().all(|(word, _)| position(word).is_some()) => {

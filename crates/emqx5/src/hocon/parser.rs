@@ -3,18 +3,26 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use config::{Origin, Problem, text_file};
+use config::{Origin, Problem};
 
-use super::BYTES_MAX;
-use super::tokens::{self, Located, NEEDS_QUOTES, Token};
+use super::tokens::{self, Located, NEEDS_QUOTES, TOO_MANY, Token};
+use super::{BYTES_MAX, read_text};
 use crate::tree::{Tree, Value};
 
 /// Maximum depth of objects, lists and includes.
 const DEPTH_MAX: usize = 64;
-/// Maximum number of members of one object. Their lookup is linear.
+/// Maximum number of members of one object.
 const MEMBERS_MAX: usize = 10_000;
 /// Maximum number of readings, which limits the length of a chain of substitutions.
 const PASSES_MAX: usize = 8;
+/// Maximum number of tokens in all readings together. Each word of a dotted key counts.
+const TOKENS_MAX: usize = 500_000;
+/// Maximum number of includes in one reading, with those of missing files.
+const INCLUDES_MAX: usize = 1_000;
+/// Maximum length of the path of an included file. Each value of that file has a copy.
+const PATH_BYTES_MAX: usize = 255;
+/// Maximum length of the whole keys of all values together. The translators build each of them.
+const KEY_BYTES_MAX: usize = 32 << 20;
 
 /// The place where a text comes from.
 pub(super) enum Source<'a> {
@@ -37,6 +45,8 @@ impl Source<'_> {
 struct Pass {
     earlier: Tree,
     bytes: usize,
+    tokens_left: usize,
+    includes: usize,
     /// The place of the first substitution.
     first: Option<Origin>,
     /// The first substitution that has found no value, and is not optional.
@@ -44,16 +54,30 @@ struct Pass {
 }
 
 pub(super) fn parse(text: &str, source: &Source) -> Result<Tree, Problem> {
-    let (mut earlier, mut first) = (Tree::empty(Origin::Default), None);
+    let (mut earlier, mut first, mut tokens_left) = (Tree::empty(Origin::Default), None, TOKENS_MAX);
     for _ in 0..PASSES_MAX {
-        let mut pass = Pass { earlier, bytes: 0, first: None, missing: None };
+        let mut pass = Pass { earlier, bytes: 0, tokens_left, includes: 0, first: None, missing: None };
         let tree = parse_document(text, source, &mut pass, 0)?;
         if pass.first.is_none() || tree == pass.earlier {
+            count_key_bytes(&tree, 0, &mut 0)?;
             return pass.missing.map_or(Ok(tree), Err);
         }
-        (earlier, first) = (tree, pass.first);
+        (earlier, first, tokens_left) = (tree, pass.first, pass.tokens_left);
     }
     Err(Problem::new(first, None, "substitutions refer to themselves, or their chain is too long".to_owned()))
+}
+
+/// Adds the lengths of all whole keys in a tree to `sum`. `length` is that of the tree's own key.
+fn count_key_bytes(tree: &Tree, length: usize, sum: &mut usize) -> Result<(), Problem> {
+    *sum += length;
+    match &tree.value {
+        _ if *sum > KEY_BYTES_MAX => {
+            let why = "the whole keys of all values are longer than 32 MB together";
+            Err(Problem::new(Some(tree.origin.clone()), None, why.to_owned()))
+        }
+        Value::List(items) => items.iter().try_for_each(|item| count_key_bytes(item, length + 2, sum)),
+        _ => tree.members().iter().try_for_each(|(name, it)| count_key_bytes(it, length + 1 + name.len(), sum)),
+    }
 }
 
 fn parse_document(text: &str, source: &Source, pass: &mut Pass, depth: usize) -> Result<Tree, Problem> {
@@ -62,7 +86,8 @@ fn parse_document(text: &str, source: &Source, pass: &mut Pass, depth: usize) ->
     if pass.bytes > BYTES_MAX {
         return Err(error((1, "the configuration is larger than 16 MB")));
     }
-    let tokens = tokens::split(text).map_err(error)?;
+    let tokens = tokens::split(text, pass.tokens_left).map_err(error)?;
+    pass.tokens_left -= tokens.len();
     let mut parser = Parser { tokens: &tokens, at: 0, source, pass };
     let is_in_braces = parser.peek(0) == Some(&Token::Mark('{'));
     let tree = if is_in_braces { parser.object(depth) } else { parser.members(depth) }?;
@@ -127,10 +152,7 @@ impl<'a> Parser<'a> {
                 Some(Token::Include) => self.include(depth + 1)?,
                 Some(_) => self.member(depth)?,
             };
-            member.into_iter().for_each(|member| object.merge(member));
-            if object.members().len() > MEMBERS_MAX {
-                return Err(self.error("an object has more than 10,000 members"));
-            }
+            member.into_iter().try_for_each(|member| self.merge(&mut object, member))?;
             // A password in a variable may end with a comma. It is plain text then, and keeps that comma.
             if self.skip(',') && self.peek(0).is_none() && matches!(self.source, Source::Variable(_)) {
                 return Err(self.error(NEEDS_QUOTES));
@@ -138,16 +160,27 @@ impl<'a> Parser<'a> {
         }
     }
 
+    fn merge(&self, object: &mut Tree, later: Tree) -> Result<(), Problem> {
+        let mut widest = 0;
+        object.merge_measuring(later, &mut widest);
+        if widest > MEMBERS_MAX { Err(self.error("an object has more than 10,000 members")) } else { Ok(()) }
+    }
+
     fn member(&mut self, depth: usize) -> Result<Option<Tree>, Problem> {
         let origin = self.origin();
         let path: Vec<String> = match self.peek(0).filter(|_| self.is_at_key()) {
-            Some(Token::Word(word)) => word.split('.').filter(|it| !it.is_empty()).map(str::to_owned).collect(),
+            Some(Token::Word(word)) => {
+                word.split('.').filter(|it| !it.is_empty()).take(DEPTH_MAX + 1).map(str::to_owned).collect()
+            }
             Some(Token::Text(text)) => vec![text.clone()],
             _ if self.at > 0 && self.line_at(self.at - 1) == self.line_at(self.at) => {
                 return Err(self.error(&format!("KEY = VALUE is expected; {NEEDS_QUOTES}")));
             }
             _ => return Err(self.error("KEY = VALUE or KEY { … } is expected")),
         };
+        // The key has counted as one token so far.
+        self.pass.tokens_left =
+            (self.pass.tokens_left + 1).checked_sub(path.len()).ok_or_else(|| self.error(TOO_MANY))?;
         self.at += 1;
         self.skip('=');
         if self.is_at_key() && self.line_at(self.at) > self.line_at(self.at - 1) {
@@ -202,7 +235,7 @@ impl<'a> Parser<'a> {
             match (&mut earlier.value, part.value) {
                 (Value::Text(text), Value::Text(more)) => text.push_str(&more),
                 (Value::List(items), Value::List(more)) => items.extend(more),
-                (Value::Object(_), value @ Value::Object(_)) => earlier.merge(Tree { value, origin }),
+                (Value::Object(_), value @ Value::Object(_)) => self.merge(earlier, Tree { value, origin })?,
                 _ => return Err(Problem::new(Some(origin), None, "a comma or a key is missing".to_owned())),
             }
         }
@@ -258,8 +291,15 @@ impl<'a> Parser<'a> {
         if depth > DEPTH_MAX / 4 {
             return Err(self.error("the files include each other, or are nested too deeply"));
         }
+        self.pass.includes += 1;
+        if self.pass.includes > INCLUDES_MAX {
+            return Err(self.error("the configuration has more than 1,000 includes"));
+        }
+        if shown.with_file_name(name).as_os_str().len() > PATH_BYTES_MAX {
+            return Err(self.error("the path of an included file is longer than 255 bytes"));
+        }
         for shown in [shown.with_file_name(name), fallback.join(name)] {
-            let text = match text_file::read(&root.join(&shown), Some('#')) {
+            let text = match read_text(&root.join(&shown)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 read => read.map_err(|why| self.error(&format!("{} cannot be read: {why}", shown.display())))?,
             };

@@ -134,3 +134,42 @@ fn the_writer_has_the_layout_of_emqx_and_keeps_all_values() {
     let all = json!({"a.b": [{"include": "true"}, {}, [1, 1.5, 1e10], [], "x \"y\"\n\\", "", null], "1": {"c": "d@e"}});
     assert_eq!(read(&write(all.as_object().unwrap())), all);
 }
+
+fn numbered(count: usize, line: impl Fn(usize) -> String) -> String {
+    (0..count).map(line).collect()
+}
+
+#[test]
+fn a_small_text_that_needs_much_work_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    for n in 0..12 {
+        fs::write(dir.path().join(format!("f{n}")), format!("include f{}\n", n + 1).repeat(10)).unwrap();
+    }
+    fs::File::create(dir.path().join("huge")).unwrap().set_len(1 << 32).unwrap();
+    let _socket = std::os::unix::net::UnixListener::bind(dir.path().join("socket")).unwrap();
+    for (text, cause) in [
+        (numbered(10_001, |n| format!("a.k{n} = 1\n")), "10,000 members"),
+        (format!("a = {}", numbered(10_001, |n| format!("{{k{n} = 1}}"))), "10,000 members"),
+        (format!("a = [{}]", "1,".repeat(250_000)), "500,000 words"),
+        (format!("{}a = 1\n", "a.".repeat(60)).repeat(9_000), "500,000 words"),
+        (format!("{} = [{}]", "a".repeat(40_000), "1,".repeat(1_000)), "32 MB together"),
+        ("include f0".to_owned(), "1,000 includes"),
+        (format!("include \"{}f11\"", "./".repeat(200)), "255 bytes"),
+        ("include huge".to_owned(), "larger than 16 MB"),
+        ("include socket".to_owned(), "no regular file"),
+    ] {
+        let problem = parse_file(&text, dir.path(), Path::new("main"), Path::new("")).map(drop).unwrap_err();
+        assert!(problem.text.contains(cause), "{text:.40}: {problem}");
+    }
+}
+
+#[test]
+fn the_members_of_a_wide_object_merge_and_keep_their_order() {
+    let text = numbered(10_000, |n| format!("k{n}.a = {n}\n")) + &numbered(10_000, |n| format!("k{n}.b = 1\n"));
+    let mut tree = parse(&text, "f").unwrap();
+    tree.remove("k0");
+    assert_eq!(tree.members().len(), 9_999);
+    for (n, (name, _)) in (1..).zip(tree.members()) {
+        assert_eq!(tree.member(name).unwrap().to_json(), json!({"a": n, "b": 1}));
+    }
+}

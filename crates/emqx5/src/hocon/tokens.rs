@@ -26,16 +26,22 @@ pub(super) enum Token {
 const UNITS: [&str; 19] =
     ["ms", "MS", "kb", "KB", "mb", "MB", "gb", "GB", "d", "D", "h", "H", "m", "M", "s", "S", "b", "B", "%"];
 const LONG_QUOTE: &str = "\"\"\"";
+pub(super) const TOO_MANY: &str = "the configuration has more than 500,000 words, values and punctuation marks";
 pub(super) const NEEDS_QUOTES: &str = "a value with this character or in this form needs double quotes";
 
-/// Returns the tokens of a text, or the line and the cause of the first error.
-pub(super) fn split(text: &str) -> Result<Vec<Located>, (u32, &'static str)> {
+/// Returns the tokens of a text, or the line and the cause of the first error. More than `most` tokens are an error.
+pub(super) fn split(text: &str, most: usize) -> Result<Vec<Located>, (u32, &'static str)> {
     let (mut tokens, mut rest, mut line) = (Vec::new(), text, 1_u32);
     while !rest.is_empty() {
         let (token, length) = read_token(rest).map_err(|why| (line, why))?;
         tokens.extend(token.map(|token| (token, line)));
+        if tokens.len() > most {
+            return Err((line, TOO_MANY));
+        }
         let (read, behind) = rest.split_at(length);
-        line = read.matches('\n').fold(line, |line, _| line.saturating_add(1));
+        for byte in read.as_bytes() {
+            line = line.saturating_add(u32::from(*byte == b'\n'));
+        }
         rest = behind;
     }
     Ok(tokens)
@@ -45,7 +51,7 @@ pub(super) fn split(text: &str) -> Result<Vec<Located>, (u32, &'static str)> {
 fn read_token(text: &str) -> Result<(Option<Token>, usize), &'static str> {
     let first = text.chars().next().unwrap_or(' ');
     let (token, length) = match first {
-        _ if first.is_whitespace() => return Ok((None, first.len_utf8())),
+        _ if first.is_whitespace() => return Ok((None, text.len() - text.trim_start().len())),
         _ if first == '#' || text.starts_with("//") => {
             return Ok((None, text.find(['\n', '\r']).unwrap_or(text.len())));
         }
@@ -106,7 +112,9 @@ fn read_number(text: &str) -> Option<(Token, usize)> {
         }
         return Some((Token::Number(format!("{minus}{digits}{}", &text[whole..end])), end));
     }
-    match UNITS.iter().find(|unit| sign == 0 && text[whole..].starts_with(**unit)) {
+    let may_have_unit = sign == 0 && matches!(text.as_bytes().get(whole), Some(b'%' | b'A'..=b'Z' | b'a'..=b'z'));
+    let units: &[&str] = if may_have_unit { &UNITS } else { &[] };
+    match units.iter().find(|unit| text[whole..].starts_with(**unit)) {
         _ if whole == sign => None,
         Some(unit) => Some((Token::Text(text[..whole + unit.len()].to_owned()), whole + unit.len())),
         None => Some((Token::Number(format!("{minus}{digits}")), whole)),

@@ -25,6 +25,8 @@ fn files_of_users_and_bans_are_read_or_refused() {
     fuzz("user files", 10_000, |random| {
         let bytes = random.bytes(&samples, b"\",; \t\r\n[]{}:$\0\xc3\xff");
         let _ = ban_file::read(&bytes, 0);
+        let names_only = Format { column: SecretColumn::Absent, superusers: SuperuserWords::OnlyTrue, ..format };
+        let _ = user_file::read(&bytes, names_only);
         for user in user_file::read(&bytes, format).into_iter().flat_map(|file| file.users) {
             assert!(is_valid_name(&user.name) && user.line <= bytes.len());
             match user.secret {
