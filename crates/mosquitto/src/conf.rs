@@ -9,7 +9,9 @@ pub(crate) mod testing;
 mod tests;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 
+use crate::budget::Budget;
 use crate::conversion::{Conversion, Place};
 use crate::version::Version;
 
@@ -24,6 +26,9 @@ pub(crate) struct Conf {
     pub plugins: Vec<Plugin>,
     pub has_per_listener_settings: bool,
     pub version: Version,
+    /// The limits of all files that lines name, without the included ones and the database.
+    pub file_bytes: Budget,
+    pub file_entries: Budget,
 }
 
 pub(crate) struct Listener {
@@ -48,11 +53,15 @@ pub(crate) struct Plugin {
     pub block: Block,
     /// The indexes of the listeners that use the plugin.
     pub listeners: Vec<usize>,
+    /// False if the plugin belongs to single listeners.
+    pub is_global: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Section {
     pub lines: Vec<Line>,
+    /// The indexes of the lines of each option.
+    by_name: BTreeMap<String, Vec<usize>>,
 }
 
 pub(crate) struct Line {
@@ -105,13 +114,23 @@ impl Listener {
 }
 
 impl Section {
+    fn push(&mut self, line: Line) {
+        self.by_name.entry(line.name.clone()).or_default().push(self.lines.len());
+        self.lines.push(line);
+    }
+
+    fn lines_of<'a>(&'a self, name: &str) -> impl DoubleEndedIterator<Item = &'a Line> + use<'a> {
+        self.by_name.get(name).into_iter().flatten().map(|at| &self.lines[*at])
+    }
+
     /// Returns the last line of an option, which is the one that counts, and marks all its lines as taken.
     pub fn take(&self, name: &str) -> Option<&Line> {
-        self.take_all(name).pop()
+        self.lines_of(name).for_each(Line::take);
+        self.last(name)
     }
 
     pub fn take_all(&self, name: &str) -> Vec<&Line> {
-        self.lines.iter().filter(|line| line.name == name).inspect(|line| line.take()).collect()
+        self.lines_of(name).inspect(|line| line.take()).collect()
     }
 
     /// Takes an option, and returns its line if the value is true.
@@ -131,7 +150,7 @@ impl Section {
 
     /// Returns the line that counts, and does not take it.
     pub fn last(&self, name: &str) -> Option<&Line> {
-        self.lines.iter().rfind(|line| line.name == name)
+        self.lines_of(name).next_back()
     }
 }
 

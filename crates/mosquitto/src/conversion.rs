@@ -9,6 +9,11 @@ use emqx4::ImportedData;
 use mqtt::Message;
 use serde::Serialize;
 
+/// Maximum number of faults in a report.
+const FAULTS_MAX: usize = 100;
+/// Maximum number of lines without an effect. Each needs its place in the report.
+const IGNORED_MAX: usize = 100_000;
+
 /// All that an installation of Mosquitto becomes.
 #[derive(Default)]
 pub struct Conversion {
@@ -70,6 +75,12 @@ impl Conversion {
     }
 
     pub(crate) fn ignore(&mut self, place: &Place, text: impl Into<String>) {
+        if self.without_effect.len() == IGNORED_MAX {
+            if self.faults.is_empty() {
+                self.refuse(place, format!("more than {IGNORED_MAX} lines have no effect"));
+            }
+            return;
+        }
         self.without_effect.push(Finding { place: place.clone(), text: text.into() });
     }
 
@@ -78,7 +89,9 @@ impl Conversion {
     }
 
     pub(crate) fn refuse(&mut self, place: &Place, text: impl Into<String>) {
-        self.faults.push(Finding { place: place.clone(), text: text.into() });
+        if self.faults.len() < FAULTS_MAX {
+            self.faults.push(Finding { place: place.clone(), text: text.into() });
+        }
     }
 }
 

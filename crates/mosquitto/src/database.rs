@@ -12,19 +12,20 @@ mod sessions;
 mod tests;
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use mqtt::Epoch;
 
 use crate::conf::{Conf, Plugin};
 use crate::conversion::{Conversion, Place};
-use file::Contents;
+use file::{Contents, survey};
 use sessions::Sessions;
 
 /// Mosquitto refuses to start with both kinds of persistence, but accepts the second one in a reload.
 const SQLITE_ADVICE: &str = "the database of the SQLite plugin cannot be read. To get a mosquitto.db: while Mosquitto runs, add the \
     line `persistence true`, send it SIGHUP, and stop it. Then remove the lines of this plugin, and repeat the import";
+const DAMAGE_ADVICE: &str = "To import without sessions and retained messages, move the file away";
 
 /// Returns whether the plugin keeps the sessions in place of `mosquitto.db`.
 pub(crate) fn is_persistence_plugin(plugin: &Plugin) -> bool {
@@ -57,6 +58,7 @@ pub(crate) fn convert(conf: &Conf, now: Epoch, out: &mut Conversion) {
                 path.display()
             ),
         ),
+        Err(error) if error.kind() == ErrorKind::InvalidData => out.refuse(&place, format!("{error}. {DAMAGE_ADVICE}")),
         Err(error) => out.refuse(&place, format!("the database cannot be read: {error}")),
     }
     out.database = Some(path);
@@ -77,23 +79,40 @@ fn read(path: &Path, counterpart: Option<PathBuf>) -> io::Result<Vec<u8>> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    let bytes = fs::read(path)?;
-    match counterpart.filter(|other| other != path && fs::read(other).ok().as_ref() != Some(&bytes)) {
+    survey::check(open(path)?, fs::metadata(path)?.len()).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))?;
+    match counterpart.filter(|other| other != path && !have_same_bytes(path, other).unwrap_or(false)) {
         Some(other) => Err(io::Error::other(format!(
             "{} exists too, and differs. Write the full path of the right directory as persistence_location",
             other.display()
         ))),
-        None => Ok(bytes),
+        None => fs::read(path),
+    }
+}
+
+fn open(path: &Path) -> io::Result<BufReader<fs::File>> {
+    Ok(BufReader::with_capacity(1 << 16, fs::File::open(path)?))
+}
+
+fn have_same_bytes(path: &Path, other: &Path) -> io::Result<bool> {
+    if !other.is_file() {
+        return Ok(false);
+    }
+    let (mut first, mut second) = (open(path)?, open(other)?);
+    loop {
+        let (ours, theirs) = (first.fill_buf()?, second.fill_buf()?);
+        let length = ours.len().min(theirs.len());
+        if length == 0 || ours[..length] != theirs[..length] {
+            return Ok(ours.is_empty() && theirs.is_empty());
+        }
+        first.consume(length);
+        second.consume(length);
     }
 }
 
 fn convert_bytes(conf: &Conf, bytes: &[u8], place: &Place, now: Epoch, out: &mut Conversion) {
     let mut contents = match Contents::read(bytes) {
         Ok(contents) => contents,
-        Err(cause) => {
-            let advice = "To import without sessions and retained messages, move the file away";
-            return out.refuse(place, format!("{cause}. {advice}"));
-        }
+        Err(cause) => return out.refuse(place, format!("{cause}. {DAMAGE_ADVICE}")),
     };
     if !contents.is_from_stop {
         out.note(

@@ -3,9 +3,12 @@
 
 mod access;
 mod bridges;
+mod budget;
 mod conf;
 mod conversion;
 mod database;
+#[cfg(test)]
+mod fuzz;
 mod leftovers;
 mod limits;
 mod listeners;

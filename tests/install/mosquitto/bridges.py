@@ -55,15 +55,25 @@ class Bridges(Installation):
             bridge_protocol_version mqttv50
             notification_topic state/secure
             topic tls/# both 1
+
+            connection probe
+            address 127.0.0.1:2883
+            remote_clientid site-3
+            try_private false
+            notifications false
+            topic probe/ready in 1
+            topic "" out 1 link/test things/1/test
+            topic "" in 1 link/success things/1/test
         """)
 
     def answers(self):
         with Client(THERE) as there, Client(HERE) as here:
             # A bridge announces itself before it subscribes. The retained messages show that it has done both.
-            for topic in "both/ready", "tls/ready":
-                there.publish(topic, retain=True)
+            for topic in "both/ready", "tls/ready", "probe/ready":
                 here.subscribe(topic)
-                here.message()
+                there.publish(topic, retain=True)
+                while here.message().topic != topic:
+                    pass
         return super().answers()
 
     def faults(self):
@@ -98,6 +108,13 @@ class Bridges(Installation):
                     sides[number % 2].publish(f"{branch}/loop", str(number))
                     seen += [side.message().payload for side in sides]
                 yield f"{branch} has no echo", "".join(seen), "001122334455"
+
+    def ask_round_trip(self):
+        with Client(HERE) as here:
+            here.subscribe("link/success")
+            for text in "1", "2":
+                here.publish("link/test", text)
+                yield f"probe {text}", here.message().payload, text
 
     def ask_retained(self):
         for source, target, topic in (HERE, THERE, "sensors/kept"), (THERE, HERE, "commands/kept"):

@@ -1,10 +1,12 @@
 """The dynamic security plugin, set up by `mosquitto_ctrl`."""
 
+import json
 from glob import glob
+from pathlib import Path
 
 from brokers import run
 from client import NOT_AUTHORIZED, Client, lines, login, received, writable
-from installation import Installation, configure
+from installation import Installation, add_users, configure
 
 COMMANDS = """
     createRole everything
@@ -126,3 +128,25 @@ class DynamicSecurity(Installation):
                 yield "retained", lines(worker.until_end()), ["plant/kept x q1 retained"]
             for topic in "plant/secret/kept", "plant/kept":
                 feeder.publish(topic, "", retain=True)
+
+
+class WithPasswordFile(DynamicSecurity):
+    """The plugin answers as before, and the file only for the users that have no password there."""
+
+    IN_FILE = ["plain", "passwordless", "worker", "disabled", "bound"]
+
+    def build(self):
+        add_users("passwd", dict.fromkeys(self.IN_FILE, "of-file"))
+        configure_plugin("allow_anonymous true\npassword_file $PWD/passwd\n")
+        file = Path("dynamic-security.json")
+        content = json.loads(file.read_text())
+        content["clients"].append({"username": "passwordless", "clientid": "pump-7", "roles": [{"rolename": "admin"}]})
+        file.write_text(json.dumps(content))
+
+    def ask_file(self):
+        for id, admitted in ("pump-7", self.IN_FILE[:2]), ("pump-8", ["plain"]):
+            yield id, [user for user in self.IN_FILE if login(1883, user, "of-file", id=id) == 0], admitted
+        for user, granted in ("plain", NOT_AUTHORIZED), ("passwordless", 1):
+            yield f"{user}, wrong", [login(1883, user, it, id="pump-7") for it in ("wrong", None)], [NOT_AUTHORIZED] * 2
+            with Client(1883, user, "of-file", id="pump-7") as client:
+                yield user, [client.subscribe("#"), client.publish("a")], [granted, NOT_AUTHORIZED]

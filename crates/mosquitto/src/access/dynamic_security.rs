@@ -11,6 +11,7 @@ use mqtt::topic::has_wildcard;
 
 use super::password_file::{Users, convert_hash};
 use super::rule::{Acl, Placeholders, Rule, is_valid_filter};
+use crate::budget::Budget;
 use crate::conversion::{Conversion, Place};
 use crate::version::Version;
 use file::{Client, Defaults, File, Group, Role, RoleUse};
@@ -22,11 +23,31 @@ const RULE_OVERHEAD_BYTES: usize = 100;
 /// No default grants the topics that begin with this text.
 const CONTROL: &str = "$CONTROL";
 
-pub(super) fn read(place: &Place, bytes: &[u8], version: Version, now: Epoch, out: &mut Conversion) -> (Users, Acl) {
+/// The clients that the plugin does not admit, by their names. They still restrict the users of a password file.
+pub(super) type WithoutLogin = BTreeMap<String, NoLogin>;
+
+pub(super) enum NoLogin {
+    Disabled,
+    NoPassword { client_id: Option<String> },
+}
+
+/// Returns the limit for the rules of all files of dynamic security.
+pub(super) fn rule_budget() -> Budget {
+    Budget::new(RULE_BYTES_MAX, "the rules need more than 512 MB if each client has its own")
+}
+
+pub(super) fn read(
+    place: &Place,
+    bytes: &[u8],
+    version: Version,
+    now: Epoch,
+    budget: &Budget,
+    out: &mut Conversion,
+) -> ((Users, WithoutLogin), Acl) {
     let converted = File::parse(bytes).map_err(|(line, cause)| (Place { line: Some(line), ..place.clone() }, cause));
     let converted = converted.and_then(|file| {
-        let both =
-            read_users(&file, place, now, out).and_then(|users| Ok((users, read_acl(&file, version, place, out)?)));
+        let both = read_users(&file, place, now, out)
+            .and_then(|users| Ok((users, read_acl(&file, version, budget, place, out)?)));
         both.map_err(|cause| (place.clone(), cause))
     });
     converted.unwrap_or_else(|(place, cause)| {
@@ -35,22 +56,26 @@ pub(super) fn read(place: &Place, bytes: &[u8], version: Version, now: Epoch, ou
     })
 }
 
-fn read_users(file: &File, place: &Place, now: Epoch, out: &mut Conversion) -> Result<Users, String> {
-    let mut users = Users::new();
+fn read_users(file: &File, place: &Place, now: Epoch, out: &mut Conversion) -> Result<(Users, WithoutLogin), String> {
+    let (mut users, mut others) = (Users::new(), WithoutLogin::new());
     for client in by_name(&file.clients, "client", |client| &client.username)?.into_values() {
         let name = &client.username;
         match encoded_password(client) {
             _ if client.disabled => {
+                others.insert(name.clone(), NoLogin::Disabled);
                 out.note(place, format!("the client {name:?} is disabled, so only its rules are taken"));
             }
-            None => out.note(place, format!("the client {name:?} has no password, so only its rules are taken")),
+            None => {
+                others.insert(name.clone(), NoLogin::NoPassword { client_id: client.clientid.clone() });
+                out.note(place, format!("the client {name:?} has no password, so only its rules are taken"));
+            }
             Some(hash) => {
                 let hash = convert_hash(&hash).map_err(|cause| format!("the client {name:?}: {cause}"))?;
                 users.insert(name.clone(), User { client_id: client.clientid.clone(), ..User::new(hash, now.0) });
             }
         }
     }
-    Ok(users)
+    Ok((users, others))
 }
 
 fn encoded_password(client: &Client) -> Option<String> {
@@ -59,20 +84,22 @@ fn encoded_password(client: &Client) -> Option<String> {
     client.encoded_password.clone().or_else(of_parts)
 }
 
-fn read_acl(file: &File, version: Version, place: &Place, out: &mut Conversion) -> Result<Acl, String> {
-    let roles = Roles::new(file, version)?;
+fn read_acl(
+    file: &File,
+    version: Version,
+    budget: &Budget,
+    place: &Place,
+    out: &mut Conversion,
+) -> Result<Acl, String> {
+    let roles = Roles::new(file, version, budget)?;
     check_unsubscribing(file)?;
     let groups = by_name(&file.groups, "group", |group| &group.groupname)?;
     let memberships = memberships(&groups);
     let mut acl = Acl { checks_subscriptions: true, has_shared_subscriptions: roles.allows_sharing, ..Acl::default() };
-    let mut bytes = 0;
     for Client { username, roles: own, .. } in &file.clients {
         let of_groups = memberships.get(username.as_str()).into_iter().flatten().map(|(_, group)| &group.roles[..]);
         let rules = roles.flatten([&own[..]].into_iter().chain(of_groups))?;
-        bytes += rules.iter().map(|rule| rule.filter.len() + username.len() + RULE_OVERHEAD_BYTES).sum::<usize>();
-        if bytes > RULE_BYTES_MAX {
-            return Err(format!("the rules need more than {} MB if each client has its own", RULE_BYTES_MAX >> 20));
-        }
+        budget.spend(rules.len().saturating_mul(username.len()))?;
         if !rules.is_empty() {
             acl.users.insert(username.clone(), rules);
         }
@@ -168,6 +195,7 @@ struct Roles<'a> {
     roots: BTreeSet<&'a str>,
     /// True if every client may join shared subscriptions. Our rules cannot grant that to some clients only.
     allows_sharing: bool,
+    budget: &'a Budget,
     version: Version,
 }
 
@@ -178,13 +206,13 @@ struct RoleRules {
 }
 
 impl<'a> Roles<'a> {
-    fn new(file: &'a File, version: Version) -> Result<Roles<'a>, String> {
+    fn new(file: &'a File, version: Version, budget: &'a Budget) -> Result<Roles<'a>, String> {
         let topics = file.roles.iter().flat_map(|role| &role.acls).map(|entry| entry.topic.as_str());
         let first_levels = topics.filter(|topic| !is_shared(topic)).filter_map(|topic| topic.split('/').next());
         let roots = first_levels.filter(|level| level.starts_with('$')).chain(["$SYS"]).collect();
         let (defaults, version) = (&file.defaults, if file.is_of_2_1() { Version::Since2_1 } else { version });
         let mut roles =
-            Roles { by_name: BTreeMap::new(), defaults, roots, allows_sharing: defaults.subscribe, version };
+            Roles { by_name: BTreeMap::new(), defaults, roots, allows_sharing: defaults.subscribe, budget, version };
         for (name, role) in by_name(&file.roles, "role", |role| &role.rolename)? {
             let rules = roles.convert(role).map_err(|cause| format!("the role {name:?}: {cause}"))?;
             roles.by_name.insert(name, RoleRules { rules, allows_wildcards: role.allowwildcardsubs });
@@ -233,7 +261,7 @@ impl<'a> Roles<'a> {
                 _ => {
                     // Mosquitto 2.1 may run with a file of 2.0 that it has not saved yet, and then fills in the names.
                     rules.extend((!rule.allow && marked.has_placeholder()).then_some(marked));
-                    rules.extend(self.rules_of_2_0(rule));
+                    rules.extend(self.rules_of_2_0(rule)?);
                 }
             }
         }
@@ -241,26 +269,33 @@ impl<'a> Roles<'a> {
     }
 
     /// In Mosquitto 2.0 the first wildcard of a `subscribePattern` also covers `$` topics.
-    fn rules_of_2_0(&mut self, rule: Rule) -> Vec<Rule> {
+    fn rules_of_2_0(&mut self, rule: Rule) -> Result<Vec<Rule>, &'static str> {
         let rest = match rule.filter.split_at_checked(1) {
             Some(("#", _)) if rule.action == Action::Sub => "/#",
             Some(("+", rest)) if rule.action == Action::Sub => rest,
-            _ => return vec![rule],
+            _ => return Ok(vec![rule]),
         };
         self.allows_sharing &= rule.allow;
+        self.budget.spend(self.roots.iter().map(|root| root.len() + rest.len() + RULE_OVERHEAD_BYTES).sum())?;
         let for_roots = self.roots.iter().map(|root| Rule::new(format!("{root}{rest}"), Action::Sub, rule.allow));
-        for_roots.chain([rule.clone()]).collect()
+        Ok(for_roots.chain([rule.clone()]).collect())
     }
 
     /// Returns all rules of a client, from its own roles and those of each group.
     fn flatten<'b>(&self, lists: impl Iterator<Item = &'b [RoleUse]>) -> Result<Vec<Rule>, String> {
         let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
         for list in lists {
+            self.budget.spend(list.iter().map(|role| role.rolename.len() + RULE_OVERHEAD_BYTES).sum())?;
             let mut new: Vec<&RoleUse> = list.iter().filter(|role| seen.insert(&role.rolename)).collect();
             new.sort_by_key(|role| (Reverse(role.priority), &role.rolename));
             names.extend(new.into_iter().map(|role| role.rolename.as_str()));
         }
         let roles: Vec<_> = names.into_iter().filter_map(|name| Some((name, self.by_name.get(name)?))).collect();
+        let filters = roles.iter().flat_map(|(_, role)| &role.rules).map(|rule| rule.filter.as_str());
+        let defaults =
+            [self.defaults.send, self.defaults.receive, self.defaults.subscribe].into_iter().filter(|it| *it);
+        let filters = filters.chain(defaults.flat_map(|_| self.roots.iter().copied().chain(["#"])));
+        self.budget.spend(filters.map(|filter| filter.len() + RULE_OVERHEAD_BYTES).sum())?;
         let with_action =
             |action| roles.iter().flat_map(|(_, role)| &role.rules).filter(move |rule| rule.action == action).cloned();
         let subscribe = self.subscription_rules(&roles)?;

@@ -74,7 +74,9 @@ fn add_users<'a>(conf: &'a Conf, providers: &Providers, out: &mut Conversion) ->
             written_at: user.created_at,
             ..Record::new("users", User::key_in(group, Kind::Username, name), json!(user))
         };
-        out.data.more_records.extend(users.iter().flatten().map(record));
+        if out.faults.is_empty() {
+            out.data.more_records.extend(users.iter().flatten().map(record));
+        }
     }
     groups
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use auth::User;
-use auth::passwords::{hex, import_hash, is_bounded_argon2id_hash};
+use auth::passwords::{GoAuthHash, hex, import_hash, is_bounded_argon2id_hash};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::{DigestAlgorithm, HashScheme, Mac, SaltPosition};
@@ -12,6 +12,7 @@ use mqtt::Epoch;
 use crate::conversion::{Conversion, Place};
 
 const HASH_BYTES: usize = 64;
+const TOO_COSTLY: &str = "the password hash has too many iterations";
 const DAMAGED: &str = "the password hash is damaged";
 
 /// Users by their names.
@@ -66,7 +67,10 @@ pub(super) fn is_blank(letter: char) -> bool {
 
 /// Returns our form of a hash. The error has no part of it.
 pub(super) fn convert_hash(text: &str) -> Result<String, &'static str> {
-    let (scheme, salt, hash) = match text.split('$').collect::<Vec<_>>()[..] {
+    if let Some(hash) = GoAuthHash::parse(text.as_bytes()) {
+        return hash.import().map_err(|_| TOO_COSTLY);
+    }
+    let (scheme, salt, hash) = match text.splitn(6, '$').collect::<Vec<_>>()[..] {
         ["", "6", salt, hash] => (HashScheme::Digest(DigestAlgorithm::Sha512, SaltPosition::After), salt, hash),
         ["", "7", rounds, salt, hash] => {
             let rounds = rounds.parse().ok().filter(|rounds| *rounds > 0).ok_or(DAMAGED)?;
@@ -81,5 +85,5 @@ pub(super) fn convert_hash(text: &str) -> Result<String, &'static str> {
     };
     let salt = STANDARD.decode(salt).ok().filter(|salt| [12, 64].contains(&salt.len())).ok_or(DAMAGED)?;
     let hash = STANDARD.decode(hash).ok().filter(|hash| hash.len() == HASH_BYTES).ok_or(DAMAGED)?;
-    import_hash(scheme, hex(&hash).as_bytes(), &salt).map_err(|_| "the password hash has too many iterations")
+    import_hash(scheme, hex(&hash).as_bytes(), &salt).map_err(|_| TOO_COSTLY)
 }

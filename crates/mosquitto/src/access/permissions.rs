@@ -21,6 +21,11 @@ const HEAD: &str = "%% The access rules that `emqx import-mosquitto` has written
                     %% The rules of single users may be in front of these: see `emqx_ctl acl`.\n";
 const HAS_WILDCARD: &str = r#"{'or', [{user, {re, "[+#]"}}, {client, {re, "[+#]"}}]}"#;
 
+/// Maximum number of rules, each counted once for each mount point of its listeners.
+const RULES_MAX: usize = 10_000_000;
+/// Maximum size of our ACL file. Each line repeats the names of its user and its zones.
+const TEXT_BYTES_MAX: usize = 256 << 20;
+
 /// The index of a provider with an ACL, and a mount point. Listeners with the same policy share their rules.
 type Policy<'a> = (Option<usize>, &'a str);
 
@@ -28,6 +33,14 @@ pub(super) fn convert(conf: &Conf, providers: &Providers, now: Epoch, out: &mut 
     let policies = zones_by_policy(conf, providers, out);
     let of_node = policy_of_node(conf, providers, &policies, out);
     let acls = policies.keys().filter(|(acl, _)| acl.is_some()).count();
+    let used = policies.keys().filter_map(|(index, _)| providers.all[(*index)?].acl.as_ref());
+    let mut lists = used.flat_map(|acl| acl.users.values().chain([&acl.anonymous, &acl.patterns]));
+    if lists.try_fold(RULES_MAX, |left, rules| left.checked_sub(rules.len())).is_none() {
+        out.refuse(&conf.place, "the ACLs have more than 10,000,000 rules if each mount point has its own");
+    }
+    if !out.faults.is_empty() {
+        return;
+    }
     let mut text = HEAD.to_owned();
     for (policy @ (index, mount), zones) in &policies {
         let acl = index.and_then(|index| providers.all[index].acl.as_ref());
@@ -163,8 +176,11 @@ impl Section<'_> {
     }
 
     fn add(&mut self, clients: &str, rules: &[Rule]) -> Result<(), String> {
-        let who = self.who(clients);
         for run in convert_rules(rules, self.mount)?.chunk_by(|a, b| (a.allow, a.action) == (b.allow, b.action)) {
+            if self.text.len() > TEXT_BYTES_MAX {
+                return Err(format!("the converted rules are larger than {} MB", TEXT_BYTES_MAX >> 20));
+            }
+            let who = self.who(clients);
             let verdict = if run[0].allow { "allow" } else { "deny" };
             let action = match run[0].action {
                 Action::Pub => "publish",

@@ -1,13 +1,17 @@
 //! The files that decide about access, and the listeners that use each of them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use auth::User;
 use mqtt::Epoch;
 
+use super::dynamic_security::{NoLogin, WithoutLogin};
 use super::password_file::{self, Users};
 use super::rule::Acl;
 use super::{acl_file, dynamic_security};
+use crate::budget::Budget;
 use crate::conf::{Conf, Line, Plugin};
 use crate::conversion::{Conversion, Place};
 use crate::version::Version;
@@ -24,6 +28,8 @@ enum Format {
     Passwords,
     Acl(Version),
     DynamicSecurity,
+    /// The users of two other providers, in the order in which Mosquitto asks them.
+    Combined(usize, usize),
 }
 
 pub(super) struct Providers {
@@ -31,12 +37,14 @@ pub(super) struct Providers {
     pub all: Vec<Provider>,
     /// The choice of each listener, in their order.
     pub of_listeners: Vec<Choice>,
+    rule_budget: Budget,
 }
 
 pub(super) struct Provider {
     pub file: Place,
     format: Format,
     pub users: Option<Users>,
+    without_login: WithoutLogin,
     pub acl: Option<Acl>,
 }
 
@@ -52,23 +60,29 @@ impl Providers {
         let mut uses = Vec::new();
         for plugin in conf.plugins.iter().filter(|plugin| !crate::database::is_persistence_plugin(plugin)) {
             if let Some((line, format)) = file_of_plugin(plugin, out) {
-                uses.extend(plugin.listeners.iter().map(|listener| (*listener, line, format)));
+                uses.extend(plugin.listeners.iter().map(|listener| (plugin.is_global, *listener, line, format)));
             }
         }
         for (index, listener) in conf.listeners.iter().enumerate() {
             for (name, format) in [("password_file", Format::Passwords), ("acl_file", Format::Acl(conf.version))] {
-                uses.extend(conf.access_options(listener).take(name).map(|line| (index, line, format)));
+                uses.extend(
+                    conf.access_options(listener)
+                        .take(name)
+                        .map(|line| (!conf.has_per_listener_settings, index, line, format)),
+                );
             }
         }
-        let mut providers = Providers { all: Vec::new(), of_listeners: vec![Choice::default(); conf.listeners.len()] };
-        let mut refused = Vec::new();
-        for (listener, line, format) in uses {
-            if refused.contains(&&line.place) {
-                continue;
-            }
-            let index = providers.load(conf, line, format, now, out);
-            if index.and_then(|index| providers.assign(listener, index, line, out)).is_none() {
-                refused.push(&line.place);
+        // Mosquitto asks the sources of the whole broker before those of a listener, and plugins before files.
+        uses.sort_by_key(|(is_global, ..)| !is_global);
+        let of_listeners = vec![Choice::default(); conf.listeners.len()];
+        let mut providers = Providers { all: Vec::new(), of_listeners, rule_budget: dynamic_security::rule_budget() };
+        // The provider of each line, or `None` once the line is refused.
+        let mut loaded = BTreeMap::new();
+        for (_, listener, line, format) in uses {
+            let index = loaded.entry(&line.place).or_insert_with(|| providers.load(conf, line, format, now, out));
+            if let Some(Err(cause)) = index.map(|index| providers.assign(conf, listener, index, out)) {
+                out.refuse(&line.place, cause);
+                *index = None;
             }
         }
         providers
@@ -88,33 +102,82 @@ impl Providers {
         }
         let (_, bytes) = conf.read_file(line, out)?;
         let file = Place { file: path, line: None };
+        let mut without_login = WithoutLogin::new();
         let (users, acl) = match format {
             Format::Passwords => (Some(password_file::read(&file, &bytes, now, out)), None),
             Format::Acl(version) => (None, Some(acl_file::read(&file, &bytes, version, out))),
             Format::DynamicSecurity => {
-                let (users, acl) = dynamic_security::read(&file, &bytes, conf.version, now, out);
+                let ((users, others), acl) =
+                    dynamic_security::read(&file, &bytes, conf.version, now, &self.rule_budget, out);
+                without_login = others;
                 (Some(users), Some(acl))
             }
+            Format::Combined(..) => unreachable!("no line names two files"),
         };
-        self.all.push(Provider { file, format, users, acl });
+        self.all.push(Provider { file, format, users, without_login, acl });
         Some(self.all.len() - 1)
     }
 
-    /// Refuses a second provider of the same kind, as the verdict would depend on the order and the version of the plugins.
-    fn assign(&mut self, listener: usize, index: usize, line: &Line, out: &mut Conversion) -> Option<()> {
-        let (provider, choice) = (&self.all[index], &mut self.of_listeners[listener]);
-        let slots = [
-            (provider.users.is_some(), &mut choice.users, "passwords"),
-            (provider.acl.is_some(), &mut choice.acl, "ACL"),
-        ];
-        for (_, slot, kind) in slots.into_iter().filter(|(is_provided, ..)| *is_provided) {
-            if let Some(other) = slot.replace(index).filter(|other| *other != index) {
-                let other = &self.all[other].file;
-                out.refuse(&line.place, format!("a listener also takes its {kind} from {other}: keep one of the two"));
-                return None;
+    /// Refuses a second provider of the same kind, except for a password file beside dynamic security.
+    fn assign(&mut self, conf: &Conf, listener: usize, index: usize, out: &mut Conversion) -> Result<(), String> {
+        let Choice { users, acl } = self.of_listeners[listener];
+        if self.all[index].users.is_some() {
+            let first = users.filter(|first| *first != index);
+            let both = first.map(|first| self.combine(conf, first, index, out)).transpose()?;
+            self.of_listeners[listener].users = both.or(Some(index));
+        }
+        if self.all[index].acl.is_some() {
+            if let Some(other) = acl.filter(|other| *other != index) {
+                return Err(self.all[other].conflict("ACL"));
+            }
+            self.of_listeners[listener].acl = Some(index);
+        }
+        Ok(())
+    }
+
+    /// Returns a provider with the users of a password file and of dynamic security. The first that knows a name decides.
+    fn combine(&mut self, conf: &Conf, first: usize, second: usize, out: &mut Conversion) -> Result<usize, String> {
+        let format = Format::Combined(first, second);
+        if let Some(index) = self.all.iter().position(|known| known.format == format) {
+            return Ok(index);
+        }
+        let (first, second) = (&self.all[first], &self.all[second]);
+        let (passwords, dynamic) = match (first.format, second.format) {
+            (Format::Passwords, Format::DynamicSecurity) => (first, second),
+            (Format::DynamicSecurity, Format::Passwords) => (second, first),
+            _ => return Err(first.conflict("passwords")),
+        };
+        let (mut users, mut overridden) = (first.users.clone().unwrap_or_default(), 0);
+        for (name, user) in second.users.iter().flatten() {
+            match first.without_login.get(name) {
+                Some(NoLogin::NoPassword { client_id }) => {
+                    users.insert(name.clone(), User { client_id: client_id.clone(), ..user.clone() });
+                }
+                None if !users.contains_key(name) => drop(users.insert(name.clone(), user.clone())),
+                Some(NoLogin::Disabled) | None => overridden += 1,
             }
         }
-        Some(())
+        conf.file_entries.spend(users.len() + overridden)?;
+        conf.file_bytes.spend(users.keys().map(String::len).sum())?;
+        if overridden > 0 {
+            out.note(
+                &second.file,
+                format!("users about whom {} decides first, as in Mosquitto: {overridden}", first.file),
+            );
+        }
+        out.note(
+            &passwords.file,
+            format!("a user that is not also in {} gets no topics, as in Mosquitto", dynamic.file),
+        );
+        let file = passwords.file.clone();
+        self.all.push(Provider { file, format, users: Some(users), without_login: WithoutLogin::new(), acl: None });
+        Ok(self.all.len() - 1)
+    }
+}
+
+impl Provider {
+    fn conflict(&self, kind: &str) -> String {
+        format!("a listener also takes its {kind} from {}: keep one of the two", self.file)
     }
 }
 

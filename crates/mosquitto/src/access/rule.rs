@@ -54,7 +54,7 @@ impl Placeholders {
 }
 
 pub(super) fn is_valid_filter(filter: &str) -> bool {
-    !filter.contains('\0') && mqtt::topic::valid_filter(filter, None)
+    filter.len() <= usize::from(u16::MAX) && !filter.contains('\0') && mqtt::topic::valid_filter(filter, None)
 }
 
 impl Rule {

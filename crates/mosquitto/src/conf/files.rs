@@ -1,5 +1,6 @@
 //! The files that a configuration names. They may have been copied from another host, or be the volumes of a container.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -14,6 +15,11 @@ const CONFIG_DIRS: [&str; 5] = [
     "/opt/homebrew/etc/mosquitto",
     "/var/snap/mosquitto/common",
 ];
+/// Maximum size of the main file with its included files, and of the wanted files of a directory.
+pub(super) const CONF_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of all other files, without the database.
+pub(super) const NAMED_BYTES_MAX: usize = 128 << 20;
+const DIRECTORY_ENTRIES_MAX: usize = 10_000;
 const CERTIFICATE_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
 
@@ -86,7 +92,18 @@ impl Conf {
 
     /// Reads the file that a line names. A failure stops the import.
     pub fn read_file(&self, line: &Line, out: &mut Conversion) -> Option<(PathBuf, Vec<u8>)> {
-        self.read_unambiguous(line, read_regular_file, out)
+        self.charge(line, &[], out)?;
+        let (path, bytes) = self.read_unambiguous(line, |path| read_regular_file(path, NAMED_BYTES_MAX), out)?;
+        self.charge(line, &bytes, out)?;
+        Some((path, bytes))
+    }
+
+    /// Counts the contents of a file against the limits of all files. Without contents it tests whether one more may be read.
+    fn charge(&self, line: &Line, bytes: &[u8], out: &mut Conversion) -> Option<()> {
+        let mark = if line.name == "plugin_opt_config_file" { b'{' } else { b'\n' };
+        let entries = bytes.split(|byte| *byte == mark).count();
+        let spent = self.file_bytes.spend(bytes.len()).and(self.file_entries.spend(entries));
+        spent.map_err(|why| out.refuse(&line.place, format!("{}: {why}", line.name))).ok()
     }
 
     /// Returns the files of an `include_dir` in the order in which Mosquitto reads them.
@@ -118,7 +135,9 @@ impl Conf {
             append_certificates(&self.read_file(line, out)?.1, &mut bundle);
         }
         if let Some(line) = capath {
+            self.charge(line, &[], out)?;
             for (_, bytes) in self.read_unambiguous(line, |dir| read_dir(dir, is_hashed_name), out)?.1 {
+                self.charge(line, &bytes, out)?;
                 append_certificates(&bytes, &mut bundle);
             }
         }
@@ -141,24 +160,39 @@ fn exists(path: &Path) -> bool {
 }
 
 /// Reads a file. A pipe or a device could block or never end.
-pub(super) fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read_regular_file(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     match fs::metadata(path)? {
-        kind if kind.is_file() => fs::read(path),
+        kind if kind.is_file() && kind.len() > bytes_max as u64 => Err(too_large(bytes_max)),
+        kind if kind.is_file() => {
+            // The file may grow meanwhile.
+            let mut bytes = Vec::with_capacity(kind.len() as usize);
+            fs::File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+            if bytes.len() > bytes_max { Err(too_large(bytes_max)) } else { Ok(bytes) }
+        }
         kind if kind.is_dir() => Err(io::Error::other("it is a directory")),
         _ if path == Path::new("/dev/null") => Ok(Vec::new()),
         _ => Err(io::Error::other("it is not a regular file")),
     }
 }
 
+fn too_large(bytes_max: usize) -> io::Error {
+    io::Error::other(format!("it is larger than {} MB", bytes_max >> 20))
+}
+
 /// Returns the names and contents of the wanted files of a directory, in the order A, a, B, b. A file that cannot be read
 /// is empty.
 fn read_dir(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<Vec<(String, Vec<u8>)>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir)? {
+    let (mut files, mut bytes_left) = (Vec::new(), CONF_BYTES_MAX);
+    for (number, entry) in fs::read_dir(dir)?.enumerate() {
+        if number == DIRECTORY_ENTRIES_MAX {
+            return Err(io::Error::other(format!("it has more than {DIRECTORY_ENTRIES_MAX} entries")));
+        }
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if is_wanted(&name) {
-            files.push((name, read_regular_file(&entry.path()).unwrap_or_default()));
+            let bytes = read_regular_file(&entry.path(), CONF_BYTES_MAX).unwrap_or_default();
+            bytes_left = bytes_left.checked_sub(bytes.len()).ok_or_else(|| too_large(CONF_BYTES_MAX))?;
+            files.push((name, bytes));
         }
     }
     files

@@ -8,11 +8,14 @@ use config::text_file;
 
 use super::options::{self, Scope};
 use super::{Block, Conf, Line, Listener, Plugin, Section, files};
+use crate::budget::Budget;
 use crate::conversion::{Conversion, Place};
 use crate::version::Version;
 
 /// The number of faults after which reading ends. A file with more is no configuration.
 const FAULTS_MAX: usize = 20;
+/// Maximum number of listeners, of bridges and of plugins.
+const SECTIONS_MAX: usize = 1_000;
 const DEFAULT_PORT: u16 = 1883;
 
 impl Conf {
@@ -26,6 +29,8 @@ impl Conf {
             plugins: Vec::new(),
             has_per_listener_settings: false,
             version: Version::Unknown,
+            file_bytes: Budget::new(files::NAMED_BYTES_MAX, "the named files are larger than 128 MB together"),
+            file_entries: Budget::new(2_000_000, "the named files have more than 2,000,000 lines or JSON objects"),
         };
         let mut parser = Parser {
             conf,
@@ -34,6 +39,10 @@ impl Conf {
             plugin_users: Vec::new(),
             plugin_names: HashMap::new(),
             has_access_option: false,
+            bytes: Budget::new(files::CONF_BYTES_MAX, "the configuration is larger than 4 MB with its included files"),
+            options: Budget::new(20_000, "the configuration has more than 20,000 options"),
+            files: Budget::new(2_000, "the configuration has more than 2,000 files"),
+            directories: Budget::new(100, "the configuration includes more than 100 directories"),
         };
         parser.read_file(path, Position::default());
         parser.finish()
@@ -50,6 +59,10 @@ struct Parser<'a> {
     /// The indexes of the plugins of `plugin_load`.
     plugin_names: HashMap<String, usize>,
     has_access_option: bool,
+    bytes: Budget,
+    options: Budget,
+    files: Budget,
+    directories: Budget,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,9 +85,18 @@ struct Position {
 }
 
 impl Parser<'_> {
+    fn read_text(&self, path: &Path) -> Result<String, String> {
+        self.files.spend(1)?;
+        let bytes = files::read_regular_file(path, files::CONF_BYTES_MAX).map_err(|why| why.to_string())?;
+        self.bytes.spend(bytes.len())?;
+        text_file::decode_keeping_line_ends(&bytes, Some('#'))
+    }
+
     fn read_file(&mut self, path: &Path, mut position: Position) {
-        let bytes = files::read_regular_file(path).map_err(|why| why.to_string());
-        let text = match bytes.and_then(|bytes| text_file::decode_keeping_line_ends(&bytes, Some('#'))) {
+        if self.out.faults.len() >= FAULTS_MAX {
+            return;
+        }
+        let text = match self.read_text(path) {
             Ok(text) => text,
             Err(why) => {
                 return self.out.refuse(&Place { file: path.to_owned(), line: None }, format!("cannot be read: {why}"));
@@ -99,6 +121,7 @@ impl Parser<'_> {
         if text.is_empty() || text.starts_with('#') {
             return Ok(());
         }
+        self.options.spend(1)?;
         let (written, value) = text.split_once([' ', '\t']).unwrap_or((text, ""));
         let name = options::current_name(written);
         let (scope, _) = options::find(&name).ok_or_else(|| describe_unknown(written, value))?;
@@ -131,7 +154,7 @@ impl Parser<'_> {
                 &mut self.conf.plugins[index].block.options
             }
         };
-        section.lines.push(line);
+        section.push(line);
         Ok(())
     }
 
@@ -143,7 +166,7 @@ impl Parser<'_> {
             }
             "port" | "bind_address" => {
                 position.is_listener_ambiguous = position.listener.is_some();
-                self.default.lines.push(line);
+                self.default.push(line);
             }
             "connection" => {
                 line.take();
@@ -154,6 +177,7 @@ impl Parser<'_> {
                 self.out.ignore(&line.place, "include_dir: Mosquitto follows it only in the main file");
             }
             "include_dir" => {
+                self.directories.spend(1)?;
                 for file in self.conf.included_files(&line, self.out) {
                     self.read_file(&file, Position { is_included: true, ..Position::default() });
                 }
@@ -170,6 +194,9 @@ impl Parser<'_> {
             }
             _ => self.add_plugin_line(line, position)?,
         }
+        if self.conf.listeners.len().max(self.conf.bridges.len()).max(self.conf.plugins.len()) > SECTIONS_MAX {
+            return Err("the configuration has more than 1,000 listeners, bridges or plugins".into());
+        }
         Ok(())
     }
 
@@ -185,9 +212,10 @@ impl Parser<'_> {
             }
             "plugin_load" => {
                 let (name, path) = line.value.split_once([' ', '\t']).ok_or("plugin_load needs a name and a path")?;
-                if self.plugin_names.insert(name.to_owned(), self.conf.plugins.len()).is_some() {
+                if self.plugin_names.contains_key(name) {
                     return Err("an earlier plugin_load has the same name".into());
                 }
+                self.plugin_names.insert(name.to_owned(), self.conf.plugins.len());
                 line.value = path.trim_ascii().to_owned();
                 Vec::new()
             }
@@ -197,10 +225,13 @@ impl Parser<'_> {
         self.has_access_option |= line.name == "plugin";
         "plugin".clone_into(&mut line.name);
         position.plugin = Some(self.conf.plugins.len());
+        let is_global = users == [PluginUser::All];
         self.plugin_users.push(users);
-        self.conf
-            .plugins
-            .push(Plugin { block: Block { head: line, options: Section::default() }, listeners: Vec::new() });
+        self.conf.plugins.push(Plugin {
+            block: Block { head: line, options: Section::default() },
+            listeners: Vec::new(),
+            is_global,
+        });
         Ok(())
     }
 

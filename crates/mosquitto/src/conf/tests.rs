@@ -41,6 +41,7 @@ fn a_faulty_line_stops_the_import_with_its_place_and_cause() {
         ("listener 0", "needs the path"),
         ("topic # both", ":1: topic needs a connection line"),
         ("auth_opt_host a", ":1: auth_opt_host needs a plugin line"),
+        ("plugin_load a a.so\nplugin_load a b.so\nplugin_use a", ":2: an earlier plugin_load has the same name"),
         ("listener 1\nplugin_use a", ":2: no earlier plugin_load"),
         ("allow_anonymous true\nper_listener_settings true", ":2: per_listener_settings must come before"),
         ("per_listener_settings true\nper_listener_settings false", ":2: per_listener_settings is true in an earlier"),
@@ -172,4 +173,27 @@ fn a_web_interface_is_left_out_and_an_unknown_plugin_stops_the_import() {
     let out = convert_conf("protocol mqtt\nauth_plugin /lib/logins.so\nauth_opt_db_password secret\nlistener 1883");
     assert_finding(&out.faults, "mosquitto.conf:2: ");
     assert!(!texts(&out.faults).contains("secret"));
+}
+
+#[test]
+fn an_installation_that_needs_much_work_is_refused() {
+    let (comment, blank, junk) = ("#".repeat(1 << 20), "\n".repeat(2_000_000), "x\n".repeat(100_001));
+    let rules = "topic a\n".repeat(10_001);
+    let files = [("d/a.conf", &*comment), ("empty/a", ""), ("blank", &*blank), ("junk", &*junk), ("rules", &*rules)];
+    let mounts: Vec<String> = (1..=1_000).map(|n| format!("listener {n}\nmount_point m{n}/\n")).collect();
+    for (conf, cause) in [
+        (comment.repeat(5), "it is larger than 4 MB"),
+        ("include_dir d\n".repeat(5), "larger than 4 MB with its included files"),
+        ("include_dir empty\n".repeat(101), "more than 100 directories"),
+        ("max_qos 1\n".repeat(20_001), "more than 20,000 options"),
+        ("listener 1\n".repeat(1_001), "more than 1,000 listeners"),
+        ("acl_file blank".to_owned(), "more than 2,000,000 lines"),
+        ("password_file junk".to_owned(), "more than 100000 lines have no effect"),
+        ("acl_file junk".to_owned(), "the line is none of"),
+        (mounts.concat() + "acl_file rules", "more than 10,000,000 rules"),
+    ] {
+        let faults = convert(&[&[("mosquitto.conf", &*conf)], &files[..]].concat()).faults;
+        assert_finding(&faults, cause);
+        assert!(faults.len() <= 100, "{cause}");
+    }
 }

@@ -3,6 +3,8 @@
 //! The file is a header and a list of chunks, each with a kind and a length. Since version 5 a chunk begins with a C struct. Its
 //! padding depends on the processor, and so does the byte order of its numbers with 64 bits. All other numbers are big-endian.
 
+pub(super) mod survey;
+
 use mqtt::codec::property::on;
 use mqtt::codec::{Reader, utf8};
 use mqtt::{Properties, Property, QoS, Reason};
@@ -119,7 +121,7 @@ impl<'a> Contents<'a> {
     /// The cause, as a sentence for the operator.
     pub fn read(bytes: &'a [u8]) -> Result<Contents<'a>, String> {
         let mut file = Reader::new(bytes.strip_prefix(MAGIC).ok_or("the file is not a database of Mosquitto")?);
-        let cut = |_| format!("the database is truncated: it ends within a record, after {} bytes", bytes.len());
+        let cut = |_| truncated(bytes.len());
         // The checksum before the version is always 0.
         let version = file.u32().and_then(|_| file.u32()).map_err(cut)?;
         if !(2..=6).contains(&version) {
@@ -137,7 +139,7 @@ impl<'a> Contents<'a> {
             } else {
                 contents.add_chunk(version, kind, Reader::new(file.take(length).map_err(cut)?))
             };
-            added.map_err(|Damaged| format!("the database is damaged: the record at byte {at} is not valid"))?;
+            added.map_err(|Damaged| damaged(at))?;
         }
         contents.forget_inherited_ports();
         Ok(contents)
@@ -270,6 +272,14 @@ impl Step {
             _ => Err(Damaged),
         }
     }
+}
+
+fn truncated(size: usize) -> String {
+    format!("the database is truncated: it ends within a record, after {size} bytes")
+}
+
+fn damaged(at: usize) -> String {
+    format!("the database is damaged: the record at byte {at} is not valid")
 }
 
 fn read_message<'a>(chunk: &mut Reader<'a>) -> Result<StoredMessage<'a>, Damaged> {

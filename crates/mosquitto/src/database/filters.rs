@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use crate::budget::Budget;
+
 /// A tree with a node for each level of a filter. Node 0 is the root.
 pub(super) struct FilterTree<'a, T> {
     children: HashMap<(usize, &'a str), usize>,
@@ -24,16 +26,18 @@ impl<'a, T> FilterTree<'a, T> {
         self.values[node].push(value);
     }
 
-    pub fn matching(&self, topic: &'a str) -> impl Iterator<Item = &T> {
+    /// Each visited node costs one of `steps`. Filters with `+` can double their number at each level.
+    pub fn matching(&self, topic: &'a str, steps: &Budget) -> Result<Vec<&T>, &'static str> {
         let child = |node: usize, level: &'a str| self.children.get(&(node, level)).copied();
         // A filter that starts with a wildcard matches no topic that starts with `$` [MQTT-4.7.2-1].
         let wildcard = |node, level| child(node, level).filter(|_| node > 0 || !topic.starts_with('$'));
         let (mut nodes, mut found) = (vec![0], Vec::new());
         for level in topic.split('/') {
+            steps.spend(nodes.len() * (1 + level.len() / 64))?;
             found.extend(nodes.iter().filter_map(|node| wildcard(*node, "#")));
             nodes = nodes.iter().flat_map(|node| [child(*node, level), wildcard(*node, "+")]).flatten().collect();
         }
         found.extend(nodes.iter().flat_map(|node| [Some(*node), child(*node, "#")]).flatten());
-        found.into_iter().flat_map(|node| &self.values[node])
+        Ok(found.into_iter().flat_map(|node| &self.values[node]).collect())
     }
 }

@@ -1,15 +1,12 @@
 //! Fuzzing of the database. As a plain test the target has a fixed number of runs; `make fuzz SECONDS=n` runs it for that time.
 
-#[path = "../../../mqtt/tests/fuzz/harness.rs"]
-#[allow(dead_code, reason = "other targets use the rest")]
-mod harness;
-
 use broker::{ImportedSession, StoredSessions};
-use harness::fuzz;
 use mqtt::Message;
 use mqtt::session::InflightState;
 
 use super::tests::{LISTENERS, NOW, SAMPLES, convert_with, old_database, read_conf};
+use super::{Contents, survey};
+use crate::fuzz::harness::fuzz;
 
 /// The kinds of chunks, the states of messages, and bytes with a meaning in topics.
 const SPECIAL: &[u8] = b"\0\x01\x02\x03\x04\x05\x06\x09\x0b\xff/+#$";
@@ -33,6 +30,7 @@ fn databases() {
             }
             bytes
         });
+        assert!(survey::check(&bytes[..], bytes.len() as u64).is_ok() || Contents::read(&bytes).is_err());
         let out = convert_with(&conf, &bytes, NOW);
         assert!(out.faults.is_empty() || (out.sessions.is_empty() && out.data.retained.is_empty()));
         assert!(out.data.retained.iter().all(|message| Message::from_bytes(message.as_bytes()).is_ok()));

@@ -12,11 +12,16 @@ use super::filters::FilterTree;
 use super::listeners;
 use super::messages::{Messages, seconds_until};
 use crate::bridges;
+use crate::budget::Budget;
 use crate::conf::Conf;
 use crate::conversion::{Conversion, Place};
 
 /// Maximum number of copies that the routing of unreleased messages may queue. Their number is a product of two parts of the file.
 const ROUTED_MAX: usize = 2_000_000;
+/// Maximum number of filter levels that this routing may index and visit.
+const ROUTING_STEPS_MAX: usize = 3_000_000;
+const TOO_MUCH_ROUTING: &str =
+    "too many QoS 2 messages wait for their publishers. Let these clients finish before Mosquitto stops";
 /// A session moves into the Raft log only if its largest message and its inflight messages together have at most this size.
 const REPLICATED_BYTES_MAX: usize = 12 << 20;
 
@@ -51,14 +56,17 @@ impl<'a> Sessions<'a> {
         for client in &contents.clients {
             sessions.find_or_add(client);
         }
-        for key in &contents.retained {
+        let mut known = HashSet::new();
+        for key in contents.retained.iter().filter(|key| known.insert(**key)) {
             if let Some((topic, message)) = sessions.messages.get(key) {
                 sessions.retain(topic, &message.clone());
             }
         }
         let filters = sessions.add_subscriptions(contents);
         let incoming = sessions.add_deliveries(&contents.deliveries);
-        sessions.route(incoming, &filters)?;
+        if !incoming.is_empty() {
+            sessions.route(incoming, filters)?;
+        }
         Ok(sessions)
     }
 
@@ -99,12 +107,12 @@ impl<'a> Sessions<'a> {
     }
 
     /// Returns the plain subscriptions, each with the index of its session.
-    fn add_subscriptions(&mut self, contents: &Contents<'a>) -> FilterTree<'a, (usize, Options)> {
-        let (mut tree, mut known) = (FilterTree::new(), HashSet::new());
+    fn add_subscriptions(&mut self, contents: &Contents<'a>) -> Vec<(&'a str, usize, Options)> {
+        let (mut plain, mut known) = (Vec::new(), HashSet::new());
         for subscription in contents.subscriptions.iter().filter(|it| known.insert((it.client, it.filter))) {
             let index = self.find_or_add(&Client::without_details(subscription.client));
             match ParsedFilter::parse(subscription.filter, None) {
-                Some(ParsedFilter::Plain(filter)) => tree.insert(filter, (index, subscription.options)),
+                Some(ParsedFilter::Plain(filter)) => plain.push((filter, index, subscription.options)),
                 Some(ParsedFilter::Shared { .. }) if subscription.filter.starts_with("$share/") => {}
                 // `$queue/` and `$exclusive/` are ordinary levels for Mosquitto. Here they would subscribe to other topics.
                 _ => {
@@ -114,7 +122,7 @@ impl<'a> Sessions<'a> {
             }
             self.all[index].imported.subscriptions.push((subscription.filter.to_owned(), subscription.options));
         }
-        tree
+        plain
     }
 
     /// Fills the queues and the inflight windows. Returns the messages that wait for the PUBREL of their publishers.
@@ -162,18 +170,18 @@ impl<'a> Sessions<'a> {
     fn route(
         &mut self,
         incoming: Vec<(&'a str, Message)>,
-        filters: &FilterTree<'a, (usize, Options)>,
+        subscriptions: Vec<(&'a str, usize, Options)>,
     ) -> Result<(), &'static str> {
-        let (mut routed, mut known) = (0, HashSet::new());
+        let [routed, steps] = [ROUTED_MAX, ROUTING_STEPS_MAX].map(|limit| Budget::new(limit, TOO_MUCH_ROUTING));
+        steps.spend(subscriptions.iter().map(|(filter, ..)| filter.split('/').count()).sum())?;
+        let (mut filters, mut known) = (FilterTree::new(), HashSet::new());
+        for (filter, index, options) in subscriptions {
+            filters.insert(filter, (index, options));
+        }
         for (topic, message) in incoming.into_iter().filter(|(_, message)| known.insert(message.as_bytes().as_ptr())) {
             let MessageRef { retain, publisher, .. } = message.view();
-            let mut matching: Vec<_> = filters.matching(topic).collect();
-            routed += matching.len();
-            if routed > ROUTED_MAX {
-                return Err(
-                    "too many QoS 2 messages wait for their publishers. Let these clients finish before Mosquitto stops",
-                );
-            }
+            let mut matching = filters.matching(topic, &steps)?;
+            routed.spend(matching.len())?;
             matching.retain(|(index, options)| {
                 !(options.no_local && self.all[*index].imported.client_id.as_bytes() == publisher)
             });

@@ -7,6 +7,7 @@ use mqtt::{Epoch, Message, Property};
 use super::file::Contents;
 use super::filters::FilterTree;
 use super::*;
+use crate::budget::Budget;
 use crate::conf::testing::{install, texts};
 
 pub(super) const SAMPLES: [&[u8]; 3] =
@@ -311,7 +312,7 @@ fn the_filter_tree_agrees_with_the_matching_of_mqtt() {
         tree.insert(filter, filter);
     }
     for topic in ["a", "a/b", "a/b/c", "a/", "/", "/b", "$SYS", "$SYS/b", "b/$c", "a//"] {
-        let found: Vec<_> = tree.matching(topic).collect();
+        let found = tree.matching(topic, &Budget::new(1_000, "")).unwrap();
         for filter in filters {
             assert_eq!(
                 found.iter().filter(|it| ***it == filter).count(),
@@ -336,4 +337,29 @@ fn a_session_that_is_too_large_for_the_raft_log_stops_the_import() {
     let fitting = with_payload(11 << 20);
     assert_eq!((texts(&fitting.faults), session(&fitting, "c").message_count()), (String::new(), 1));
     assert!(texts(&with_payload(13 << 20).faults).contains("the session of \"c\" has messages of more than 12 MB"));
+}
+
+#[test]
+fn a_huge_file_is_refused_before_it_is_loaded() {
+    let dir = install(&[]);
+    let path = dir.path().join("mosquitto.db");
+    for (start, size, cause) in [
+        (SAMPLES[2], 1 << 32, "larger than 2 GB"),
+        (SAMPLES[2], 1 << 31, "is damaged"),
+        (&b"other"[..], 1 << 31, "is no database"),
+    ] {
+        fs::write(&path, start).unwrap();
+        fs::File::options().write(true).open(&path).unwrap().set_len(size).unwrap();
+        assert!(read(&path, None).is_err_and(|why| why.to_string().contains(cause)), "{cause}");
+    }
+}
+
+#[test]
+fn the_routing_of_unreleased_messages_has_a_limit() {
+    let (mut bytes, filter) = (SAMPLES[2].to_vec(), "/".repeat(65_535));
+    for client in b'A'..b'z' {
+        let chunk = [&[0, 0, 0, 0, 0, 1, 0xFF, 0xFF, 0, 0, 0, 0, client][..], filter.as_bytes()].concat();
+        bytes.extend([0, 0, 0, 5].into_iter().chain((chunk.len() as u32).to_be_bytes()).chain(chunk));
+    }
+    assert!(texts(&converted(&bytes).faults).contains("too many QoS 2 messages"));
 }

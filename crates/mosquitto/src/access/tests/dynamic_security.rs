@@ -92,3 +92,49 @@ fn a_restriction_that_cannot_be_kept_stops_the_import() {
         assert!(!texts(&out.faults).contains("s3cret"));
     }
 }
+
+#[test]
+fn beside_a_password_file_the_first_source_that_knows_a_name_decides() {
+    let file = json!({"defaultACLAccess": {"publishClientSend": true}, "clients": [
+        {"username": "both", "encoded_password": hash_of("mid")},
+        {"username": "off", "disabled": true},
+        {"username": "bound", "clientid": "only"},
+    ]});
+    let passwords = ["both", "off", "bound", "plain"].map(|name| format!("{name}:{}\n", hash_of("old"))).concat();
+    let with = |first: &str| {
+        let conf = format!("{OPEN}{first}\nplugin mosquitto_dynamic_security.so\nplugin_opt_config_file d\nlistener 2");
+        convert_from(Version::Unknown, &[("mosquitto.conf", &conf), ("d", &file.to_string()), ("p", &passwords)])
+    };
+    let out = with("password_file p");
+    let [both, off, bound, plain] = ["both", "off", "bound", "plain"].map(|name| user(&out, "", name));
+    assert!(verify(&both.unwrap().hash, b"pw-mid") && off.is_none() && verify(&plain.unwrap().hash, b"pw-old"));
+    assert!(bound.is_some_and(|it| verify(&it.hash, b"pw-old") && it.client_id.as_deref() == Some("only")));
+    assert_verdicts(&out, "1883 only bound write yes a\n2 c both write yes a\n1883 c plain write no a");
+    assert_settings(&out, "zone.port1883.user_group = -\nzone.port2.user_group = -");
+    assert_finding(&out.notes, "decides first, as in Mosquitto: 2");
+    let out = with("plugin mosquitto_password_file.so\nplugin_opt_password_file p");
+    assert!(verify(&user(&out, "", "both").unwrap().hash, b"pw-old"));
+}
+
+#[test]
+fn rules_count_against_the_limit_even_if_none_of_them_is_kept() {
+    let mut file = with_role(&[("publishClientSend", &"a".repeat(60_000), false)]);
+    file["clients"] = (0..10_000).map(|n| json!({"username": format!("u{n}"), "roles": [{"rolename": "r"}]})).collect();
+    assert_finding(&with_json(&file.to_string()).faults, "more than 512 MB");
+}
+
+#[test]
+fn each_kind_of_acl_is_indexed_beside_the_others() {
+    let mut file = with_role(&[("publishClientSend", "a", true)]);
+    file["clients"] = (0..50).map(|n| json!({"username": format!("u{n}"), "roles": [{"rolename": "r"}]})).collect();
+    let acl: Vec<String> =
+        (0..50).map(|n| format!("user u{n}\ntopic m/{n}\npattern read +/r{n}\npattern +/w{n}\n")).collect();
+    let conf = "per_listener_settings true\nlistener 1\nacl_file a\nlistener 2\nacl_file a\nmount_point m/\n\
+                listener 3\nplugin mosquitto_dynamic_security.so\nplugin_opt_config_file d";
+    let out =
+        convert_from(Version::Unknown, &[("mosquitto.conf", conf), ("d", &file.to_string()), ("a", &acl.concat())]);
+    let text = str::from_utf8(&out.files["imported_acl.conf"].bytes).unwrap();
+    assert!(auth::acl_file::parse(text).unwrap().index.is_some());
+    assert_verdicts(&out, "1 c u7 write yes m/7\n2 c u7 write yes 7\n2 c u7 write no 8\n2 c u7 write yes w8");
+    assert_verdicts(&out, "3 c u7 write yes a\n3 c u7 write no m/7\n1 c u7 write no a");
+}

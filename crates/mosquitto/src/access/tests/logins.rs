@@ -15,6 +15,9 @@ fn the_hashes_of_all_versions_keep_their_passwords() {
         let hash = user(&out, "", name).unwrap().hash;
         assert!(verify(&hash, format!("pw-{name}").as_bytes()) && !verify(&hash, b"pw-"), "{name}");
     }
+    let of_go_auth =
+        with_passwords("a:PBKDF2$sha256$3$MDEyMzQ1Njc4OWFiY2RlZg==$p6BNsVh7s4B2CbFZYAtwjhZyDerK2a2uvUnyPdkLU/k=");
+    assert!(verify(&user(&of_go_auth, "", "a").unwrap().hash, b"secret"));
     let argon2 = auth::passwords::hash(b"secret").unwrap();
     assert_eq!(user(&with_passwords(&format!("a:{argon2}")), "", "a").unwrap().hash, argon2);
 }
