@@ -2,6 +2,8 @@
 //!
 //! A pattern is a sequence of words anywhere in a key, so it also covers zones, listeners and all keys below it.
 
+use std::collections::BTreeSet;
+
 use crate::entry::Entry;
 
 /// Keys that restrict nobody, whatever their value is, and the reason why they have no effect.
@@ -43,7 +45,13 @@ const PROTECTING: [(&str, &str); 15] = [
 
 /// Notes or refuses the keys of later versions that are left at and below an entry.
 pub(crate) fn judge(section: &Entry) {
+    let patterns = PROTECTING.iter().chain(&HARMLESS).flat_map(|(patterns, _)| patterns.split_whitespace());
+    let last_words: BTreeSet<&str> = patterns.filter_map(|words| words.rsplit('.').next()).collect();
     for (entry, value) in section.untaken() {
+        // A file may have very many unknown keys.
+        if !entry.key().split('.').any(|word| last_words.contains(word)) {
+            continue;
+        }
         let key = format!(".{}.", entry.key());
         let matches = |patterns: &str| patterns.split_whitespace().any(|words| key.contains(&format!(".{words}.")));
         if let Some((_, defaults)) = PROTECTING.iter().find(|(pattern, _)| matches(pattern)) {

@@ -59,6 +59,15 @@ fn bootstrap_files_add_missing_users_at_each_start() {
 }
 
 #[test]
+fn the_answer_to_an_import_names_a_guessed_encoding() {
+    let (_node, api) = started(CONF);
+    let answer = api.upload(IMPORT, "a.csv", b"user_id,password\n\xc8\xe2\xe0\xed,p").expect(200);
+    assert_eq!(answer["notes"], json!(["The file is not UTF-8, and was read as Windows-1252."]));
+    let message = api.upload(IMPORT, "a.csv", b"user_id,password\n\xc8\xe2\xe0\xed,").refused(400, "BAD_REQUEST");
+    assert_eq!(message, "a.csv, line 2: password is missing (the file was read as Windows-1252)");
+}
+
+#[test]
 fn only_the_word_true_makes_a_superuser() {
     let mut node = installation::with_conf(CONF);
     let rows = "user_id,password,is_superuser\nroot,p,true\na,p,TRUE\nb,p,1\nc,p,yes\nd,p,N\ne,p,\"true\"";
@@ -89,7 +98,9 @@ fn users_are_imported_from_a_body_or_an_upload_and_listed_in_pages() {
     assert_eq!(message, "fleet.csv, line 2502: password is missing");
     assert_eq!(api.get(USERS).expect(200)["meta"]["count"], 0);
     let counts = |total, success, over, skipped| json!({"total": total, "success": success, "override": over, "skipped": skipped, "failed": 0});
-    assert_eq!(upload(&file).expect(200), counts(2_500, 2_500, 0, 0));
+    let mut expected = counts(2_500, 2_500, 0, 0);
+    expected["notes"] = json!(["Line 2 makes no superuser: is_superuser must be exactly true."]);
+    assert_eq!(upload(&file).expect(200), expected);
     assert!(may_publish(&node, "dev-0007", "secret-7", "a") && !may_publish(&node, "dev-2499", "secret-2499", "a"));
 
     let hash = "ddc8d9109a394dd99927619aedd47ee91253eefef7e37b0de80991f6ab3140cb";

@@ -27,6 +27,8 @@ const HEAD_LINES_MAX: usize = 50;
 const HEAD_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of lines of CSV. A spreadsheet may save all its empty rows too.
 const LINES_MAX: usize = 3 * ROWS_MAX;
+/// Maximum number of cells of CSV, with the empty ones.
+const FILE_CELLS_MAX: usize = 20 * ROWS_MAX;
 /// Maximum size of an item of JSON. Its parsed form may be 40 times as large.
 const ITEM_BYTES_MAX: usize = 1 << 20;
 const SEPARATORS: [char; 5] = [',', ';', '\t', '|', ' '];
@@ -267,13 +269,17 @@ fn read_csv<const N: usize>(
     let head = reader.next_row()?;
     let positions = positions(&head, columns).map_err(|cause| FileError::at(line, cause))?;
     let width = head.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
-    let mut rows = Vec::new();
+    let (mut rows, mut all_cells) = (Vec::new(), 0);
     while !reader.rest.is_empty() {
         let line = reader.line;
         if line > LINES_MAX {
             return Err(too_many_rows(line));
         }
         let cells = reader.next_row()?;
+        all_cells += cells.len();
+        if all_cells > FILE_CELLS_MAX {
+            return Err(FileError::at(line, format!("a file may have {FILE_CELLS_MAX} cells; split it")));
+        }
         // Files that were joined repeat their head line.
         if cells.iter().all(|cell| cell.is_empty()) || cells == head {
             continue;

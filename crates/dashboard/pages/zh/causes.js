@@ -571,8 +571,11 @@ export const causes = {
   "it is {format}; save the table as CSV": "它是 {format}，请把表格另存为 CSV",
   "Line {line} makes no superuser: is_superuser must be exactly true.":
     "第 {line} 行不会创建超级用户：is_superuser 必须恰好为 true。",
-  "The file is not UTF-8, and was read as Windows-1252.": "文件不是 UTF-8，已按 Windows-1252 读取。",
+  "The file is not UTF-8, and was read as {name}.": "文件不是 UTF-8，已按 {name} 读取。",
+  "{+why} (the file was read as {encoding})": "{+why}（文件按 {encoding} 读取）",
+  "a PBKDF2 hash has too many iterations": "PBKDF2 哈希的迭代次数过多",
   "there are two columns {name}": "有两个 {name} 列",
+  "a file may have {n} cells; split it": "一个文件最多 {n} 个单元格，请拆分",
   "a file may have {n} rows; split it": "一个文件最多 {n} 行，请拆分",
   "JSON must be a list of objects, which begins with [": "JSON 须为以 [ 开头的对象列表",
   "invalid JSON in column {n}: {cause}": "第 {n} 列的 JSON 无效：{cause}",

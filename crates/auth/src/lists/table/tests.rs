@@ -77,6 +77,7 @@ fn a_small_file_that_needs_much_work_is_refused() {
         (format!("[{{\"tags\": [{}1]}}]", "1,".repeat(ITEM_BYTES_MAX)), "item 1: it is larger than 1 MB"),
         (format!("[{}{{}}]", "{},".repeat(ROWS_MAX + 5)), "a file may have 1000000 rows"),
         (format!("user_id,password{}a,b", "\n".repeat(LINES_MAX)), "a file may have 1000000 rows"),
+        (format!("user_id,password\n{}", (",".repeat(10_000) + "\n").repeat(2_000)), "20000000 cells"),
         (format!("{}\nuser_id,password", "-".repeat(HEAD_BYTES_MAX)), "no head line"),
     ] {
         assert!(cells(file.as_bytes()).is_err_and(|why| why.contains(cause)), "{cause}");
