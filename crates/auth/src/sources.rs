@@ -183,6 +183,11 @@ impl Sources {
         self.acl_sources.iter().map(|(name, _)| status(*name)).collect()
     }
 
+    /// Updates the rates of all sources. `seconds` is the time since the last call.
+    pub fn update_rates(&self, seconds: f64) {
+        self.login_usage.values().chain(self.acl_usage.values()).for_each(|usage| usage.update_rate(seconds));
+    }
+
     fn status(&self, name: &str, usages: &UsageBySource) -> SourceStatus {
         let mut status = usages.get(name).map(|usage| usage.status()).unwrap_or_default();
         match self.back_end(name).map(OpenBackEnd::metrics) {

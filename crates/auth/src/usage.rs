@@ -8,6 +8,7 @@ use std::time::Instant;
 use broker::access::Verdict;
 use parking_lot::Mutex;
 use platform::Clock;
+use platform::rate::Rate;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,7 @@ pub(crate) struct SourceUsage {
     no_match: AtomicU64,
     failed: AtomicU64,
     is_failing: AtomicBool,
+    rate: Mutex<Rate>,
     times_ms: Mutex<VecDeque<f64>>,
     last_error: Mutex<Option<(u64, String)>>,
     of_shards: Mutex<Vec<Arc<ShardAnswers>>>,
@@ -80,13 +82,19 @@ pub enum SourceState {
     Down,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct SourceAnswers {
     pub allowed: u64,
     pub denied: u64,
     /// The next source was asked.
     pub no_match: u64,
     pub failed: u64,
+    /// Answers per second, over the last 10 s.
+    pub speed: f64,
+    pub speed_max: f64,
+    /// A moving average over five minutes.
+    pub speed_last5m: f64,
 }
 
 impl SourceUsage {
@@ -146,10 +154,7 @@ impl SourceUsage {
         self.is_failing.store(outcome.is_err(), Ordering::Relaxed);
     }
 
-    pub fn status(&self) -> SourceStatus {
-        let mut times = Vec::from(self.times_ms.lock().clone());
-        times.sort_by(f64::total_cmp);
-        let percentile = |percent: usize| times.get(times.len() * percent / 100).copied();
+    fn counts(&self) -> [u64; 4] {
         let [mut allowed, mut denied, mut no_match, failed] =
             [&self.allowed, &self.denied, &self.no_match, &self.failed].map(|count| count.load(Ordering::Relaxed));
         for shard in self.of_shards.lock().iter() {
@@ -157,10 +162,24 @@ impl SourceUsage {
             denied += shard.denied.load(Ordering::Relaxed);
             no_match += shard.no_match.load(Ordering::Relaxed);
         }
+        [allowed, denied, no_match, failed]
+    }
+
+    pub fn update_rate(&self, seconds: f64) {
+        let total = self.counts().iter().sum();
+        self.rate.lock().update(total, seconds);
+    }
+
+    pub fn status(&self) -> SourceStatus {
+        let mut times = Vec::from(self.times_ms.lock().clone());
+        times.sort_by(f64::total_cmp);
+        let percentile = |percent: usize| times.get(times.len() * percent / 100).copied();
+        let [allowed, denied, no_match, failed] = self.counts();
+        let [speed, speed_max, speed_last5m] = self.rate.lock().rounded();
         let (error_at, error) = self.last_error.lock().clone().unzip();
         SourceStatus {
             state: if self.is_failing.load(Ordering::Relaxed) { SourceState::Failing } else { SourceState::Up },
-            answers: Some(SourceAnswers { allowed, denied, no_match, failed }),
+            answers: Some(SourceAnswers { allowed, denied, no_match, failed, speed, speed_max, speed_last5m }),
             latency_ms_p50: percentile(50),
             latency_ms_p99: percentile(99),
             error,

@@ -24,7 +24,8 @@ pub use access::mountpoint::fill_mountpoint;
 pub use base::ending::{ConnectionEndCause, SessionChange};
 pub use base::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
 pub use base::info::{
-    ClientIdentity, ClientInfo, ClientListFields, ConnId, MessageCounts, OutgoingDropCounts, SubscriptionInfo,
+    ClientIdentity, ClientInfo, ClientListFields, ConnId, IncomingDropCounts, MessageCounts, OutgoingDropCounts,
+    SubscriptionInfo,
 };
 pub use clients::pending_conn::{ConnInfo, validate_connect};
 pub use clients::tickets::Tickets;

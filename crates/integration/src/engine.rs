@@ -40,6 +40,7 @@ use crate::definition::{Resource, Rule};
 use crate::delivery::{Delivery, Queue};
 use crate::environment::Environment;
 use crate::events::EventState;
+use crate::mqtt_sources::declare_fixed_sessions;
 use crate::source::{SourceReport, Sources};
 use detached::DetachedRunner;
 use host::{EventHost, KeyValueStores};
@@ -90,7 +91,7 @@ struct RunningState {
 
 impl RunningState {
     fn is_idle(&self) -> bool {
-        self.rules.is_empty() && self.resources.values().all(|resource| resource.is_open)
+        self.rules.is_empty() && self.resources.values().all(|resource| resource.is_open && !resource.is_source())
     }
 }
 
@@ -292,6 +293,7 @@ impl Engine {
 
     /// Replaces the running resources, and returns the ids of those that were added, changed or removed.
     fn replace_resources(&self, running: &mut RunningState, resources: Vec<Resource>) -> BTreeSet<String> {
+        declare_fixed_sessions(&resources, self.node.name());
         let (mut before, mut changed) = (std::mem::take(&mut running.resources), BTreeSet::new());
         for new in resources {
             let is_same = |old: &Resource| {
@@ -364,6 +366,7 @@ impl Engine {
                 .values()
                 .flat_map(|rule| rule.all_counters())
                 .for_each(|counters| counters.update_rate(seconds));
+            self.running.lock().resources.values().for_each(|resource| resource.update_rate(seconds));
             if last_attempt.elapsed() >= CHECK_INTERVAL {
                 last_attempt = Instant::now();
                 for id in self.resources_ready_to_reopen() {

@@ -544,7 +544,9 @@ impl Consumer {
     /// the sink, so that the lease can move to a node that reaches it.
     fn run_periodic_checks(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
         self.tick_at = now.plus(TICK_MS);
-        self.count_drops(self.buffer.take_dropped(), "the buffer or the Raft log is full");
+        let refused = self.buffer.take_dropped();
+        self.pipeline.stats.dropped_full += refused;
+        self.count_drops(refused, "the buffer or the Raft log is full");
         out.push(ConsumerEffect::UpdateAlarms);
         self.feeds.iter_mut().for_each(|feed| feed.overflow.retry());
         let is_failing = self.failing_since().is_some_and(|since| now.since(since) >= FAILING_MS);

@@ -402,6 +402,8 @@ impl Pipeline {
 
     fn drop_record(&mut self, number: u64, record: Record, cause: &'static str, out: &mut Effects) {
         self.stats.dropped += 1;
+        self.stats.dropped_full += u64::from(cause == BUFFER_FULL);
+        self.stats.dropped_expired += u64::from(cause == EXPIRED);
         self.finish_record(number, &record, out);
         out.failed.push((number, record, cause.into()));
     }
@@ -467,6 +469,11 @@ impl Pipeline {
     /// The time since which all attempts have failed.
     pub fn failing_since(&self) -> Option<Now> {
         self.health.failing_since
+    }
+
+    /// The number of records that the sink has got and not answered.
+    pub fn inflight_count(&self) -> u64 {
+        self.flights.values().map(|flight| flight.numbers.len() as u64).sum()
     }
 
     /// The dead letters, oldest first.

@@ -11,6 +11,9 @@ pub struct Stats {
     pub delivered: u64,
     pub rejected: u64,
     pub dropped: u64,
+    /// The dropped records that found the buffer full, and those whose time to live was over.
+    pub dropped_full: u64,
+    pub dropped_expired: u64,
     /// Failed attempts after which the record was kept.
     pub retried: u64,
     /// Histogram of the ages of records at their delivery, and the sum of these ages.

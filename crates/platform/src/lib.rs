@@ -15,5 +15,6 @@ pub mod inbox;
 pub mod log;
 pub mod product;
 pub mod random;
+pub mod rate;
 
 pub use clock::Clock;

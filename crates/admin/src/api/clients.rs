@@ -89,6 +89,11 @@ pub struct Client {
     /// The end of its login, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub auth_expire_at: Option<u64>,
+    /// The common name and the subject of its certificate.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub cn: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub dn: Option<String>,
     #[serde(flatten)]
     pub counts: ClientCounts,
 }
@@ -139,6 +144,8 @@ pub struct ClientCounts {
     pub recv_qos2: u64,
     #[serde(rename = "recv_msg.dropped")]
     pub recv_dropped: u64,
+    #[serde(rename = "recv_msg.dropped.await_pubrel_timeout")]
+    pub recv_not_released: u64,
     pub send_oct: u64,
     pub send_cnt: u64,
     pub send_pkt: u64,
@@ -353,6 +360,8 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
     };
     let client_attrs = info.attributes().iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let auth_expire_at = info.login_expires_at();
+    let names = info.grant.as_ref().and_then(|grant| grant.certificate.as_deref()).cloned().unwrap_or_default();
+    let [cn, dn] = names.map(|name| Some(name).filter(|name| !name.is_empty()));
     Client {
         node: node.to_owned(),
         clientid: info.client_id,
@@ -378,6 +387,8 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
         listener: info.listener,
         client_attrs,
         auth_expire_at,
+        cn,
+        dn,
         counts: ClientCounts {
             subscriptions_cnt: info.subscriptions as u64,
             max_subscriptions: info.subscriptions_max as u64,
@@ -396,7 +407,8 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
             recv_qos0,
             recv_qos1,
             recv_qos2,
-            recv_dropped: received.dropped,
+            recv_dropped: received.dropped.refused,
+            recv_not_released: received.dropped.not_released,
             send_oct: traffic.bytes_out,
             send_cnt: traffic.segments_out.into(),
             send_pkt: info.packets_out,

@@ -103,8 +103,10 @@ async fn sleep_past_next_tick(delay_ms: u64) {
 async fn record_samples(admin: &Admin, has_changed: &Notify) {
     let mut sampler = Sampler::new(Instant::now());
     loop {
+        let began = Instant::now();
         sleep_past_next_tick(0).await;
         let snapshot = admin.metrics.snapshot_and_update_peaks().await;
+        admin.node.access_control().sources().update_rates(began.elapsed().as_secs_f64());
         let values = sampler.sample(&snapshot, host::process_cpu_time(), Instant::now());
         admin.load.lock().add_own_sample(values, now_ms());
         has_changed.notify_one();

@@ -28,6 +28,8 @@ pub(super) const ROUTES: &[Route] = route_table! {
 
 /// Maximum number of client ids and user names in the filters of one request.
 const NAMES_MAX: usize = 1_000;
+/// The unit of `heap_size`.
+const WORD_BYTES: u64 = 8;
 
 /// The names of version 5 for those of [`clients::ClientCounts`].
 const RENAMED_COUNTS: [(&str, &str); 5] = [
@@ -76,8 +78,10 @@ fn client_json(client: &Client, settings: &Settings) -> Map<String, Value> {
         "peersni": null,
         "subscriptions_max": unless_zero(counts.max_subscriptions),
         "awaiting_rel_max": unless_zero(counts.max_awaiting_rel),
-        // A node counts these only for all clients together.
-        "recv_msg.dropped.await_pubrel_timeout": 0,
+        // A client has no Erlang process. These are the nearest measures of its backlog, memory and work (ADR 0132).
+        "mailbox_len": counts.mqueue_len,
+        "heap_size": counts.mqueue_bytes.div_ceil(WORD_BYTES),
+        "reductions": counts.recv_pkt + counts.send_pkt,
     });
     let (Value::Object(mut json), Value::Object(counts)) = (described, json!(counts)) else { return Map::new() };
     for (name, count) in counts {
@@ -85,6 +89,9 @@ fn client_json(client: &Client, settings: &Settings) -> Map<String, Value> {
         if !["max_awaiting_rel", "mqueue_bytes", "acl_denied"].contains(&name) {
             json.entry(name).or_insert(count);
         }
+    }
+    for (field, name) in [("cn", &client.cn), ("dn", &client.dn)] {
+        json.extend(name.as_deref().map(|name| (field.to_owned(), name.into())));
     }
     json.extend(client.disconnected_at_ms.map(|at| ("disconnected_at".to_owned(), rfc3339_ms(at).into())));
     json

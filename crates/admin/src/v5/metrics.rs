@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use serde_json::{Value, json};
 
 use super::nodes::no_such_node;
-use super::{Reply, Request, Result, Route, route_table};
-use crate::api::nodes::{ValuesByNode, counters_of_all, stats_of_all};
+use super::{Error, Reply, Request, Result, Route, route_table};
+use crate::api::nodes::{ValuesByNode, counters_of_all, details_of_all, stats_of_all};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
@@ -17,6 +17,7 @@ pub(super) const ROUTES: &[Route] = route_table! {
     GET "nodes/{node}/metrics" Viewer counters, "Returns the counters of one node.";
     GET "monitor_current" Viewer monitor, "Returns the load of the cluster. Rates are per second, over the last 10 s.";
     GET "monitor_current/nodes/{node}" Viewer monitor, "Returns the load of one node.";
+    GET "sessions_count" Viewer sessions_count, "Returns the number of sessions in the cluster, as text.";
 };
 
 /// Values by their names.
@@ -139,23 +140,36 @@ async fn monitor(admin: &Admin, request: Request) -> Result<Reply> {
     let stats = aggregate(&all);
     let count = |name: &str| stats.get(&format!("{name}.count")).copied().unwrap_or(0);
     let rate = |series| latest_load(admin, series, |name| all.iter().any(|(node, _)| node == name));
-    Reply::ok(&json!({
-        "connections": count("connections"),
-        "live_connections": count("live_connections"),
-        "topics": count("topics"),
-        "subscriptions": count("subscriptions"),
-        "subscriptions_ram": count("subscriptions"),
-        "shared_subscriptions": count("subscriptions.shared"),
-        "retained_msg_count": count("retained"),
-        "received_msg_rate": rate("received"),
-        "sent_msg_rate": rate("sent"),
-        "dropped_msg_rate": rate("dropped"),
-        "subscriptions_durable": 0,
-        "disconnected_durable_sessions": 0,
-        "persisted_rate": 0,
-        "validation_succeeded_rate": 0,
-        "validation_failed_rate": 0,
-        "transformation_succeeded_rate": 0,
-        "transformation_failed_rate": 0,
-    }))
+    let mut load = json!({
+            "connections": count("connections"),
+            "live_connections": count("live_connections"),
+            "topics": count("topics"),
+            "subscriptions": count("subscriptions"),
+            "subscriptions_ram": count("subscriptions"),
+            "shared_subscriptions": count("subscriptions.shared"),
+            "retained_msg_count": count("retained"),
+            "received_msg_rate": rate("received"),
+            "sent_msg_rate": rate("sent"),
+            "dropped_msg_rate": rate("dropped"),
+            // The node has neither the durable storage of version 5 nor schemas, so these are exact (ADR 0132).
+            "subscriptions_durable": 0,
+            "disconnected_durable_sessions": 0,
+            "persisted_rate": 0,
+            "validation_succeeded_rate": 0,
+            "validation_failed_rate": 0,
+            "transformation_succeeded_rate": 0,
+            "transformation_failed_rate": 0,
+    });
+    if let Some(name) = request.optional_path_part("node") {
+        let all = details_of_all(admin).await?;
+        load["node_uptime"] = all.iter().find(|it| it.info.node == name).map(|it| it.uptime_ms).into();
+    }
+    Reply::ok(&load)
+}
+
+async fn sessions_count(admin: &Admin, request: Request) -> Result<Reply> {
+    if request.query("since").is_some_and(|since| since != "0") {
+        return Err(Error::bad_request("since is not available, as ended sessions leave no record"));
+    }
+    Reply::text(details_of_all(admin).await?.iter().map(|it| it.sessions).sum::<u64>().to_string())
 }

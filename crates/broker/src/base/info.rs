@@ -42,7 +42,7 @@ pub struct ClientInfo {
     pub awaiting_rel_max: usize,
     pub packets_in: u64,
     pub packets_out: u64,
-    pub messages_in: MessageCounts<u64>,
+    pub messages_in: MessageCounts<IncomingDropCounts>,
     pub messages_out: MessageCounts<OutgoingDropCounts>,
     /// The client's connection in this shard, if it is connected.
     pub conn: Option<ConnId>,
@@ -100,6 +100,14 @@ pub struct ClientListFields<'a> {
 /// [`crate::Shard::on_connection_closed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u32);
+
+/// Counts of the dropped messages from a client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IncomingDropCounts {
+    pub refused: u64,
+    /// Messages of QoS 2 whose PUBREL has not come in time.
+    pub not_released: u64,
+}
 
 /// Counts of the messages for a client that were dropped before delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use mqtt::QoS;
 
-use crate::base::info::{MessageCounts, OutgoingDropCounts};
+use crate::base::info::{IncomingDropCounts, MessageCounts, OutgoingDropCounts};
 use crate::drops::DropReason;
 
 /// Packet and message counters of a client. QoS 0 has no counter: its count is the total minus QoS 1 and QoS 2.
@@ -19,7 +19,7 @@ pub(crate) struct Counts {
 struct RareCounts {
     in_qos1: u64,
     in_qos2: u64,
-    in_dropped: u64,
+    in_dropped: IncomingDropCounts,
     out_qos1: u64,
     out_qos2: u64,
     out_dropped: OutgoingDropCounts,
@@ -67,8 +67,9 @@ impl Counts {
         use DropReason::*;
         match reason {
             NotAuthorized | MemoryShort | Quota | InvalidTopic | Delayed => {
-                return self.rare_counts_mut().in_dropped += count;
+                return self.rare_counts_mut().in_dropped.refused += count;
             }
+            NotReleased => return self.rare_counts_mut().in_dropped.not_released += count,
             Expired => self.rare_counts_mut().out_dropped.expired += count,
             TooLarge => self.rare_counts_mut().out_dropped.too_large += count,
             QueueFull => self.rare_counts_mut().out_dropped.queue_full += count,
@@ -83,8 +84,8 @@ impl Counts {
         self.rare_counts_mut().releases_out += 1;
     }
 
-    /// Messages from the client; `dropped`: those that were not accepted.
-    pub(crate) fn messages_in(&self) -> MessageCounts<u64> {
+    /// Messages from the client.
+    pub(crate) fn messages_in(&self) -> MessageCounts<IncomingDropCounts> {
         let rare = self.rare_counts_or_zero();
         let qos0 = self.messages_in - rare.in_qos1 - rare.in_qos2;
         MessageCounts { by_qos: [qos0, rare.in_qos1, rare.in_qos2], dropped: rare.in_dropped }

@@ -41,6 +41,7 @@ pub(super) struct DiskJobReport {
     pub unread: u64,
     pub bytes: u64,
     pub dropped: u64,
+    pub dropped_full: u64,
     pub drop_cause: Option<&'static str>,
     pub is_synced: bool,
     pub has_read_failed: bool,
@@ -96,6 +97,7 @@ impl DiskJob {
         self.finished.iter().for_each(|number| spool.finish(*number));
         let mut drop_record = |record: &Record, cause| {
             (report.dropped, report.drop_cause) = (report.dropped + 1, Some(cause));
+            report.dropped_full += u64::from(cause == BUFFER_FULL);
             setup.report_failure(record, cause);
         };
         let written = append(spool, self.new, &mut drop_record);

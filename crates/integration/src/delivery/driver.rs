@@ -231,6 +231,7 @@ impl Driver {
     fn fetch_from_inbox(&mut self, state: &mut QueueState, time: Time) {
         self.fetch_at.take_if(|at| *at <= time.now);
         let mut inbox = self.shared.inbox.lock();
+        state.machine.stats.dropped_full += inbox.dropped;
         state.machine.stats.dropped += take(&mut inbox.dropped);
         let sync_ms = self.setup.options.sync_timeout.unwrap_or_default().as_millis() as u64;
         self.holds.add(&mut inbox.holds, time.now.plus(sync_ms));
@@ -304,7 +305,9 @@ impl Driver {
 
     fn count_drops(&mut self, report: &DiskJobReport) {
         self.drop_cause = report.drop_cause.unwrap_or(self.drop_cause);
-        self.shared.state.lock().machine.stats.dropped += report.dropped;
+        let stats = &mut self.shared.state.lock().machine.stats;
+        stats.dropped += report.dropped;
+        stats.dropped_full += report.dropped_full;
     }
 
     /// Requests a disk sync and updates the alarms, once a second. An idle queue has no timer.

@@ -28,6 +28,11 @@ pub struct QueueMetrics {
     pub retried: u64,
     /// Records that were lost to a full buffer, their time to live or a damaged file.
     pub dropped: u64,
+    /// The shares of a full buffer and of the time to live in `dropped`.
+    pub dropped_full: u64,
+    pub dropped_expired: u64,
+    /// Records that the receiver has got and not answered.
+    pub inflight: u64,
     /// Rejected records that are kept.
     pub dead_letters: u64,
     /// With `at_least_once`: their bytes, and the limit of these.
@@ -54,6 +59,9 @@ impl QueueMetrics {
         self.failed += stats.rejected + stats.dropped;
         self.retried += stats.retried;
         self.dropped += stats.dropped;
+        self.dropped_full += stats.dropped_full;
+        self.dropped_expired += stats.dropped_expired;
+        self.inflight += machine.inflight_count();
         self.add_error(stats.last_error.clone(), stats.times);
         self.delay.bounds_ms = DELAY_BOUNDS_MS.into();
         self.delay.counts.resize(stats.delays.len(), 0);

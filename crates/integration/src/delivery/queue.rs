@@ -394,6 +394,7 @@ impl SharedQueue {
         let mut metrics = QueueMetrics {
             failed: inbox.dropped,
             dropped: inbox.dropped,
+            dropped_full: inbox.dropped,
             dead_letters,
             max_bytes,
             max_dead_letter_bytes,

@@ -7,11 +7,10 @@ use mqtt::Epoch;
 use parking_lot::Mutex;
 use pipeline::OutcomeTimes;
 use platform::Clock;
+use platform::rate::Rate;
 
 /// Number of copies of each counter. Threads use different copies, on separate cache lines, to avoid contention.
 const STRIPES: usize = 8;
-/// The time window of the moving average of a rate, in seconds.
-const AVERAGE_SECONDS: f64 = 300.0;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const ERROR_BYTES_MAX: usize = 500;
 
@@ -51,16 +50,6 @@ struct OutcomeTracker {
     times: OutcomeTimes,
     successes: u64,
     looked_at: Option<Epoch>,
-}
-
-/// The number of runs per second: current, maximum and average.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Rate {
-    pub current: f64,
-    pub max: f64,
-    pub average: f64,
-    total: u64,
-    seconds: f64,
 }
 
 impl Counters {
@@ -118,11 +107,7 @@ impl Counters {
     /// Updates the rates. `seconds` is the time since the last call.
     pub fn update_rate(&self, seconds: f64) {
         self.outcome_times();
-        let (rate, total) = (&mut *self.rate.lock(), self.sums().iter().sum::<u64>());
-        rate.current = total.saturating_sub(std::mem::replace(&mut rate.total, total)) as f64 / seconds;
-        rate.max = rate.max.max(rate.current);
-        rate.seconds = (rate.seconds + seconds).min(AVERAGE_SECONDS);
-        rate.average += (rate.current - rate.average) * (seconds / rate.seconds).min(1.0);
+        self.rate.lock().update(self.sums().iter().sum(), seconds);
     }
 
     pub fn reset(&self) {

@@ -85,6 +85,17 @@ impl RunningResource {
         RunningResource { definition, is_open, health, checking }
     }
 
+    pub fn is_source(&self) -> bool {
+        source::as_source(&*self.health.sink).is_some()
+    }
+
+    /// Updates the rate of a source. `seconds` is the time since the last call.
+    pub fn update_rate(&self, seconds: f64) {
+        if let Some(source) = &mut *self.health.source.lock() {
+            source.update_rate(seconds);
+        }
+    }
+
     /// Starts the resource as one of `sources`, if it is a source and is not running yet. `None` stops the source.
     pub fn start_or_stop_source(&self, sources: Option<&Sources>) {
         let Health { sink, source, wants_check, .. } = &*self.health;

@@ -55,6 +55,9 @@ pub struct ActionMetrics {
     pub discarded: u64,
     /// Results in the last second.
     pub speed: f64,
+    pub speed_max: f64,
+    /// A moving average over five minutes.
+    pub speed_last5m: f64,
     /// An action without a buffer has only `success`, `failed` and its last error.
     #[serde(flatten)]
     pub queue: QueueMetrics,
@@ -78,7 +81,8 @@ pub struct ResourceStatus {
 
 impl RuleMetrics {
     pub(super) fn new(counters: &Counters) -> RuleMetrics {
-        let ([passed, exception, no_result, _], rate) = (counters.sums(), counters.rate());
+        let [passed, exception, no_result, _] = counters.sums();
+        let [speed, speed_max, speed_last5m] = counters.rate().rounded();
         RuleMetrics {
             matched: passed + exception + no_result,
             passed,
@@ -87,9 +91,9 @@ impl RuleMetrics {
             no_result,
             dead_letters: 0,
             dropped: 0,
-            speed: round_to_hundredths(rate.current),
-            speed_max: round_to_hundredths(rate.max),
-            speed_last5m: round_to_hundredths(rate.average),
+            speed,
+            speed_max,
+            speed_last5m,
             last_error: counters.last_error(),
             errors: ErrorState::new(counters.outcome_times(), Clock::epoch()),
         }
@@ -99,18 +103,10 @@ impl RuleMetrics {
 impl ActionMetrics {
     pub(super) fn new(counters: &Counters, mut queue: QueueMetrics) -> ActionMetrics {
         let [success, failed, discarded, queued] = counters.sums();
+        let [speed, speed_max, speed_last5m] = counters.rate().rounded();
         queue.success += success;
         queue.failed += failed;
         queue.add_error(counters.last_error(), counters.outcome_times());
-        ActionMetrics {
-            taken: success + failed + discarded + queued,
-            discarded,
-            speed: round_to_hundredths(counters.rate().current),
-            queue,
-        }
+        ActionMetrics { taken: success + failed + discarded + queued, discarded, speed, speed_max, speed_last5m, queue }
     }
-}
-
-fn round_to_hundredths(rate: f64) -> f64 {
-    (rate * 100.0).round() / 100.0
 }

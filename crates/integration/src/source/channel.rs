@@ -68,6 +68,11 @@ pub struct SourceMetrics {
     pub last_failure: Option<String>,
     /// Its time, in milliseconds since 1970.
     pub last_failure_at: Option<u64>,
+    /// Messages that were published in the last second.
+    pub speed: f64,
+    pub speed_max: f64,
+    /// A moving average over five minutes.
+    pub speed_last5m: f64,
 }
 
 /// The state of a source that peers poll.

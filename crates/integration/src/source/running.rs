@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use node::{LifecyclePhase, Node};
 use parking_lot::Mutex;
+use platform::rate::Rate;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -25,7 +26,10 @@ pub(crate) struct Sources {
 }
 
 /// A handle of a running source. Dropping the handle stops the source.
-pub(crate) struct RunningSource(Arc<SourceChannel>);
+pub(crate) struct RunningSource {
+    channel: Arc<SourceChannel>,
+    rate: Rate,
+}
 
 impl Sources {
     pub fn new(node: &Arc<Node>, delivery: &Delivery, rules: Arc<dyn SourceRules>) -> Sources {
@@ -38,7 +42,7 @@ impl Sources {
         tasks.retain(|(_, task)| !task.is_finished());
         let former = tasks.extract_if(.., |(other, _)| other.id == id).next().map(|(_, task)| task);
         tasks.push((channel.clone(), self.delivery.spawn(run(source, channel.clone(), former))));
-        RunningSource(channel)
+        RunningSource { channel, rate: Rate::default() }
     }
 
     pub fn channel(&self, id: &str) -> Option<Arc<SourceChannel>> {
@@ -57,13 +61,19 @@ impl Sources {
 
 impl RunningSource {
     pub fn metrics(&self) -> SourceMetrics {
-        self.0.metrics.lock().clone()
+        let [speed, speed_max, speed_last5m] = self.rate.rounded();
+        SourceMetrics { speed, speed_max, speed_last5m, ..self.channel.metrics.lock().clone() }
+    }
+
+    /// `seconds` is the time since the last call.
+    pub fn update_rate(&mut self, seconds: f64) {
+        self.rate.update(self.channel.metrics.lock().published, seconds);
     }
 }
 
 impl Drop for RunningSource {
     fn drop(&mut self) {
-        self.0.is_ending.send_replace(true);
+        self.channel.is_ending.send_replace(true);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use integration::engine::{ActionMetrics, RuleStatus};
+use integration::source::SourceMetrics;
 use serde_json::{Value, json};
 
 use super::documents::Item;
@@ -66,7 +67,7 @@ impl Counted {
                 let counters = by_node.map(|(node, statuses)| {
                     let own: Vec<_> =
                         ids.iter().filter_map(|(rule, action)| statuses.get(rule)?.actions.get(action)).collect();
-                    (node, channel_counters(&own, 0))
+                    (node, channel_counters(&own, &SourceMetrics::default()))
                 });
                 counters.collect()
             }
@@ -74,7 +75,7 @@ impl Counted {
                 let by_node = resources::statuses_by_node(admin, None).await?.into_iter();
                 let counters = by_node.map(|(node, mut statuses)| {
                     let source = statuses.remove(&id).and_then(|status| status.source).unwrap_or_default();
-                    (node, channel_counters(&[], source.published + source.waiting))
+                    (node, channel_counters(&[], &source))
                 });
                 counters.collect()
             }
@@ -82,27 +83,30 @@ impl Counted {
     }
 }
 
-fn channel_counters(actions: &[&ActionMetrics], received: u64) -> Value {
+fn channel_counters(actions: &[&ActionMetrics], source: &SourceMetrics) -> Value {
     let sum = |count: fn(&ActionMetrics) -> u64| actions.iter().map(|action| count(action)).sum::<u64>();
+    let rate = |speed: fn(&ActionMetrics) -> f64| actions.iter().map(|action| speed(action)).sum::<f64>();
+    let other_drops = sum(|it| it.queue.dropped.saturating_sub(it.queue.dropped_full + it.queue.dropped_expired));
     json!({
         "matched": sum(|it| it.taken),
         "success": sum(|it| it.queue.success),
-        "failed": sum(|it| it.queue.failed.saturating_sub(it.queue.dropped)),
-        "dropped": sum(|it| it.queue.dropped + it.discarded),
+        "failed": sum(|it| it.queue.failed.saturating_sub(it.queue.dropped)) + source.failed,
+        "dropped": sum(|it| it.queue.dropped + it.discarded) + source.skipped,
         "dropped.resource_stopped": sum(|it| it.discarded),
-        "dropped.resource_not_found": 0,
-        "dropped.queue_full": 0,
-        "dropped.expired": 0,
-        "dropped.other": sum(|it| it.queue.dropped),
+        "dropped.queue_full": sum(|it| it.queue.dropped_full),
+        "dropped.expired": sum(|it| it.queue.dropped_expired),
+        "dropped.other": other_drops + source.skipped,
         "retried": sum(|it| it.queue.retried),
         "queuing": sum(|it| it.queue.queued),
         "queuing_bytes": sum(|it| it.queue.queued_bytes),
-        "inflight": 0,
+        "inflight": sum(|it| it.queue.inflight) + source.waiting,
+        "received": source.published + source.waiting,
+        "rate": rate(|it| it.speed) + source.speed,
+        "rate_last5m": rate(|it| it.speed_last5m) + source.speed_last5m,
+        "rate_max": rate(|it| it.speed_max) + source.speed_max,
+        // Neither can happen: a connector in use cannot be deleted, and a timeout ends its request.
+        "dropped.resource_not_found": 0,
         "late_reply": 0,
-        "received": received,
-        "rate": actions.iter().fold(0.0, |sum, action| sum + action.speed),
-        "rate_last5m": 0.0,
-        "rate_max": 0.0,
     })
 }
 
