@@ -1347,6 +1347,12 @@ export const descriptions = {
   "Lists the counters of each node, or with `aggregate=true` their sums.": "列出各节点的计数器；`aggregate=true` 时列出其总和。",
   "Returns the load of the cluster. Rates are per second, over the last 10 s.": "返回集群的负载。速率为最近 10 秒内的每秒值。",
   "Returns the load of one node.": "返回一个节点的负载。",
+  "Sums up the enabled listeners of each type.": "按类型汇总已启用的监听器。",
+  "Returns the number of sessions in the cluster, as text.": "以文本返回集群的会话数。",
+  "Lists the load of the cluster in the last 7 days, or in the `latest` seconds.": "列出集群近 7 天或 `latest` 秒的负载。",
+  "Lists the same for one node.": "列出单个节点的相同内容。",
+  "Lists the subscriptions that get their messages late, the slowest first.": "列出慢订阅，最慢的在前。",
+  "Empties that list on all nodes.": "在所有节点上清空该列表。",
   "Returns the metrics of this node as text, or as JSON for `Accept: application/json`. `mode` may be all_nodes_aggregated or all_nodes_unaggregated.":
     "以文本返回本节点的指标，`Accept: application/json` 时返回 JSON。`mode` 可为 all_nodes_aggregated 或 all_nodes_unaggregated。",
   "Returns the state and counters of authenticators and ACL sources in the same way.":

@@ -237,3 +237,15 @@ fn only_an_administrator_sees_the_constants_of_requests() {
     }
     assert_eq!(others[0].get(HTTP).expect(200)["body"], json!({"site": "******", "user": "${username}"}));
 }
+
+#[test]
+fn a_source_without_tls_keeps_its_choice_of_verification() {
+    for verify in ["verify_peer", "verify_none"] {
+        let mut node = installation::with_conf(&format!(
+            "authentication = [{{ mechanism = password_based, backend = http, method = post, ssl.verify = {verify} }}]"
+        ));
+        node.env("EMQX_AUTHENTICATION__1__URL", &format!("http://127.0.0.1:{}/", node.port(8)));
+        let shown = Api::admin(node.start()).get("authentication/password_based:http").expect(200);
+        assert_eq!(shown["ssl"], json!({"enable": false, "verify": verify}));
+    }
+}
