@@ -54,8 +54,8 @@ pub fn removed_object(key: &str) -> Option<&str> {
 /// Returns whether a key sets a node's identity, its connection to peers, or a path that it writes to. Such keys cannot be
 /// set cluster-wide, because a wrong value could not be undone.
 pub fn is_per_node(key: &str) -> bool {
-    const STARTS: [&str; 7] =
-        ["node.name", "node.cookie", "node.dist_", "node.ssl_dist", "cluster.", "plugins.", "modules."];
+    const STARTS: [&str; 8] =
+        ["node.name", "node.role", "node.cookie", "node.dist_", "node.ssl_dist", "cluster.", "plugins.", "modules."];
     const OF_ALL: [&str; 4] = ["plugins.enabled", "cluster.autoclean", "cluster.autoheal", "cluster.join_wait"];
     let is_written = match key.strip_prefix("log.") {
         Some(rest) => rest == "dir" || rest.ends_with("file"),

@@ -36,6 +36,10 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         let members = admin.node.cluster_status().await;
         let limit = admin.node.settings().node.stop_timeout.as_secs();
         findings.extend(stop_time_finding(admin.node.name(), &replica.groups, &members.running_nodes, limit));
+        let running = super::nodes::details_of_all(admin).await.unwrap_or_default();
+        let cores = running.iter().filter(|details| !details.is_replicant).count();
+        let wanted = admin.node.settings().broker.session_replicas;
+        findings.extend(role_finding(admin.node.name(), cores, running.len(), wanted));
         findings.extend(session_findings(
             admin.node.name(),
             &replica,
@@ -142,6 +146,16 @@ fn session_findings(node: &str, replica: &ReplicaStatus, members: usize) -> Vec<
     findings
 }
 
+/// Returns a warning if replicants leave the cluster with fewer than the `wanted` voters.
+fn role_finding(node: &str, cores: usize, running: usize, wanted: usize) -> Option<Finding> {
+    let found = format!(
+        "only {cores} of the {running} running nodes may vote, but persistent sessions should have {wanted} copies"
+    );
+    let advice = "run more nodes with node.role = core: replicants do not vote";
+    let (node, check, advice) = (node.to_owned(), "node roles".into(), advice.into());
+    (cores < wanted.min(running)).then_some(Finding { node, check, result: Verdict::Warning, found, advice })
+}
+
 /// Returns a warning if `limit` seconds are too few for one of the `running` nodes to get all groups that it lacks.
 fn stop_time_finding(node: &str, groups: &[GroupStatus], running: &[String], limit: u64) -> Option<Finding> {
     let lacking = |name: &String| {
@@ -204,6 +218,12 @@ pub(super) fn discovery_strategy(node: &Node) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn too_few_cores_are_a_warning_only_beside_replicants() {
+        let warns = |(cores, running)| role_finding("a", cores, running, 3).is_some();
+        assert_eq!([(0, 1), (1, 3), (2, 3), (2, 2), (3, 9)].map(warns), [true, true, true, false, false]);
+    }
 
     #[test]
     fn a_stop_needs_the_time_to_copy_the_groups_that_a_node_lacks() {

@@ -41,7 +41,7 @@ settings! {
         io_uring: bool = flag, ["node.io_uring": Flag = "on"];
         /// Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.
         rack: Option<String> = optional(string), ["node.rack": Text];
-        /// Choose `replicant` for a node without a lasting disk. The cores alone are then a quorum of the replicated sessions.
+        /// Choose `replicant` for a node without a lasting disk. It serves clients, but has no vote on the replicated sessions.
         is_replicant: bool = |it| it.has_value("replicant"), ["node.role": OneOf["core", "replicant"] = "core"];
         /// Number of threads that serve clients; 0 is one for each core.
         shards: usize = number, ["node.shards": Integer = "0" where check_between::<0, 256>];

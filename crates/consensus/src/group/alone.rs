@@ -26,6 +26,10 @@ impl<M: Machine, T> Group<M, T> {
         match (self.peers.member_state(other), self.peers.last_status(other)) {
             _ if setting > ADAPTED_MS_MAX => setting,
             (MemberState::Ended, _) => setting.min(ENDED_MS),
+            // Replicants may reach both cores. They then follow the first one that goes on, which stops the other one.
+            _ if self.peers.running().any(|node| self.is_disposable(node)) => {
+                setting * if other < self.setup.node { 2 } else { 1 }
+            }
             // Wait twice as long if the peer has a stalled disk or a lossy link, or is starting: it is likely to recover.
             (MemberState::Running, _) | (_, None) => (2 * setting).min(ADAPTED_MS_MAX),
             _ => setting,
@@ -60,10 +64,11 @@ impl<M: Machine, T> Group<M, T> {
         let is_leaderless = engine.leader().is_none() || self.peers.running().next().is_none();
         // A single voter needs no peer: it elects itself when its checkpoint is written, however long that takes.
         let needs_other = is_leaderless && !self.is_only_voter(engine);
-        let is_due = may_go_on && needs_other && self.peers.recent_statuses(now.at).all(is_stuck);
-        (is_due && self.is_current_voter(engine)).then_some(())?;
-        let others =
-            self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.awaited_nodes(now));
+        let heard = || self.peers.recent_statuses(now.at).filter(|status| !self.is_disposable(status.replica.node()));
+        let is_due = may_go_on && needs_other && heard().all(is_stuck);
+        (is_due && self.is_current_voter(engine) && self.has_most_replicants(now)).then_some(())?;
+        let awaited = self.awaited_nodes(now).into_iter().filter(|node| !self.is_disposable(*node));
+        let others = heard().map(|status| status.replica.node()).chain(awaited);
         let [other] = <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok()?;
         // A peer that leads a later history has continued alone, so the state of this node is outdated (ADR 0112).
         self.peers

@@ -1,10 +1,10 @@
-//! A replicant has no lasting disk, so the cores alone must be a quorum (ADR 0109).
+//! A replicant has no lasting disk, so it gets no vote (ADR 0126).
 
 use super::Group;
 use crate::{Machine, NodeKey, Now};
 
 impl<M: Machine, T> Group<M, T> {
-    /// The replicants that get no vote. The others fill up the voters, but stay fewer than the cores. All may vote while no core stays.
+    /// The members that get no vote: all replicants, unless the cluster has no core at all.
     pub(super) fn surplus_replicants(&self, now: Now) -> Vec<NodeKey> {
         let role = |node| match self.peers.last_status(node) {
             Some(status) => (!status.placed.is_leaving).then_some(status.tail.is_replicant),
@@ -12,14 +12,22 @@ impl<M: Machine, T> Group<M, T> {
             None => self.voter_nodes().any(|voter| voter == node).then_some(false),
         };
         let all = || self.peers.members().chain([self.setup.node]);
-        let cores = || all().filter(|node| role(*node) == Some(false) && !self.is_retiring(*node, now));
-        let stays = |node| self.is_up(node) && !self.has_announced_stop(node);
-        let mut replicants: Vec<NodeKey> = all().filter(|node| role(*node) == Some(true)).collect();
-        if replicants.is_empty() || !cores().any(stays) {
-            return Vec::new();
-        }
-        let voting = self.setup.voters.saturating_sub(cores().count()).min(cores().count() - 1);
-        replicants.sort_unstable_by_key(|node| (!stays(*node), *node));
-        replicants.split_off(voting.min(replicants.len()))
+        let has_core = || all().any(|node| role(node) == Some(false) && !self.is_retiring(node, now));
+        let replicants: Vec<NodeKey> = all().filter(|node| role(*node) == Some(true)).collect();
+        if replicants.is_empty() || has_core() { replicants } else { Vec::new() }
+    }
+
+    /// True if another node has said that it is a replicant, and has no vote.
+    pub(super) fn is_disposable(&self, node: NodeKey) -> bool {
+        self.peers.last_status(node).is_some_and(|status| status.tail.is_replicant)
+            && self.voter_nodes().all(|voter| voter != node)
+    }
+
+    /// True if this one of two cores reaches most replicants, and none of them follows the other core. So one side of a split goes on.
+    pub(super) fn has_most_replicants(&self, now: Now) -> bool {
+        let heard = || self.peers.recent_statuses(now.at).filter(|status| self.is_disposable(status.replica.node()));
+        let silent = self.awaited_nodes(now).into_iter().filter(|node| self.is_disposable(*node)).count();
+        heard().all(|status| !status.has_leader && status.group <= self.id())
+            && (silent == 0 || heard().count() > silent)
     }
 }

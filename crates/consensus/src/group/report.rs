@@ -137,7 +137,8 @@ impl<M: Machine, T> Group<M, T> {
             **id == self.replica || self.peers.status(id.node(), now.at).is_some_and(|status| status.replica == **id)
         };
         let copies = self.known_replicas().map_or(0, |replicas| replicas.voters.iter().filter(answers).count());
-        self.leader(now).is_some() && copies < self.setup.voters.min(1 + self.peers.members().count())
+        let eligible = 1 + self.peers.members().count() - self.surplus_replicants(now).len();
+        self.leader(now).is_some() && copies < self.setup.voters.min(eligible)
     }
 
     /// True if the placement wants this node as a voter, and it is none yet.

@@ -7,7 +7,8 @@ use crate::timing::REPLACE_MS;
 use crate::{Machine, MemberState, NodeKey, Now};
 
 impl<M: Machine, T> Group<M, T> {
-    /// True if a member is down, and either a node has joined since, or at least as many members have ended as run.
+    /// True if a member is down, and either a node has joined since, or at least as many cores have ended as run.
+    /// A replicant retires as soon as it has ended.
     pub(super) fn is_retiring(&self, node: NodeKey, now: Now) -> bool {
         let is_replaced = |node| {
             let is_before_own_time = self.began_empty && self.peers.last_status(node).is_none();
@@ -19,8 +20,10 @@ impl<M: Machine, T> Group<M, T> {
                 && self.peers.silence_ms(node, now.at) >= REPLACE_MS;
             is_dead || self.has_announced_stop(node) || is_replaced(node)
         };
-        let ended = || self.peers.members().filter(|node| !self.is_up(*node) && has_ended(*node)).count();
-        !self.is_up(node) && (is_replaced(node) || (has_ended(node) && ended() > self.peers.running().count()))
+        let is_core = |node: &NodeKey| !self.is_disposable(*node);
+        let ended = || self.peers.members().filter(is_core).filter(|it| !self.is_up(*it) && has_ended(*it)).count();
+        let is_dispensable = || !is_core(&node) || ended() > self.peers.running().filter(is_core).count();
+        !self.is_up(node) && (is_replaced(node) || (has_ended(node) && is_dispensable()))
     }
 
     /// Notes the retiring members that have no vote. Only a replica that follows a leader knows that.

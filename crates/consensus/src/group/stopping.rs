@@ -99,7 +99,9 @@ impl<M: Machine, T> Group<M, T> {
     fn has_successor(&self) -> bool {
         let stays =
             |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.placed.is_leaving);
-        self.peers.running().any(stays)
+        // Replicants succeed a core only if it leaves the cluster.
+        let may_succeed = |node| self.setup.is_replicant || self.placed.is_leaving || !self.is_disposable(node);
+        self.peers.running().any(|node| stays(node) && may_succeed(node))
     }
 
     fn consent_of(&self, node: NodeKey, now: Now) -> StopConsent {

@@ -527,6 +527,10 @@ export const reports = {
   "two processes run as this member, and the one that was started first is refused": "有两个进程以此成员身份运行，先启动的被拒绝",
   "was its data directory copied? Stop one of them": "数据目录是否被复制过？请停止其中一个",
   "messages for it wait: neither node can connect to the other": "发给它的消息积压：两个节点互相无法连接",
+  "node roles": "节点角色",
+  "only {n} of the {all} running nodes may vote, but persistent sessions should have {count} copies":
+    "{all} 个运行中的节点里只有 {n} 个可以投票，而持久会话应有 {count} 个副本",
+  "run more nodes with node.role = core: replicants do not vote": "请运行更多 node.role = core 的节点：replicant 节点不参与投票",
   "session groups": "会话组",
   "each of the {n} nodes stores all persistent sessions, so more nodes carry no more":
     "{n} 个节点各自存储全部持久会话，因此增加节点不会提高容量",

@@ -87,8 +87,8 @@ fn one_stopped_node_does_not_make_a_pair_of_three() {
     assert!(nodes[..2].iter().all(|node| node.replica().group.leader.is_none()));
 }
 
-fn with_replicants(cores: usize) -> Cluster {
-    let nodes = Cluster::new(cores + 2);
+fn with_replicants(cores: usize, set: fn(&mut Config)) -> Cluster {
+    let nodes = Cluster::with(cores + 2, set);
     absent(&nodes[0], "device", "t", 1);
     for node in &nodes[cores..] {
         node.configure(|config| config.is_replicant = true);
@@ -100,13 +100,17 @@ fn with_replicants(cores: usize) -> Cluster {
 }
 
 #[test]
-fn a_core_restarts_without_an_outage_and_outlives_all_replicants() {
-    let nodes = with_replicants(1);
+fn replicants_wait_for_their_only_core_which_outlives_them() {
+    let nodes = with_replicants(1, Config::undivided);
     assert!(nodes[0].divide().is_err(), "a division would wait for a second voter");
+    let began = nodes.now();
     nodes[0].stop();
-    publish(&nodes[1], 1..=3);
+    assert!(nodes.now() - began < 5_000, "the core waits for no successor");
+    nodes.wait(12_000);
+    assert!(nodes[1..].iter().all(|node| node.replica().group.leader.is_none()));
     nodes[0].start();
     nodes.wait(4_000);
+    publish(&nodes[1], 1..=3);
     nodes[1..].iter().for_each(Node::kill);
     gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
 }
@@ -114,9 +118,51 @@ fn a_core_restarts_without_an_outage_and_outlives_all_replicants() {
 #[test]
 fn two_cores_tolerate_the_loss_of_one_or_of_all_replicants() {
     for lost in [1..2, 2..4] {
-        let nodes = with_replicants(2);
+        let nodes = with_replicants(2, Config::undivided);
         publish(&nodes[3], 1..=3);
         nodes[lost].iter().for_each(Node::kill);
         gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
     }
+}
+
+#[test]
+fn two_cores_are_the_only_voters_also_in_a_divided_cluster() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = with_replicants(2, set);
+        nodes.wait(30_000);
+        assert_eq!(nodes[0].replica().group.voters.len(), 2);
+        publish(&nodes[3], 1..=3);
+        nodes[2..].iter().for_each(Node::kill);
+        nodes[0].groups().iter().for_each(|group| _ = nodes.leader_of(group));
+        gets(&nodes[0], &mut resumed(&nodes[1], "device"), 1..=3);
+    }
+}
+
+#[test]
+fn of_two_cores_only_the_one_with_most_replicants_goes_on() {
+    for lonely in [0, 1] {
+        let nodes = with_replicants(2, Config::undivided);
+        publish(&nodes[3], 1..=3);
+        nodes.cut(&[lonely]);
+        nodes.wait(20_000);
+        assert_eq!(nodes[lonely].replica().group.leader, None);
+        publish(&nodes[2], 4..=6);
+        nodes.heal();
+        nodes.wait(20_000);
+        gets(&nodes[0], &mut resumed(&nodes[lonely], "device"), 1..=6);
+    }
+    let nodes = with_replicants(2, Config::undivided);
+    nodes.cut(&[0, 2]);
+    nodes.wait(20_000);
+    assert!(nodes[..].iter().all(|node| node.replica().group.leader.is_none()));
+}
+
+#[test]
+fn a_core_does_not_wait_for_replicants_that_have_ended() {
+    let nodes = with_replicants(2, Config::undivided);
+    publish(&nodes[3], 1..=3);
+    nodes[2..].iter().for_each(Node::kill);
+    nodes.wait(12_000);
+    nodes[1].kill();
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
 }
