@@ -7,11 +7,12 @@ mod chains;
 use config::cluster_values::is_per_node;
 use config::secrets::redacted_value;
 use config::{ClusterValues, Environment, Origin, Problem, Problems, Settings};
+use serde_json::Value as Json;
 
 use crate::configuration::{Configuration, judge_leftovers, translate};
 use crate::entry::Reading;
 use crate::rules::DEFINITIONS_KEY;
-use crate::translation::Translation;
+use crate::translation::{Translation, key_word};
 use crate::tree::Tree;
 use crate::{general, layers};
 pub(crate) use chains::ChainMerge;
@@ -87,6 +88,12 @@ pub(crate) fn changes_with(
     let mut values = differences(&before, &after);
     let named = after.values.iter().filter(|(_, value)| is_named(&value.origin));
     values.extend(named.map(|(key, value)| (key.clone(), value.text.clone())));
+    // The present elements of these lists may have any ids, which the translation back does not keep.
+    for (section, prefix) in [("rewrite", "module.rewrite."), ("auto_subscribe", "module.subscription.")] {
+        let keys = settings.values.iter().map(|(key, _)| key).chain(after.values.keys().map(String::as_str));
+        let keys = keys.filter(|key| key.starts_with(prefix) && layer.member(section).is_some());
+        values.extend(keys.map(|key| (key.to_owned(), after.value(key).unwrap_or_default().to_owned())));
+    }
     chains::use_present_names(&mut values, settings);
     if overlay == Overlay::Merge {
         chains::keep_order(&mut values, settings, merge);
@@ -95,6 +102,7 @@ pub(crate) fn changes_with(
     if trust == Trust::Owner {
         chains::restore_secrets(&mut values, settings);
     }
+    let given = values.clone();
     values.retain(|key, value| {
         let now = settings.effective_value(key).unwrap_or_default();
         let is_same = now == value
@@ -103,6 +111,9 @@ pub(crate) fn changes_with(
             || (value.is_empty() && settings.values.entry(key).is_none());
         key != DEFINITIONS_KEY && !is_same
     });
+    if trust == Trust::Request {
+        chains::keep_repeated_secrets(&mut values, &given, settings);
+    }
 
     let mut notes: Vec<String> = found.warnings.into_iter().filter(|line| !known.warnings.contains(line)).collect();
     let per_node: Vec<String> = values.extract_if(.., |key, _| is_per_node(key)).map(|(key, _)| key).collect();
@@ -133,7 +144,20 @@ fn differences(before: &Translation, after: &Translation) -> ClusterValues {
 /// Returns the settings in force as a tree. The node's own layers lie below, as they also have the listeners that are off.
 fn present_tree(configuration: &Configuration, settings: &Settings) -> Tree {
     let document = general::to_document(settings);
-    let mut tree = without_rules(Tree::from_json(&configuration.tree.to_json(), &Origin::Default));
+    let mut files = configuration.tree.to_json();
+    // The cluster may have switched a listener of the files on or off.
+    for (kind, listeners) in files.get_mut("listeners").and_then(Json::as_object_mut).into_iter().flatten() {
+        for (name, listener) in listeners.as_object_mut().into_iter().flatten() {
+            if let Some(keys) = listener.as_object_mut() {
+                keys.remove("enabled");
+                keys.insert(
+                    "enable".to_owned(),
+                    (document["listeners"][kind][key_word(name)]["enable"] == true).into(),
+                );
+            }
+        }
+    }
+    let mut tree = without_rules(Tree::from_json(&files, &Origin::Default));
     // An older spelling would win over the key of the layer. The document has all values of the log anyway.
     tree.remove("log");
     tree.merge(Tree::from_json(&document.into(), &Origin::Default));

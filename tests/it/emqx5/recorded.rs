@@ -16,7 +16,6 @@ use crate::rules::receiver::Receiver;
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("GET /api/v4/nodes", "status", "the port serves this API too"),
     ("GET clients_v2", "status", "it has the same clients as `clients`"),
-    ("PUT configs", "status", "it resets the keys that it does not name; `conf load` does the work"),
     ("GET metrics", "is new", "the node has further counters"),
 ];
 

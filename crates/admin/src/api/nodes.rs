@@ -291,7 +291,7 @@ pub(crate) fn outage(node: &Node) -> Option<&'static str> {
 }
 
 /// Returns the reason why this node should get no new clients, if there is one. Alarms are not considered.
-pub(super) fn unavailable_reason(node: &Node) -> Option<&'static str> {
+pub(crate) fn unavailable_reason(node: &Node) -> Option<&'static str> {
     match node.phase() {
         LifecyclePhase::Starting => Some("the node starts, and its listeners are not open yet"),
         LifecyclePhase::Stopping => Some("the node stops"),

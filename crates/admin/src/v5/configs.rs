@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use axum::http::Method;
-use config::Settings;
+use axum::http::{Method, StatusCode};
+use config::{Origin, Settings};
 use emqx5::{Overlay, Tree, Trust, hocon};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use super::rules::{self, LoadMode};
 use super::{Error, Reply, Request, Result, Route, route_table};
@@ -21,8 +21,14 @@ use crate::settings::edits::EditRequest;
 use crate::settings::report::{SettingEffect, fault_lines};
 use crate::state::Admin;
 
+/// The name of a request's text in messages.
+const BODY: &str = "the body";
+/// The sections that a running node cannot change.
+const READ_ONLY: [&str; 2] = ["node", "rpc"];
+
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "configs" Viewer show, "Shows the settings that have an effect as HOCON, without secrets. `key` selects one section.";
+    PUT "configs" Administrator update, "Applies HOCON on all nodes. `mode` is `merge` or `replace`. `ignore_readonly=true` skips the keys that the caller cannot change.";
     POST "configs/load" Administrator load, "Serves `emqx ctl conf load`, only on the Unix socket.";
 };
 
@@ -79,20 +85,71 @@ pub(crate) fn edits(
     }
 }
 
-/// Applies a layer, and answers with the notes about it.
+async fn update(admin: &Admin, request: Request) -> Result<Reply> {
+    let overlay = match request.query("mode") {
+        None | Some("merge") => Overlay::Merge,
+        Some("replace") => Overlay::Replace,
+        Some(_) => return Err(Error::bad_request("mode must be merge or replace")),
+    };
+    match apply_text(admin, &request, overlay).await {
+        Err(error) if error.status == StatusCode::BAD_REQUEST => {
+            Reply::json(error.status, &json!({"errors": error.message}))
+        }
+        outcome => outcome.and_then(|()| Reply::empty()),
+    }
+}
+
+fn skips_read_only(request: &Request) -> Result<bool> {
+    Ok(request.query_as("ignore_readonly")?.unwrap_or(false))
+}
+
+async fn apply_text(admin: &Admin, request: &Request, overlay: Overlay) -> Result<()> {
+    let bytes = request.body.clone();
+    let parsed = run_blocking(move || hocon::parse_bytes(&bytes, BODY)).await?;
+    let mut layer = parsed.map_err(|problem| Error::bad_request(problem.to_string()))?;
+    if skips_read_only(request)? {
+        READ_ONLY.iter().for_each(|section| layer.remove(section));
+    } else if let Some(section) = READ_ONLY.iter().find(|section| layer.member(section).is_some()) {
+        return Err(Error::bad_request(format!("{section} is read-only: remove it, or add ignore_readonly=true")));
+    }
+    for note in apply(admin, request, layer, overlay).await? {
+        tracing::warn!(note, "a part of the new configuration is not in effect");
+    }
+    Ok(())
+}
+
+/// Applies a layer that a route has made from its JSON.
+pub(super) async fn apply_json(admin: &Admin, request: &Request, layer: &Value, overlay: Overlay) -> Result<()> {
+    let layer = Tree::from_json(layer, &Origin::Line { file: BODY.into(), line: 1 });
+    for note in apply(admin, request, layer, overlay).await? {
+        tracing::info!(note, "a part of the new configuration is not in effect");
+    }
+    Ok(())
+}
+
 async fn load(admin: &Admin, request: Request) -> Result<Reply> {
-    let (requester, settings) = (request.requester(), admin.node.settings());
-    if !requester.owns_node {
+    if !request.requester().owns_node {
         return Err(Error::forbidden("only `emqx ctl conf load` loads a configuration"));
     }
     let LoadBody { file, text, replace } = request.body()?;
-    let overlay = if replace { Overlay::Replace } else { Overlay::Merge };
-    let translated = run_blocking(move || {
-        let layer = hocon::parse(&text, &file).map_err(|problem| vec![problem.to_string()])?;
-        edits(&settings, &layer, overlay, &requester).map(|edits| (edits, layer.to_json()))
-    });
+    let parsed = run_blocking(move || hocon::parse(&text, &file)).await?;
+    let layer = parsed.map_err(|problem| Error::bad_request(problem.to_string()))?;
+    Reply::ok(&apply(admin, &request, layer, if replace { Overlay::Replace } else { Overlay::Merge }).await?)
+}
+
+/// Applies a layer on all nodes, and returns the notes about it.
+async fn apply(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) -> Result<Vec<String>> {
+    let (requester, settings) = (request.requester(), admin.node.settings());
+    let translated =
+        run_blocking(move || edits(&settings, &layer, overlay, &requester).map(|edits| (edits, layer.to_json())));
     let refuse = |lines: Vec<String>| Error::bad_request(lines.join("\n"));
-    let ((edits, mut notes), document) = translated.await?.map_err(refuse)?;
+    let ((mut edits, mut notes), document) = translated.await?.map_err(refuse)?;
+    // EMQX's operator sends its whole file, and gives it to new pods only after the answer 200.
+    if request.is_api_key() && skips_read_only(request)? {
+        let withheld =
+            edits.set.extract_if(.., |key, _| key.starts_with("management.") || key.starts_with("dashboard."));
+        notes.extend(withheld.map(|(key, _)| format!("an API key cannot change {key}")));
+    }
     // All checks come before the first change.
     let checked = changes::edit_settings(admin, edits.clone(), request.requester(), ApplyMode::DryRun).await;
     checked.map_err(|faults| refuse(fault_lines(&faults)))?;
@@ -114,7 +171,7 @@ async fn load(admin: &Admin, request: Request) -> Result<Reply> {
         SettingEffect::Live | SettingEffect::None => None,
     }));
     notes.extend(report.warnings);
-    Reply::ok(&notes)
+    Ok(notes)
 }
 
 fn show_command(call: &mut CommandCall<'_>) -> Outcome {

@@ -7,6 +7,7 @@ use node::LifecyclePhase;
 use platform::product::PRODUCT;
 use serde_json::{Value, json};
 
+use super::rebalance::adapt_for_operator;
 use super::time::rfc3339_ms;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::alarms::{AlarmJson, NodeAlarms};
@@ -99,13 +100,13 @@ async fn member_names(admin: &Admin) -> Vec<String> {
     [status.running_nodes, status.stopped_nodes].concat()
 }
 
-async fn list(admin: &Admin, _: Request) -> Result<Reply> {
-    Reply::ok(&members(admin).await?)
+async fn list(admin: &Admin, request: Request) -> Result<Reply> {
+    Reply::ok(&adapt_for_operator(members(admin).await?, &request))
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Reply> {
     let name = request.path_part("node");
-    let all = members(admin).await?;
+    let all = adapt_for_operator(members(admin).await?, &request);
     Reply::ok(all.iter().find(|member| member["node"] == name).ok_or_else(|| no_such_node(&name))?)
 }
 

@@ -41,6 +41,11 @@ impl Reply {
         Reply::json(StatusCode::CREATED, body)
     }
 
+    /// 200 without a body.
+    pub fn empty() -> Result<Reply> {
+        Ok(Reply { status: StatusCode::OK, body: None })
+    }
+
     /// 204.
     pub fn no_content() -> Result<Reply> {
         Ok(Reply { status: StatusCode::NO_CONTENT, body: None })

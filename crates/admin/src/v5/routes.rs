@@ -7,7 +7,8 @@ use axum::http::{Method, StatusCode};
 use super::route::{Route, decode_segments};
 use super::{
     accounts, api_keys, authentication, authorization, banned, built_in_acl, built_in_users, clients, configs,
-    connectors, data, listeners, login, messages, metrics, nodes, prometheus, publish, rules, subscriptions,
+    connectors, data, listener_settings, listeners, load_history, login, messages, metrics, nodes, prometheus, publish,
+    rebalance, rules, sections, subscriptions,
 };
 
 /// The tables of all topics, in the order of the reference page.
@@ -16,8 +17,11 @@ static TOPICS: &[&[Route]] = &[
     accounts::ROUTES,
     api_keys::ROUTES,
     nodes::ROUTES,
+    rebalance::ROUTES,
     listeners::ROUTES,
+    listener_settings::ROUTES,
     metrics::ROUTES,
+    load_history::ROUTES,
     prometheus::ROUTES,
     clients::ROUTES,
     subscriptions::ROUTES,
@@ -31,6 +35,7 @@ static TOPICS: &[&[Route]] = &[
     connectors::ROUTES,
     rules::ROUTES,
     configs::ROUTES,
+    sections::ROUTES,
     data::ROUTES,
 ];
 
@@ -95,7 +100,11 @@ mod tests {
                 _ => Role::Administrator,
             };
             assert!(access.role() >= least, "{method} {path}");
-            assert_eq!(*access == Access::Open, ["login", "status"].contains(path), "{path}");
+            assert_eq!(
+                *access == Access::Open,
+                ["login", "status", "load_rebalance/availability_check"].contains(path),
+                "{path}"
+            );
             assert_eq!(*access == Access::Metrics, is_about(&["prometheus/"]), "{path}");
             assert!(!(is_about(&["users", "api_key"]) && access.admits_api_keys()), "{path}");
         }

@@ -1,6 +1,6 @@
 //! Merges the authenticators or ACL sources of a layer into the present ones. These keep their places, and new ones go last.
 
-use auth::masking::unmask;
+use auth::masking::{is_about_recipient, is_sent_secret, unmask};
 use config::{ClusterValues, JSON_FIELDS, NamedSource, Settings, SourcePurpose};
 
 use crate::access::Chain;
@@ -110,6 +110,19 @@ pub(super) fn restore_secrets(values: &mut ClusterValues, settings: &Settings) {
             {
                 *value = restored.into_values().collect();
             }
+        }
+    }
+}
+
+/// A request must repeat the secrets of a source that gets another server. So these stay among its values, although they are no change.
+pub(super) fn keep_repeated_secrets(values: &mut ClusterValues, given: &ClusterValues, settings: &Settings) {
+    for prefix in settings.back_ends.named.iter().map(|source| format!("{}.", source.key())) {
+        if values.keys().filter_map(|key| key.strip_prefix(&prefix)).any(is_about_recipient) {
+            let repeated = given.iter().filter(|(key, value)| {
+                key.strip_prefix(&prefix).is_some_and(|field| is_sent_secret(field, value))
+                    && !value.contains(config::secrets::HIDDEN)
+            });
+            values.extend(repeated.map(|(key, value)| (key.clone(), value.clone())));
         }
     }
 }

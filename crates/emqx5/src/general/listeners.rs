@@ -170,6 +170,9 @@ pub(super) fn show(settings: &Settings) -> Value {
         if listener.protocol != Protocol::Quic {
             keys::extend(&mut one, keys::show(STREAM, settings, &prefix));
         }
+        if listener.zone.name == format!("{}_{}", listener.protocol.as_str(), listener.name) {
+            keys::extend(&mut one, keys::show(MESSAGES, settings, &format!("zone.{}.", listener.zone.name)));
+        }
         let word = settings.effective_value(&format!("{prefix}enable_authn")).unwrap_or("true");
         one["enable_authn"] = word.parse::<bool>().map_or_else(|_| word.into(), Value::from);
         if listener.websocket.is_some() {
