@@ -123,7 +123,7 @@ fn named_sources_work_without_the_mode_and_keep_their_secrets() {
         send(&node, DASHBOARD, "admin:public", &format!("{method} /api/v4/{path}"), &body.to_string()).json()
     };
     assert_eq!([login(&node, "u", "any"), login(&node, "u", "secret")], [NOT_AUTHORIZED, 0]);
-    assert_eq!(call("GET", "source_types", json!({}))["data"].as_array().unwrap().len(), 14);
+    assert_eq!(call("GET", "source_types", json!({}))["data"].as_array().unwrap().len(), 17);
     for path in ["sources", "settings"] {
         assert!(!call("GET", path, json!({})).to_string().contains("s3cret"), "{path}");
     }
