@@ -103,3 +103,25 @@ fn the_grant_of_the_source_behind_a_failed_one_is_not_remembered() {
     device.reset();
     has_dropped_wills(&node, 1);
 }
+
+#[test]
+fn without_the_check_of_its_prefix_a_delayed_message_or_will_needs_only_its_final_topic() {
+    for (setting, expected) in [("on", vec![]), ("off", vec!["open message", "open will"])] {
+        let mut node = Node::new();
+        node.set("acl_check_delay_prefix", setting);
+        let rules = r#"{deny, all, publish, ["$delayed/1/open", "closed"]}. {allow, all}."#;
+        std::fs::write(node.root.join("rules.conf"), rules).unwrap();
+        node.set("acl_file", &node.root.join("rules.conf").display().to_string());
+        node.start().ctl(&["modules", "load", "emqx_mod_delayed"]).ok();
+        let mut reader = node.client("reader");
+        reader.subscribe("open", 1).subscribe("closed", 1);
+        for topic in ["$delayed/1/open", "$delayed/1/closed"] {
+            let mut device = node.connect("device").will(topic, "will", 1, false).open();
+            device.publish(topic, "message", 0);
+            device.publish("other", "handled", 1);
+            device.reset();
+        }
+        node.client("device").publish("$delayed/2/open", "end", 1);
+        assert_eq!(reader.lines_until("end"), expected, "{setting}");
+    }
+}

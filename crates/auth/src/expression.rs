@@ -63,7 +63,8 @@ struct Evaluation<'a> {
 }
 
 /// Runs the expressions of a zone. One that fails or gives an empty text sets nothing. Returns `None` if a result is too
-/// large; the client must then be refused, because it could otherwise get rid of an attribute by long names.
+/// large; the client must then be refused, because it could otherwise get rid of an attribute by long names. It is also
+/// refused if it evades the prefix of its client id by an empty user name, and brings the prefix of another.
 pub fn derive(client: &ClientFacts<'_>, zone: &Zone) -> Option<Derived> {
     let mut derived = Derived::default();
     for (name, expression) in &zone.client_attrs {
@@ -79,8 +80,20 @@ pub fn derive(client: &ClientFacts<'_>, zone: &Zone) -> Option<Derived> {
     }
     if let Some(expression) = &zone.clientid_override {
         derived.client_id = evaluate(expression, client, zone, &derived.attributes)?.0;
+        let is_nameless = client.username.is_none_or(str::is_empty);
+        if derived.client_id.is_none() && is_nameless && could_be_result(expression, client.client_id) {
+            return None;
+        }
     }
     Some(derived)
+}
+
+/// True if the expression joins values with fixed texts, and the client id contains all these texts.
+fn could_be_result(expression: &Expression, client_id: &str) -> bool {
+    let Node::Call(Function::Concat, arguments) = &expression.root else { return false };
+    let parts = if let [Node::List(parts)] = &arguments[..] { &parts[..] } else { &arguments[..] };
+    let texts = || parts.iter().filter_map(|part| if let Node::Text(text) = part { Some(text.as_str()) } else { None });
+    texts().any(|text| !text.is_empty()) && texts().all(|text| client_id.contains(text))
 }
 
 /// Returns the text of an expression, if it has one, and whether it has read a `/`. `None` if a value is too large.
@@ -308,6 +321,18 @@ mod tests {
             format!("concat({long}, {long})"),
         ] {
             assert!(run(&text).is_none(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_empty_user_name_gives_no_attribute_and_no_client_id_of_a_tenant() {
+        let parse = |text| Expression::parse(text).expect("valid");
+        let clientid_override = Some(parse("concat([client_attrs.t, ':', clientid])"));
+        let zone = Zone { client_attrs: vec![("t".into(), parse("username"))], clientid_override, ..Zone::default() };
+        for username in [None, Some("")] {
+            assert!(derive(&ClientFacts { username, ..CLIENT }, &zone).is_none());
+            let own = derive(&ClientFacts { username, client_id: "guest", ..CLIENT }, &zone).expect("admitted");
+            assert!(own.attributes.is_empty() && own.client_id.is_none());
         }
     }
 

@@ -1,5 +1,6 @@
 //! The types that the shard and the replica both need. This module imports from neither of them.
 
+pub(crate) mod assignment;
 pub(crate) mod ending;
 pub(crate) mod endpoint;
 pub(crate) mod info;

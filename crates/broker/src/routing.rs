@@ -1,6 +1,7 @@
 //! The receivers of a message: the subscriptions of a shard, the routes to other destinations, shared groups, and the frames between
 //! destinations.
 
+pub(crate) mod assignments;
 pub mod exclusive;
 pub(crate) mod frame;
 pub(crate) mod group_backlog;

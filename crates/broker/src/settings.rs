@@ -19,6 +19,8 @@ pub struct Settings {
     pub session_owner: SessionOwner,
     /// True if `$delayed/SECONDS/TOPIC` delays a message (the module `emqx_mod_delayed`).
     pub delayed: bool,
+    /// True if the ACL also checks the `$delayed/` topic of a delayed message (`acl_check_delay_prefix`).
+    pub checks_delay_prefix: bool,
     /// True if some zone has `session_durability = quorum`.
     pub replicates: bool,
     /// True if messages are retained (the plugin `emqx_retainer`). Otherwise the retain flag has no effect.
@@ -43,6 +45,7 @@ impl Settings {
             registry: broker.enable_session_registry,
             session_owner: broker.session_owner,
             delayed: false,
+            checks_delay_prefix: access.checks_delay_prefix,
             replicates: false,
             retains: retainer.enabled,
             clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
@@ -65,6 +68,13 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The topics that the ACL has to allow for a message.
+    #[inline]
+    pub(crate) fn acl_topics<'a>(&self, topic: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let target = crate::delayed::target_topic(topic).filter(|_| self.delayed);
+        [(target.is_none() || self.checks_delay_prefix).then_some(topic), target].into_iter().flatten()
+    }
+
     /// True if the topic is that of a delayed message. The topic includes the mountpoint: as in EMQ X 4.4, a client with a
     /// mountpoint cannot delay messages.
     #[inline]

@@ -231,9 +231,9 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
 async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let qos = QoS::from_bits(attempt.qos).unwrap_or(QoS::AtMostOnce);
     let mut steps = vec![zone_limits_step(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
-    // A delayed message needs permission for both its `$delayed` topic and its target topic.
     let delayed = broker::delayed_target(&attempt.topic).filter(|_| node.settings().modules.delayed);
-    let topics = [Some(attempt.topic.as_str()), delayed].into_iter().flatten();
+    let checks_whole = delayed.is_none() || node.settings().access.checks_delay_prefix;
+    let topics = [checks_whole.then_some(attempt.topic.as_str()), delayed].into_iter().flatten();
     let operation = Operation::Publish { qos, retain: attempt.retain };
     let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
     steps.extend(explain_acl(node, attempt, wanted, zone).await);

@@ -51,8 +51,11 @@ impl Attributes {
         self.set(Attribute { name: name.into(), value: value.into(), has_client_slash: false })
     }
 
-    /// Sets an attribute whose value may have a `/` from the names that the client has sent.
+    /// Sets an attribute whose value may have a `/` from the names that the client has sent. An empty value sets nothing.
     pub fn insert_untrusted(&mut self, name: &str, value: &str) -> Result<(), AttributeError> {
+        if value.is_empty() {
+            return Ok(());
+        }
         self.set(Attribute { name: name.into(), value: value.into(), has_client_slash: value.contains('/') })
     }
 

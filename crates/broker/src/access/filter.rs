@@ -184,6 +184,19 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_attribute_of_a_back_end_is_a_value() {
+        let mut attributes = Attributes::default();
+        attributes.insert("given", "").unwrap();
+        attributes.insert_untrusted("chosen", "").unwrap();
+        let client = AclSubject { attributes: &attributes, ..user("$SYS") };
+        assert_eq!(covers("${client_attrs.given}in/#", "in/a", &client), (true, true));
+        assert_eq!(resolve_filter("${client_attrs.given}in/#", &client, Verdict::Allow), Some(b"in/#".to_vec()));
+        assert_eq!(covers("${client_attrs.chosen}in/#", "in/a", &client), (false, false));
+        assert_eq!(covers("${client_attrs.given}#", "a", &client), (false, false));
+        assert_eq!(covers("${client_attrs.given}${username}/#", "$SYS/a", &client), (false, true));
+    }
+
+    #[test]
     fn settings_decide_about_percent_forms_and_slashes() {
         let placeholders = PlaceholderRules { has_percent_forms: false, allows_slashes: true };
         let client = AclSubject { placeholders, ..user("a/b") };

@@ -13,7 +13,7 @@ mod stored_grant;
 mod will_query;
 
 use config::PlaceholderRules;
-use config::template::Placeholder;
+use config::template::{self, Part, Placeholder};
 use mqtt::topic::ParsedFilter;
 
 pub use attributes::{AttributeError, Attributes};
@@ -130,17 +130,30 @@ impl<'a> AclSubject<'a> {
         }
     }
 
-    /// False if a value could reach the topics of others when it follows the text `before`: by a wildcard, by a `/` that
-    /// the client has chosen, or as the start of the broker's own `$` topics.
+    /// True if a part of a topic or mountpoint is empty once its placeholders are filled in.
+    fn is_blank(&self, text: &str) -> bool {
+        template::parts(text).all(|part| match part {
+            Part::Value(name, _) => self.value_of(name) == Some(""),
+            Part::Text(text) | Part::Unknown(text) => text.is_empty(),
+        })
+    }
+
+    /// False if a value could reach the topics of others when it follows the text `before`: by a wildcard, by a `/` or an
+    /// empty text that the client has chosen, or as the start of the broker's own `$` topics.
     fn is_safe_in_topic(&self, placeholder: Placeholder<'_>, value: &str, before: &str) -> bool {
         let has_client_slash = || match placeholder {
             Placeholder::Attribute(name) => self.attributes.has_client_slash(name),
             _ => value.contains('/'),
         };
-        let selects_system_topics = before.is_empty() && value.starts_with('$');
-        !(value.is_empty() || value.contains(['+', '#']) || selects_system_topics)
+        let selects_system_topics = value.starts_with('$') && self.is_blank(before);
+        !(is_left_empty(placeholder, value) || value.contains(['+', '#']) || selects_system_topics)
             && (self.placeholders.allows_slashes || !has_client_slash())
     }
+}
+
+/// True for an empty value that the client may have chosen. Only a back end or a token can set an empty attribute.
+fn is_left_empty(placeholder: Placeholder<'_>, value: &str) -> bool {
+    value.is_empty() && !matches!(placeholder, Placeholder::Attribute(_))
 }
 
 /// Says whether the ACL has ended subscriptions of a session.

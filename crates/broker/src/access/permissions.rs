@@ -310,7 +310,7 @@ impl Permissions {
         client: &Client,
         settings: &Settings,
     ) -> Vec<(Operation, String)> {
-        let checks = will.acl_checks(client.mountpoint(), settings.delayed);
+        let checks = will.acl_checks(client.mountpoint(), settings);
         let remote = checks.filter(|(operation, topic)| self.depends_on_back_end(client, *operation, topic));
         remote.map(|(operation, topic)| (operation, topic.to_owned())).collect()
     }
@@ -325,7 +325,7 @@ impl Permissions {
         stats: &mut Stats,
     ) -> Option<Verdict> {
         let mut result = Some(Verdict::Allow);
-        for (operation, topic) in will.acl_checks(client.mountpoint(), settings.delayed) {
+        for (operation, topic) in will.acl_checks(client.mountpoint(), settings) {
             let is_local = !self.depends_on_back_end(client, operation, topic);
             match is_local.then(|| self.check_locally(client, operation, topic, now, stats)).flatten() {
                 Some(Verdict::Deny) => return Some(Verdict::Deny),

@@ -79,6 +79,13 @@ impl ReadRules {
         (self.rules.len() <= RULES_MAX).then_some(())
     }
 
+    /// Allows the topics of these filters, whatever the other rules say. Returns `None` if there are too many rules.
+    pub(crate) fn allowing_first<'a>(mut self, filters: impl Iterator<Item = &'a str>) -> Option<ReadRules> {
+        let allow = |filter: &str| ReadRule::new(Some(filter.as_bytes().into()), Conditions::default(), Verdict::Allow);
+        self.rules.splice(..0, filters.map(allow));
+        (self.rules.len() <= RULES_MAX).then_some(self)
+    }
+
     /// Decides about all topics that no rule so far matches. Later rules and defaults have no effect.
     pub fn add_default(&mut self, verdict: Verdict) {
         self.default.get_or_insert(verdict);

@@ -9,6 +9,7 @@ use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
 use crate::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
+use crate::base::assignment::LoginDigest;
 use crate::base::ending::NEVER;
 use crate::base::endpoint::{Endpoint, Protocol};
 use crate::base::info::ConnId;
@@ -249,6 +250,10 @@ impl Client {
     #[inline]
     pub(crate) fn grant(&self) -> Option<&Grant> {
         self.names.as_ref()?.grant.as_deref()
+    }
+
+    pub(crate) fn login_digest(&self) -> LoginDigest {
+        LoginDigest::new(&self.zone.name, self.username(), &self.grant().map(Grant::encode_tenant).unwrap_or_default())
     }
 
     pub(crate) fn is_mount_granted(&self) -> bool {

@@ -4,6 +4,7 @@ use mqtt::message::is_forwarded;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 
 use crate::access::{Operation, Verdict};
+use crate::settings::Settings;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Will {
@@ -72,16 +73,15 @@ impl Will {
         )
     }
 
-    /// The operations that the ACL has to allow. Where messages can be delayed, the topic after the delay counts too.
+    /// The operations that the ACL has to allow.
     pub(crate) fn acl_checks<'a>(
         &'a self,
         mount: &str,
-        can_delay: bool,
+        settings: &Settings,
     ) -> impl Iterator<Item = (Operation, &'a str)> + use<'a> {
         let MessageRef { topic, qos, retain, .. } = self.message.view();
         let topic = topic.strip_prefix(mount).unwrap_or(topic);
-        let target = crate::delayed::target_topic(topic).filter(|_| can_delay);
-        std::iter::once(topic).chain(target).map(move |topic| (Operation::Publish { qos, retain }, topic))
+        settings.acl_topics(topic).map(move |topic| (Operation::Publish { qos, retain }, topic))
     }
 }
 

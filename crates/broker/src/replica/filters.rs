@@ -12,6 +12,7 @@ use super::admission::filter_weight;
 use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
+use crate::base::assignment::is_marker;
 use crate::base::session_group::SessionGroup;
 use crate::collections::slots::Slots;
 use crate::routing::routes::{GroupCount, Table, split_shared_filter};
@@ -181,7 +182,9 @@ impl SubscriptionIndex {
         is: SessionSubscription<'_>,
     ) {
         let Some((Subscriber { slot, .. }, Subscription { filter, .. })) = is.or(was) else { return };
-
+        if is_marker(filter) {
+            return;
+        }
         let route = match split_shared_filter(filter) {
             Some(_) => Some(self.change_member(slot, filter, is)),
             None => self.change_plain(group, slot, filter, was, is),

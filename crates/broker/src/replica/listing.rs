@@ -8,10 +8,11 @@ use consensus::{NodeKey, codec};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::topic::ParsedFilter;
 
-use super::request::{ConnectionFacts, Request, SessionUpdate, Subscription};
+use super::request::{ConnectionFacts, Extension, Request, SessionUpdate, Subscription};
 use super::session::{Session, SessionPresence};
 use super::sessions::Sessions;
 use super::{Replica, Replicas, SessionGroup};
+use crate::base::assignment::{ASSIGNED_BYTES_MAX, LoginDigest, is_marker, parse_marker};
 use crate::replica::instance::ProposalOrigin;
 use crate::routing::groups::shared_key;
 use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
@@ -34,7 +35,7 @@ struct ListedSession<'a> {
 
 impl<'a> ListedSession<'a> {
     fn into_index_entry(self) -> (Arc<str>, usize) {
-        (Arc::from(&*self.session.id), self.session.subscriptions.len())
+        (Arc::from(&*self.session.id), self.session.subscription_count())
     }
 
     fn list_fields(&self) -> ClientListFields<'a> {
@@ -49,7 +50,7 @@ impl<'a> ListedSession<'a> {
             created_at: session.created_at,
             connected_at: facts.connected_at,
             disconnected_at: Some(*disconnected_at),
-            subscriptions: session.subscriptions.len(),
+            subscriptions: session.subscription_count(),
             mqueue_len: (queue.backlog.len + of_groups.0) as usize,
             mqueue_bytes: queue.backlog.bytes + of_groups.1,
             mqueue_dropped: session.dropped.into(),
@@ -288,7 +289,7 @@ impl Replica {
             clean_start: facts.clean_start,
             keepalive: facts.keepalive,
             expiry_interval: session.rules.expiry,
-            subscriptions: session.subscriptions.len(),
+            subscriptions: session.subscription_count(),
             subscriptions_max: 0,
             inflight: session.queue().window.len(),
             inflight_max: 0,
@@ -314,7 +315,15 @@ impl Replica {
             no_local: Options::unpack(s.options).no_local,
             retain_as_published: Options::unpack(s.options).retain_as_published,
         };
-        Some(self.find_listed_session(id)?.session.subscriptions.iter().map(info).collect())
+        Some(
+            self.find_listed_session(id)?
+                .session
+                .subscriptions
+                .iter()
+                .filter(|s| !is_marker(&s.filter))
+                .map(info)
+                .collect(),
+        )
     }
 
     fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
@@ -330,7 +339,7 @@ impl Replica {
                 .subscriptions
                 .iter()
                 .filter(|s| !session.is_attached() || split_shared_filter(&s.filter).is_some());
-            unrouted.map(|s| (s.filter.clone(), session.node)).collect()
+            unrouted.filter(|s| !is_marker(&s.filter)).map(|s| (s.filter.clone(), session.node)).collect()
         })
     }
 
@@ -384,22 +393,39 @@ impl Replica {
     }
 
     fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
-        let filter = self.find_listed_session(id).and_then(|listed| listed.mounted_filter(text));
+        let Some(listed) = self.find_listed_session(id).filter(|_| !text.starts_with("$exclusive/")) else {
+            return false;
+        };
+        let Some(filter) = listed.mounted_filter(text).filter(|it| it.len() <= ASSIGNED_BYTES_MAX) else {
+            return false;
+        };
         let SubscriptionOptions { qos, no_local, retain_as_published, .. } = wanted;
         let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 }.pack();
-        let subscribe = |filter: String| {
-            SessionUpdate::Subscribe(Subscription { filter: filter.into(), options, is_exclusive: false })
-        };
-        self.propose_offline_change(id, filter.filter(|_| !text.starts_with("$exclusive/")).map(subscribe))
+        let (facts, mut bytes) = (&listed.facts, Vec::new());
+        let login = LoginDigest::new(facts.zone, facts.username, facts.tenant.unwrap_or_default().0);
+        let marker = Subscription::from_marker(login.marker(&filter));
+        for new in [marker, Subscription { filter: filter.into(), options, is_exclusive: false }] {
+            codec::put(&mut bytes, &Request::Absent(id, SessionUpdate::Subscribe(new)));
+        }
+        if facts.reader.is_some() || !facts.reader_grant.0.is_empty() {
+            // The stored read rules may deny the new topics. The leader replaces the empty ones.
+            Extension::ReadRules { id, attached_in: listed.session.attached_in, rules: codec::Raw::default() }
+                .encode_into(&mut bytes);
+        }
+        self.group.propose(ProposalOrigin::Replica, bytes);
+        true
     }
 
     fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
-        let filter = self.find_listed_session(id).and_then(|listed| {
-            listed
-                .mounted_filter(text)
-                .filter(|filter| listed.session.subscriptions.iter().any(|s| *s.filter == *filter))
-        });
-        self.propose_offline_change(id, filter.as_deref().map(SessionUpdate::Unsubscribe))
+        let Some(listed) = self.find_listed_session(id) else { return false };
+        let has = |filter: &String| listed.session.subscriptions.iter().any(|s| *s.filter == **filter);
+        let Some(filter) = listed.mounted_filter(text).filter(has) else { return false };
+        let (markers, mut bytes) = (listed.session.markers().iter().map(|it| &*it.filter), Vec::new());
+        for ended in markers.filter(|it| parse_marker(it).is_some_and(|(_, of)| of == filter)).chain([&*filter]) {
+            codec::put(&mut bytes, &Request::Absent(id, SessionUpdate::Unsubscribe(ended)));
+        }
+        self.group.propose(ProposalOrigin::Replica, bytes);
+        true
     }
 
     fn propose_offline_change(&mut self, id: &str, change: Option<SessionUpdate<'_>>) -> bool {

@@ -11,6 +11,7 @@ use super::request::{ConnectionFacts, Extension};
 use super::session::Session;
 use super::sessions::Sessions;
 use crate::access::{AclSubject, Grant, ReadRules};
+use crate::base::assignment::{is_marker, parse_marker};
 use crate::routing::routes::split_shared_filter;
 
 /// Returns the read rules of a client; `None` if they are unknown. All messages are queued for it then.
@@ -68,11 +69,12 @@ impl ReadRuleUpdater {
             ..AclSubject::new(id, facts.username, facts.peer).logged_in(zone, grant.as_ref())
         });
         let is_needed = |rules: &ReadRules| {
-            let filters = session.subscriptions.iter().map(|it| &*it.filter);
-            let mut filters = filters.map(|filter| split_shared_filter(filter).map_or(filter, |(_, filter)| filter));
-            filters.any(|filter| !rules.allow_all_of(filter.strip_prefix(facts.mount).unwrap_or(filter)))
+            let mut filters = session.subscriptions.iter().filter(|it| !is_marker(&it.filter));
+            filters.any(|it| !rules.allow_all_of(bare_filter(&it.filter, facts.mount)))
         };
-        let rules = subject.and_then(|subject| source(&subject)).filter(is_needed);
+        let assigned =
+            session.markers().iter().filter_map(|it| Some(bare_filter(parse_marker(&it.filter)?.1, facts.mount)));
+        let rules = subject.and_then(|subject| source(&subject)?.allowing_first(assigned)).filter(is_needed);
         let rules = rules.as_ref().map(ReadRules::encode).unwrap_or_default();
         if rules != facts.read_rules.0 {
             Extension::ReadRules { id: &session.id, attached_in: session.attached_in, rules: Raw(&rules) }
@@ -80,4 +82,10 @@ impl ReadRuleUpdater {
         }
         subject.is_some()
     }
+}
+
+/// A filter without its group and mountpoint.
+fn bare_filter<'a>(text: &'a str, mount: &str) -> &'a str {
+    let filter = split_shared_filter(text).map_or(text, |(_, filter)| filter);
+    filter.strip_prefix(mount).unwrap_or(filter)
 }

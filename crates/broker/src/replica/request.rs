@@ -520,6 +520,13 @@ pub(crate) struct Subscription {
     pub is_exclusive: bool,
 }
 
+impl Subscription {
+    /// See [`crate::base::assignment`].
+    pub fn from_marker(marker: String) -> Subscription {
+        Subscription { filter: marker.into(), options: 0, is_exclusive: false }
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Will {
     pub message: CheckedMessage,

@@ -13,6 +13,7 @@ use super::packed::SessionQueue;
 use super::queue::{Queue, QueueLimits};
 use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
 use super::unreleased::AwaitingRel;
+use crate::base::assignment::markers_in;
 use crate::base::ending::NEVER;
 use crate::base::will_time::ConnectionEnd;
 use crate::timing::replica::NODE_LOSS_SETTLE_MS;
@@ -111,6 +112,16 @@ impl Session {
     /// True if the session stores the records or the dead letters of a sink, and has no client.
     pub fn is_buffer(&self) -> bool {
         self.id.starts_with('\0')
+    }
+
+    /// The markers of the subscriptions that operators have assigned.
+    pub fn markers(&self) -> &[Subscription] {
+        markers_in(&self.subscriptions, |it: &Subscription| &it.filter)
+    }
+
+    /// The number of subscriptions without the markers.
+    pub fn subscription_count(&self) -> usize {
+        self.subscriptions.len() - self.markers().len()
     }
 
     pub fn is_attached(&self) -> bool {

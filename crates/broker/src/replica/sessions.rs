@@ -420,7 +420,7 @@ impl Sessions {
         self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
         self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
-        (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
+        (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscription_count());
     }
 
     fn remove_from_indexes(&mut self, slot: u32) {
@@ -443,7 +443,7 @@ impl Sessions {
             self.timers.remove(&Timer { at, slot });
         }
         if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
-            self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscriptions.len()));
+            self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscription_count()));
         }
     }
 }

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
+use crate::base::assignment::parse_marker;
 use crate::clients::client::Client;
 use crate::collections::shrink::Shrink;
 use crate::effects::{Effects, InterestChange, Ticket};
 use crate::observers::selection::Selection;
+use crate::routing::assignments::{Assignments, Via};
 use crate::routing::groups::{Group, GroupRules, Groups, shared_key};
-use crate::routing::routes::{Destination, FilterId, GroupCount, Member, Set, Table};
+use crate::routing::routes::{Destination, FilterId, GroupCount, Member, Set, Table, split_shared_filter};
 use crate::routing::subscription::{Options, Subscription, Target};
 use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
 
@@ -38,6 +40,7 @@ pub(crate) struct Subscriptions {
     /// Exclusive subscriptions by filter and session slot, each with the ticket of its request. Two sessions may have the
     /// same filter until the later request is answered.
     exclusive: BTreeMap<(FilterId, u32), Ticket>,
+    pub(crate) assignments: Assignments,
     /// Number of all subscriptions.
     pub(crate) count: u64,
     /// Number of shared subscriptions, which are included in `count`.
@@ -84,6 +87,7 @@ impl Subscriptions {
             persistent: HashMap::with_hasher(FixedState::with_seed(0)),
             served: HashMap::with_hasher(FixedState::with_seed(0)),
             exclusive: BTreeMap::new(),
+            assignments: Assignments::default(),
             count: 0,
             shared_count: 0,
             has_unawaited_routes: false,
@@ -255,6 +259,7 @@ impl Subscriptions {
     /// Removes a subscription from the index, after it was removed from its session.
     pub(crate) fn remove_from_index(&mut self, slot: u32, client: &Client, ended: Subscription, fx: &mut impl Effects) {
         self.count -= 1;
+        self.assignments.remove(slot, ended.key());
         let Some(number) = ended.group() else {
             let Some(filter) = self.index.filter_arc(ended.filter).cloned() else { return };
             self.release_exclusive(slot, ended.filter, fx);
@@ -326,6 +331,41 @@ impl Subscriptions {
                 self.groups.remove(number);
             }
         }
+    }
+
+    /// The marker of a subscription, if it is assigned.
+    pub(crate) fn marker(&self, slot: u32, own: Subscription) -> Option<String> {
+        Some(self.assignments.login(slot, own.key())?.marker(&self.filter_text(own)))
+    }
+
+    pub(crate) fn markers(&self, slot: u32, client: &Client) -> impl Iterator<Item = String> {
+        self.assignments.of_session(slot).filter_map(move |(key, _)| self.marker(slot, client.subscription(key)?))
+    }
+
+    /// Restores an assignment. Returns false if the session lacks its subscription.
+    pub(crate) fn restore_marker(&mut self, slot: u32, client: &Client, marker: &str) -> bool {
+        let Some((login, text)) = parse_marker(marker) else { return false };
+        let (group, filter) = split_shared_filter(text).map_or((None, text), |(group, filter)| (Some(group), filter));
+        let key = self.subscription_key(group, filter).filter(|key| client.subscription(*key).is_some());
+        key.inspect(|key| self.assignments.insert(slot, *key, login)).is_some()
+    }
+
+    /// True if an operator has assigned this plain filter to the session.
+    pub(crate) fn is_filter_assigned(&self, slot: u32, filter: &str) -> bool {
+        self.assignments.has_session(slot)
+            && self.subscription_key(None, filter).is_some_and(|key| self.assignments.contains(slot, key))
+    }
+
+    /// True if an assigned subscription brings this topic to the client. All its matching shared subscriptions have to be
+    /// assigned, or it could take the messages of another group.
+    #[inline(never)]
+    pub(crate) fn is_topic_assigned(&self, slot: u32, client: &Client, topic: &str, via: Via) -> bool {
+        let brings = |own: &Subscription| {
+            own.group().is_some() == (via == Via::Shared) && mqtt::topic::matches(self.index.filter(own.filter), topic)
+        };
+        self.assignments.of_session(slot).filter_map(|(key, _)| client.subscription(key)).any(|own| brings(&own))
+            && (via == Via::Plain
+                || client.subscriptions().iter().all(|own| !brings(own) || self.assignments.contains(slot, own.key())))
     }
 
     /// The key that a subscription has or would have; `None`: the filter has no subscribers here.

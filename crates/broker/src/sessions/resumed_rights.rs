@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::access::{Grant, SessionRights, WillQuery, WillQueryKind};
+use crate::base::assignment::{is_marker, parse_marker};
 use crate::base::ownership::OwnedSubscriptions;
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::WaitingConn;
@@ -39,7 +40,8 @@ impl Client {
 impl Shard {
     /// The subscriptions that a client id has in this shard.
     pub(super) fn owned_subscriptions(&self, id: &str) -> Option<OwnedSubscriptions> {
-        let client = &self.clients[self.clients.find(id)?];
+        let slot = self.clients.find(id)?;
+        let client = &self.clients[slot];
         let filters =
             client.subscriptions().iter().map(|it| (self.subscriptions.filter_text(*it), it.options().pack()));
         Some(OwnedSubscriptions {
@@ -47,7 +49,7 @@ impl Shard {
             tenant: client.encode_tenant(),
             address: SocketAddr::from(client.info.peer).ip(),
             listener: client.info.listener.id.clone(),
-            filters: filters.collect(),
+            filters: filters.chain(self.subscriptions.markers(slot, client).map(|marker| (marker, 0))).collect(),
             is_reduced: self.is_session_reduced(id),
             has_messages: true,
         })
@@ -95,8 +97,11 @@ impl Shard {
         let mut client = Client::new(id.into(), pending, *since, State::Disconnected(Box::default()), fx.epoch());
         client.names = pending.login_attributes().map(Box::new);
         let (local, mut wanted) = (self.owned_subscriptions(id), Vec::new());
-        for (text, options) in BTreeSet::from_iter(check.subscriptions.iter().chain(&local).flat_map(|it| &it.filters))
-        {
+        let all = BTreeSet::from_iter(check.subscriptions.iter().chain(&local).flat_map(|it| &it.filters));
+        let markers = all.iter().filter_map(|(text, _)| parse_marker(text));
+        let assigned =
+            BTreeSet::from_iter(markers.filter(|(login, _)| *login == client.login_digest()).map(|(_, text)| text));
+        for (text, options) in all.iter().filter(|(text, _)| !is_marker(text) && !assigned.contains(text.as_str())) {
             let filter = client.strip_mountpoint(split_shared_filter(text).map_or(text.as_str(), |(_, filter)| filter));
             let operation = Options::unpack(*options).acl_operation();
             if self.permissions.depends_on_back_end(&client, operation, filter)

@@ -10,7 +10,6 @@ use crate::access::{
 };
 use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
-use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
@@ -22,14 +21,13 @@ impl Shard {
         self.permissions.check(&mut self.clients[slot], operation, topic, now, &mut self.stats)
     }
 
-    /// Checks whether a client may publish to a topic. A delayed message also needs permission for the topic after the delay
-    /// prefix.
+    /// Checks whether a client may publish to a topic.
     #[inline(always)]
     pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        match self.check_acl(slot, operation, topic, now) {
-            Verdict::Allow if self.settings.is_delayed(topic) => self.may_publish_delayed(slot, operation, topic, now),
-            verdict => verdict,
+        if self.settings.is_delayed(topic) {
+            return self.may_publish_delayed(slot, operation, topic, now);
         }
+        self.check_acl(slot, operation, topic, now)
     }
 
     /// Checks the topic of a PUBLISH or a filter of a SUBSCRIBE, and tells the observers.
@@ -72,6 +70,7 @@ impl Shard {
         if !client.zone.enable_acl {
             return verdict;
         }
+        let topic = self.settings.acl_topics(topic).next().filter(|_| operation.is_publish()).unwrap_or(topic);
         let is_superuser = client.grant().is_some_and(|grant| grant.is_superuser);
         let is_cached = !is_superuser
             && (self.stats.client_acl_cache_hit > hits
@@ -87,7 +86,9 @@ impl Shard {
 
     #[cold]
     fn may_publish_delayed(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        delayed::target_topic(topic).map_or(Verdict::Allow, |target| self.check_acl(slot, operation, target, now))
+        let is_allowed =
+            self.settings.acl_topics(topic).all(|it| self.check_acl(slot, operation, it, now) == Verdict::Allow);
+        if is_allowed { Verdict::Allow } else { Verdict::Deny }
     }
 
     /// Whether a client may keep or get a subscription that was allowed before; the filter is named without the mountpoint. Back
@@ -143,15 +144,15 @@ impl Shard {
         let client = &self.clients[slot];
         let (mut checks, mut missing, mut local) = (0, Vec::new(), Vec::new());
         list(client, &mut |operation, topic| {
-            let delayed = delayed::target_topic(topic).filter(|_| self.settings.delayed && operation.is_publish());
-            for topic in [Some(topic), delayed].into_iter().flatten() {
+            let mut check = |topic: &str| {
                 checks += 1;
                 if !self.permissions.is_known(client, operation, topic, now) {
                     let is_remote = self.permissions.depends_on_back_end(client, operation, topic);
                     let list = if is_remote { &mut missing } else { &mut local };
                     list.push((operation, topic.to_owned()));
                 }
-            }
+            };
+            if operation.is_publish() { self.settings.acl_topics(topic).for_each(check) } else { check(topic) }
         });
         if missing.is_empty() && !local.is_empty() {
             missing = self.permissions.answer_locally(&mut self.clients[slot], local);

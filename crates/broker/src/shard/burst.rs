@@ -251,6 +251,9 @@ impl Shard {
             return false;
         }
         if client.zone.checks_deliveries() && self.permissions.denies_delivery(client, first.topic, 0, fx.epoch()) {
+            if self.subscriptions.assignments.has_session(target.session()) {
+                return false;
+            }
             self.record_drops(Some(target.session()), burst.count(), DropReason::DeliveryNotAuthorized, fx);
             return true;
         }

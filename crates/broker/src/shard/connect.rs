@@ -67,6 +67,7 @@ impl Shard {
         }
         self.set_expiry(slot, pending.expiry_secs(), fx);
         let subscriptions = self.clients[slot].subscriptions().len();
+        let has_other_login = (is_present && self.end_foreign_assignments(slot)) || has_other_login;
         if (is_present && last_serial == 0) || has_other_login || !pending.denied_filters.is_empty() {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
             // with other permissions.

@@ -10,6 +10,7 @@ use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
+use crate::routing::assignments::Via;
 use crate::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
 use crate::routing::groups::{MemberSelector, PassStep};
 use crate::routing::linked;
@@ -169,7 +170,9 @@ impl Shard {
         let (slot, via) = (target.session(), DeliveryPath { publication, group, is_observed, is_ordered });
         let client = &mut self.clients[slot];
         let qos = delivery_qos(target.options().qos, message.qos, &client.zone);
-        if !self.permissions.denies_delivery(client, message.topic, qos, fx.epoch()) {
+        if !self.permissions.denies_delivery(client, message.topic, qos, fx.epoch())
+            || self.subscriptions.is_topic_assigned(slot, client, message.topic, Via::from_tag(group))
+        {
             return self.send_or_queue(target, qos, via, message, cache, fx);
         }
         let options = options_of_delivery(target, qos, message);
@@ -296,6 +299,12 @@ impl Shard {
         self.sessions.choose_packet_id(slot, client, queued);
         if client.zone.checks_deliveries()
             && self.permissions.denies_delivery(client, queued.message.view().topic, options.qos, fx.epoch())
+            && !self.subscriptions.is_topic_assigned(
+                slot,
+                client,
+                queued.message.view().topic,
+                Via::from_tag(queued.group),
+            )
         {
             self.pass_on_denied(Some(slot), queued, PassStep::default(), fx);
             return self.sessions.dropped_from_mailbox(slot, queued);

@@ -106,7 +106,7 @@ impl Shard {
     /// Stores the ACL verdict that back ends have just given for a will. After a failure they are asked again.
     fn keep_will_verdict(&mut self, slot: u32, will: &packet::Will<'_>, now: Now) {
         let operation = Operation::Publish { qos: will.qos, retain: will.retain };
-        let mut topics = [Some(will.topic), crate::delayed::target_topic(will.topic)].into_iter().flatten();
+        let mut topics = self.settings.acl_topics(will.topic);
         let has_failed = self.clients[slot].acl_cache.as_ref().is_some_and(|cache| cache.has_failure());
         if !has_failed
             && topics.any(|topic| self.permissions.depends_on_back_end(&self.clients[slot], operation, topic))

@@ -12,6 +12,7 @@ use super::deliver::delivery_qos;
 use super::send_frames::RemotePicks;
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::routing::assignments::Via;
 use crate::routing::frame::{FrameHeader, FrameRecipients};
 use crate::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
 use crate::routing::subscription::Target;
@@ -23,7 +24,7 @@ impl Shard {
     pub(crate) fn denies_member(&mut self, member: Target, message: &MessageRef<'_>, fx: &impl Effects) -> bool {
         let client = self.clients.get(member.session()).filter(|client| client.zone.checks_deliveries());
         let qos = client.map(|client| delivery_qos(member.options().qos, message.qos, &client.zone));
-        qos.is_some_and(|qos| self.denies_delivery(member.session(), message.topic, qos, fx))
+        qos.is_some_and(|qos| self.denies_delivery(member.session(), message.topic, qos, Via::Shared, fx))
     }
 
     /// Returns a member on this shard that may receive the message in place of `denied`. If there is none, the message goes

@@ -8,15 +8,18 @@ use super::Shard;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::routing::assignments::Via;
 use crate::routing::groups::PassStep;
 
 impl Shard {
     /// True if the client in `slot` may not receive a message with this QoS. A feature without a session may receive all.
     #[inline(always)]
-    pub(crate) fn denies_delivery(&mut self, slot: u32, topic: &str, qos: u8, fx: &impl Effects) -> bool {
+    pub(crate) fn denies_delivery(&mut self, slot: u32, topic: &str, qos: u8, via: Via, fx: &impl Effects) -> bool {
         let permissions = &self.permissions;
         self.clients.get_mut(slot).is_some_and(|client| {
-            client.zone.checks_deliveries() && permissions.denies_delivery(client, topic, qos, fx.epoch())
+            client.zone.checks_deliveries()
+                && permissions.denies_delivery(client, topic, qos, fx.epoch())
+                && !self.subscriptions.is_topic_assigned(slot, client, topic, via)
         })
     }
 
@@ -73,6 +76,6 @@ impl Shard {
             return false;
         }
         let topic = [client.mountpoint(), filter].concat();
-        self.denies_delivery(slot, &topic, qos as u8, fx)
+        self.permissions.denies_delivery(&mut self.clients[slot], &topic, qos as u8, fx.epoch())
     }
 }

@@ -73,6 +73,7 @@ impl Shard {
             looks_left = search.looks_left;
             replay.after = search.after;
             let options = Options { retain_as_published: true, ..replay.options };
+            let is_assigned = self.subscriptions.is_filter_assigned(slot, &replay.filter);
             if !more {
                 client.mailbox.replays_mut().pop_front();
             }
@@ -86,7 +87,7 @@ impl Shard {
                 }
                 let message = if is_link { linked::with_retained_at(&message.view()) } else { message };
                 let qos = delivery_qos(options.qos, message.view().qos, &client.zone);
-                if self.permissions.denies_delivery(client, message.view().topic, qos, fx.epoch()) {
+                if !is_assigned && self.permissions.denies_delivery(client, message.view().topic, qos, fx.epoch()) {
                     denied += 1;
                     continue;
                 }

@@ -9,6 +9,7 @@ use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::routing::assignments::Via;
 use crate::routing::subscription::{Options, Subscription};
 
 impl Shard {
@@ -83,7 +84,8 @@ impl Shard {
         for entry in entries {
             let options = entry.options();
             if let Some(message) = entry.message()
-                && let Some(reason) = self.reason_not_to_resend(slot, message, options.qos as u8, rights, fx)
+                && let Some(reason) =
+                    self.reason_not_to_resend(slot, message, options.qos as u8, Via::from_tag(options.tag), rights, fx)
                 && let State::Connected { session, .. } = &mut self.clients[slot].state
             {
                 session.withdraw(entry.packet_id());
@@ -102,12 +104,14 @@ impl Shard {
         slot: u32,
         message: &Message,
         qos: u8,
+        via: Via,
         rights: SessionRights,
         fx: &impl Effects,
     ) -> Option<DropReason> {
         self.withholding_reason(slot, message, qos, rights, fx).or_else(|| {
-            let is_denied =
-                self.permissions.denies_delivery(&mut self.clients[slot], message.view().topic, qos, fx.epoch());
+            let (client, topic) = (&mut self.clients[slot], message.view().topic);
+            let is_denied = self.permissions.denies_delivery(client, topic, qos, fx.epoch())
+                && !self.subscriptions.is_topic_assigned(slot, client, topic, via);
             is_denied.then_some(DropReason::DeliveryNotAuthorized)
         })
     }

@@ -10,6 +10,7 @@ use mqtt::{Now, Properties, Reason, Version};
 
 use super::Shard;
 use crate::access::{Operation, Verdict, is_checked_at_subscribe};
+use crate::base::assignment::ASSIGNED_BYTES_MAX;
 use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
@@ -342,8 +343,8 @@ impl Shard {
         key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
     }
 
-    /// Subscribes a client to a filter at an operator's request. Returns false if there is no such client, or the filter is
-    /// invalid or exclusive: only the client itself can subscribe an exclusive filter.
+    /// Subscribes a client to a filter at an operator's request, whatever the ACL says. Returns false if there is no such client, or
+    /// the filter is invalid or exclusive: only the client itself can subscribe an exclusive filter.
     pub fn subscribe_for_client(
         &mut self,
         client: &str,
@@ -358,11 +359,17 @@ impl Shard {
             return false;
         }
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
+        if filter_with_group(group.as_deref(), &filter).len() > ASSIGNED_BYTES_MAX {
+            return false;
+        }
         let SubscriptionOptions { qos, no_local, retain_as_published, retain_handling } = wanted;
         let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 };
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
-        self.session_changed(slot, Changed::State);
+        if let Some(key) = self.subscriptions.subscription_key(group.as_deref(), &filter) {
+            self.subscriptions.assignments.insert(slot, key, client.login_digest());
+            self.session_changed(slot, Changed::Assigned(key));
+        }
         let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
         self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
         if group.is_none() && added.is_new && retain_handling != RetainHandling::Never {

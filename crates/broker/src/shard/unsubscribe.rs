@@ -94,6 +94,7 @@ impl Shard {
         properties: Properties<'_>,
         fx: &mut impl Effects,
     ) -> bool {
+        self.end_assignment(slot, key);
         self.session_changed(slot, Changed::Unsubscribing(key));
         let client = &mut self.clients[slot];
         if self.subscriptions.selection().wants_event_kind(EventKind::Unsubscribed)
@@ -112,6 +113,25 @@ impl Shard {
             self.redispatch_for_left_groups(slot, fx);
         }
         is_ended
+    }
+
+    fn end_assignment(&mut self, slot: u32, key: u64) {
+        if self.subscriptions.assignments.contains(slot, key) {
+            self.session_changed(slot, Changed::Unassigning(key));
+            self.subscriptions.assignments.remove(slot, key);
+        }
+    }
+
+    /// Turns the subscriptions that were assigned to another login into ordinary ones. Returns true if there were any.
+    pub(super) fn end_foreign_assignments(&mut self, slot: u32) -> bool {
+        let assignments = &self.subscriptions.assignments;
+        if !assignments.has_session(slot) {
+            return false;
+        }
+        let own = self.clients[slot].login_digest();
+        let foreign: Vec<_> = assignments.of_session(slot).filter(|(_, login)| *login != own).collect();
+        foreign.iter().for_each(|(key, _)| self.end_assignment(slot, *key));
+        !foreign.is_empty()
     }
 
     /// Ends the subscriptions that the changed ACL no longer allows, with their pending retained messages. One call checks a
@@ -138,12 +158,17 @@ impl Shard {
         true
     }
 
-    /// Ends the subscriptions of one client that the rules do not allow, and those with the `denied` filters.
+    /// Ends the own subscriptions of one client that the rules do not allow, and those with the `denied` filters.
     pub(super) fn recheck_client(&mut self, slot: u32, denied: &[String], now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().acl_operation(), filter(s.filter));
-        let all: Vec<_> = client.subscriptions().iter().map(each).collect();
+        // Only the client can have made a subscription exclusive.
+        let is_own = |s: &&Subscription| {
+            !self.subscriptions.assignments.contains(slot, s.key())
+                || (s.group().is_none() && self.subscriptions.is_exclusive(slot, s.filter))
+        };
+        let all: Vec<_> = client.subscriptions().iter().filter(is_own).map(each).collect();
         for (key, operation, filter) in all {
             if denied.contains(&filter) || !self.still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);

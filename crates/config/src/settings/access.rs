@@ -39,6 +39,8 @@ settings! {
         ban_bootstrap_file: Option<PathBuf> = optional(path), ["ban_bootstrap_file": File];
         /// Withholds the will and the queued and retained messages of a banned client, and asks ACL back ends again when a will is due.
         rechecks_publishers: bool = flag, ["recheck_publishers": Flag = "off"];
+        /// A delayed message needs the right to its `$delayed/` topic too, and not only to its final topic.
+        checks_delay_prefix: bool = flag, ["acl_check_delay_prefix": Flag = "on"];
         /// Users that the node creates.
         users: Vec<BuiltInUser> = read_built_in_users, {
             /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has

@@ -48,13 +48,14 @@ const BESIDE_MQTT: &[Key] = &[
     key("conn_congestion.min_alarm_sustain_duration", "conn_congestion.min_alarm_sustain_duration", Form::Duration),
 ];
 /// Our values for all installations. The first three are the shipped ones, with which sessions are replicated.
-const FIXED: [(&str, &str); 7] = [
+const FIXED: [(&str, &str); 8] = [
     ("mqtt.session_durability", "quorum"),
     ("mqtt.session_alone_after", "3s"),
     ("zone.default.max_mqueue_bytes", "1GB"),
     ("enable_acl", "on"),
     ("enable_ban", "on"),
     ("recheck_publishers", "on"),
+    ("acl_check_delay_prefix", "off"),
     ("acl_percent_placeholders", "off"),
 ];
 const STRATEGIES: [&str; 7] =

@@ -202,3 +202,20 @@ fn a_second_connect_from_another_address_gets_no_denied_message() {
         assert_eq!(node.answer_acl_queries("secret", None), 0);
     }
 }
+
+#[test]
+fn a_back_end_judges_an_assigned_subscription_only_for_another_login() {
+    for (durability, user) in [Memory, Local, Quorum].into_iter().flat_map(|it| [(it, "acme"), (it, "bolt")]) {
+        let nodes = Cluster::with(2, |config| config.zone.session_durability = durability);
+        let mut client = login(&nodes[0], "acme").open();
+        nodes[0].assign("id", "secret");
+        client.subscribe("news", 1);
+        client.close();
+        nodes.wait(100);
+        nodes[0].client("publisher").publish("secret", "secret", 1);
+        nodes.iter().for_each(|node| node.set_access(|| Box::new(BackEnd)));
+        let mut client = connect(&nodes[1], login(&nodes[1], user).address([10, 9, 8, 7]), "secret", None);
+        assert_eq!(client.packet(), Packet::Connack { is_present: user == "acme", reason: Reason::Success });
+        assert_eq!(client.message_within(1_000).is_some(), user == "acme", "{durability:?}");
+    }
+}

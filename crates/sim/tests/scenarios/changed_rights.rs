@@ -2,9 +2,10 @@
 
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{Grant, Verdict};
+use config::ReadCheck;
 use config::SessionDurability::{self, Local, Memory, Quorum};
 
-use crate::harness::{Cluster, Connect, Node, SILENT_MS};
+use crate::harness::{Client, Cluster, Connect, Node, SILENT_MS};
 
 /// All may use these topics, and the user `boss` any.
 fn allowing(topic: &str) -> Rules {
@@ -122,4 +123,99 @@ fn a_restored_will_is_published_if_an_attribute_allows_it() {
     nodes[0].kill();
     nodes[0].start();
     assert_eq!(boss.message().text, "gone");
+}
+
+/// Plays a story in each mode. An absent tenant has subscribed `own`. An operator has assigned `a/#` and `$share/g/job` while it
+/// was connected, and `b` afterwards.
+fn with_assignments(story: impl Fn(&Cluster, SessionDurability, ReadCheck)) {
+    for durability in [Memory, Local, Quorum] {
+        for check in [ReadCheck::Subscribe, ReadCheck::Delivery, ReadCheck::Both] {
+            println!("{durability:?} {check:?}");
+            let nodes = Cluster::with(3, |config| {
+                (config.zone.session_durability, config.alone_after_ms) = (durability, None);
+                (config.zone.acl_nomatch, config.rules) = (Verdict::Deny, Some(allowing("own")));
+                config.zone.acl_read_check = check;
+            });
+            let mut client = tenant(&nodes[0], "acme").open();
+            client.subscribe("own", 1);
+            ["a/#", "$share/g/job"].iter().for_each(|filter| nodes[0].assign("id", filter));
+            client.close();
+            nodes.wait(2_000);
+            nodes[0].assign("id", "b");
+            nodes.wait(2_000);
+            assert_eq!(nodes[0].show("id").unwrap().subscriptions, 4);
+            story(&nodes, durability, check);
+        }
+    }
+}
+
+fn publish_all(nodes: &Cluster, qos: u8) {
+    let mut boss = nodes[2].connect("p").user("boss").open();
+    ["a/1", "b", "job", "own"].iter().for_each(|topic| boss.publish(topic, topic, qos));
+    nodes.wait(100);
+}
+
+fn sorted_texts(client: &mut Client) -> Vec<String> {
+    let mut texts: Vec<_> = std::iter::from_fn(|| Some(client.message_within(1_000)?.text)).collect();
+    texts.sort();
+    texts
+}
+
+#[test]
+fn assigned_subscriptions_outlast_new_rules_moves_and_restarts() {
+    with_assignments(|nodes, durability, _| {
+        nodes.iter().for_each(|node| node.set_rules(&allowing("other")));
+        if durability == Memory {
+            nodes[0].stop();
+        } else {
+            nodes[0].kill();
+        }
+        nodes[0].start();
+        nodes.wait(2 * SILENT_MS);
+        for at in [0, 1, 1] {
+            publish_all(nodes, 1);
+            let mut client = tenant(&nodes[at], "acme").open();
+            assert_eq!(sorted_texts(&mut client), ["a/1", "b", "job"]);
+            nodes[at].set_rules(&allowing("third"));
+            for qos in [0, 1] {
+                publish_all(nodes, qos);
+                assert_eq!(sorted_texts(&mut client), ["a/1", "b", "job"], "QoS {qos}");
+            }
+            client.close();
+            nodes.wait(2_000);
+        }
+    });
+}
+
+#[test]
+fn another_login_gets_nothing_through_assigned_subscriptions() {
+    let logins: [fn(&Node) -> Connect; 2] = [|node| tenant(node, "bolt"), |node| tenant(node, "acme").user("other")];
+    for (login, at) in logins.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        with_assignments(|nodes, _, _| {
+            for _ in 0..2 {
+                publish_all(nodes, 1);
+                let mut client = login(&nodes[at]).open();
+                publish_all(nodes, 1);
+                assert_eq!(sorted_texts(&mut client), ["own", "own"]);
+                client.close();
+                nodes.wait(100);
+            }
+        });
+    }
+}
+
+#[test]
+fn an_assignment_ends_with_its_subscription_and_covers_no_other() {
+    with_assignments(|nodes, _, check| {
+        let mut client = tenant(&nodes[0], "acme").open();
+        client.unsubscribe("b");
+        if check == ReadCheck::Delivery {
+            client.subscribe("b", 1).subscribe("job", 1);
+        }
+        client.close();
+        nodes.wait(100);
+        let mut client = tenant(&nodes[1], "acme").open();
+        publish_all(nodes, 1);
+        assert_eq!(sorted_texts(&mut client), ["a/1", "job", "own"]);
+    });
 }

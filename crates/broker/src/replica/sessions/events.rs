@@ -4,6 +4,7 @@
 use consensus::{NodeKey, codec};
 
 use super::Sessions;
+use crate::base::assignment::is_marker;
 use crate::replica::item::QueueItem;
 use crate::replica::notice::{FetchPurpose, Notice, SessionEvent, StoredProfile, UNREAD_DROPS_MAX};
 use crate::replica::request::{ConnectionFacts, SessionUpdate};
@@ -42,6 +43,8 @@ impl Sessions {
     pub(super) fn report_operator_change(&mut self, node: NodeKey, slot: u32, change: &SessionUpdate<'_>) {
         let find = |filter: &str| self.table[slot].subscriptions.iter().find(|own| *own.filter == *filter);
         let event = match change {
+            SessionUpdate::Subscribe(new) if is_marker(&new.filter) => None,
+            SessionUpdate::Unsubscribe(filter) if is_marker(filter) => None,
             SessionUpdate::Subscribe(new) => {
                 Some(SessionEvent::Subscribed { subscription: new.clone(), is_new: find(&new.filter).is_none() })
             }

@@ -6,7 +6,7 @@ use crate::access::SessionRights;
 use crate::base::ending::{NEVER, zone_expiry_secs};
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::replica::request::{Extension, QueueRules, SessionUpdate};
+use crate::replica::request::{Extension, QueueRules, SessionUpdate, Subscription};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::state::ShardSessions;
@@ -23,6 +23,10 @@ pub(crate) enum Changed {
     Header,
     /// The subscription with this key is about to end.
     Unsubscribing(u64),
+    /// An operator has assigned the subscription with this key.
+    Assigned(u64),
+    /// The assignment of the subscription with this key is about to end.
+    Unassigning(u64),
     /// The ACL has ended a subscription.
     Permission,
     /// The zone or the IP address, by which the ACL may decide.
@@ -59,6 +63,18 @@ impl Shard {
                     outbox
                         .push_session_change(slot, SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)));
                 }
+            }
+            Changed::Assigned(key) | Changed::Unassigning(key) => {
+                if client.is_replicated()
+                    && let Some(marker) = client.subscription(key).and_then(|own| self.subscriptions.marker(slot, own))
+                {
+                    let update = match changed {
+                        Changed::Assigned(_) => SessionUpdate::Subscribe(Subscription::from_marker(marker)),
+                        _ => SessionUpdate::Unsubscribe(&marker),
+                    };
+                    outbox.push_session_change(slot, update);
+                }
+                session_log.mark_changed(slot, client, false);
             }
             Changed::Permission => {
                 if let Some(own) = outbox.attachment_mut(slot) {

@@ -4,6 +4,7 @@ use mqtt::session::InflightState;
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Now};
 
+use crate::base::assignment::is_marker;
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::will::{Will, WillPermission};
 use crate::effects::Effects;
@@ -50,6 +51,7 @@ impl Shard {
             let text = if is_exclusive { exclusive_key(&text) } else { text };
             session.subscriptions.push((text, subscription.options().pack()));
         }
+        session.subscriptions.extend(self.subscriptions.markers(slot, client).map(|marker| (marker, 0)));
         session
     }
 
@@ -77,7 +79,9 @@ impl Shard {
         self.sessions.dedup.track_publications(slot, session.received);
         self.sessions.dedup.track_publications(slot, session.messages.iter().map(|queued| queued.publication));
         let mut exclusive = Vec::new();
-        for (text, options) in session.subscriptions {
+        let (markers, subscriptions): (Vec<_>, Vec<_>) =
+            session.subscriptions.into_iter().partition(|(text, _)| is_marker(text));
+        for (text, options) in subscriptions {
             let (group, filter) = match (split_shared_filter(&text), exclusive_filter(&text)) {
                 (Some((group, filter)), _) => (Some(group), filter),
                 (None, Some(filter)) => {
@@ -88,6 +92,9 @@ impl Shard {
             };
             let client = &mut self.clients[slot];
             self.subscriptions.add(slot, client, group, filter, Options::unpack(options), fx);
+        }
+        for (marker, _) in markers {
+            self.subscriptions.restore_marker(slot, &self.clients[slot], &marker);
         }
         if let Some(arriving) = &mut self.clients[slot].arriving {
             arriving.resubscribed = false;

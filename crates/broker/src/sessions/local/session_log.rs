@@ -20,12 +20,13 @@ use mqtt::session::InflightEntry;
 use record::LogEntryWriter;
 use smallvec::SmallVec;
 
+use crate::base::assignment::LoginDigest;
 use crate::clients::client::{Client, State};
 use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::collections::shrink::Shrink;
 use crate::effects::Effects;
-use crate::routing::subscription::Subscription;
+use crate::routing::subscription::{Options, Subscription};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::transit::Transit;
@@ -85,6 +86,7 @@ struct LoggedSession {
     /// A hash of the session's header, to detect changes.
     header: u64,
     subscriptions: Box<[Subscription]>,
+    assignments: Box<[(u64, LoginDigest)]>,
     messages: VecDeque<LoggedMessage>,
     /// True if the last messages are those of a handoff, which may still change their order.
     has_moving: bool,
@@ -322,6 +324,7 @@ impl SessionLog {
                 bytes: 0,
                 header: 0,
                 subscriptions: Box::default(),
+                assignments: Box::default(),
                 messages: VecDeque::new(),
                 has_moving: false,
             }
@@ -334,6 +337,10 @@ impl SessionLog {
         if *known.subscriptions != *client.subscriptions() {
             write_subscriptions(slot, &known.subscriptions, client.subscriptions(), subscriptions, writer);
             known.subscriptions = client.subscriptions().into();
+        }
+        if !subscriptions.assignments.of_session(slot).eq(known.assignments.iter().copied()) {
+            write_markers(slot, &known.assignments, client, subscriptions, writer);
+            known.assignments = subscriptions.assignments.of_session(slot).collect();
         }
         if known.bytes == 0 {
             known.bytes = writer.len() - before;
@@ -429,6 +436,28 @@ fn write_subscriptions(
     }
     for (key, subscription) in new.iter().filter(|(key, s)| gone.get(*key) != Some(s)) {
         writer.subscribe(slot, *key, subscription.options(), &all.filter_text(*subscription));
+    }
+}
+
+/// Writes the changed markers of assigned subscriptions. `known` is sorted by key.
+#[cold]
+fn write_markers(
+    slot: u32,
+    known: &[(u64, LoginDigest)],
+    client: &Client,
+    all: &Subscriptions,
+    writer: &mut LogEntryWriter,
+) {
+    /// No key of a subscription has this bit.
+    const MARKER: u64 = 1 << 63;
+    for (key, _) in known.iter().filter(|(key, _)| !all.assignments.contains(slot, *key)) {
+        writer.unsubscribe(slot, key | MARKER);
+    }
+    for (key, login) in all.assignments.of_session(slot) {
+        let is_known = known.binary_search_by_key(&key, |(key, _)| *key).is_ok_and(|at| known[at].1 == login);
+        if !is_known && let Some(own) = client.subscription(key) {
+            writer.subscribe(slot, key | MARKER, Options::default(), &login.marker(&all.filter_text(own)));
+        }
     }
 }
 

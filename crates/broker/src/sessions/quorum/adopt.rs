@@ -96,7 +96,9 @@ impl Shard {
     }
 
     fn subscriptions_for_log(&self, slot: u32) -> Vec<Subscription> {
-        self.clients[slot].subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).collect()
+        let client = &self.clients[slot];
+        let markers = self.subscriptions.markers(slot, client).map(Subscription::from_marker);
+        client.subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).chain(markers).collect()
     }
 
     fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {

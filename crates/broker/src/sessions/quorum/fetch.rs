@@ -15,6 +15,7 @@ use crate::replica::item::{Delivery, QueueItem};
 use crate::replica::notice::{BacklogSummary, FetchPurpose};
 use crate::replica::queue::{packet_id, position_of};
 use crate::replica::request::{Extension, SessionUpdate};
+use crate::routing::assignments::Via;
 use crate::routing::frame::PublicationId;
 use crate::routing::groups::PassStep;
 use crate::routing::subscription::Options;
@@ -225,8 +226,9 @@ impl Shard {
     fn resend_inflight(&mut self, slot: u32, Delivery { item, mut message }: Delivery, fx: &mut impl Effects) {
         let options = Options::unpack(item.options);
         let rights = self.sessions.outbox.attachment_mut(slot).map_or(SessionRights::Kept, |own| own.rights);
-        if let Some(reason) =
-            message.as_ref().and_then(|it| self.reason_not_to_resend(slot, it, options.qos, rights, fx))
+        if let Some(reason) = message
+            .as_ref()
+            .and_then(|it| self.reason_not_to_resend(slot, it, options.qos, Via::from_tag(item.group), rights, fx))
             && let Some(denied) = message.take()
         {
             if options.qos < 2 {
@@ -263,7 +265,13 @@ impl Shard {
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         if self.clients[slot].zone.checks_deliveries()
-            && self.denies_delivery(slot, queued.message.view().topic, queued.options().qos, fx)
+            && self.denies_delivery(
+                slot,
+                queued.message.view().topic,
+                queued.options().qos,
+                Via::from_tag(queued.group),
+                fx,
+            )
         {
             self.pass_on_denied(Some(slot), &queued, PassStep::after(PassStep::from_affinity(affinity)), fx);
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);

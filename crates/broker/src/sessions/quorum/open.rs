@@ -4,12 +4,13 @@ use mqtt::session::InflightState;
 use mqtt::{Epoch, Now, Reason};
 
 use crate::access::SessionRights;
+use crate::base::assignment::{is_marker, parse_marker};
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::replica::SessionGroup;
 use crate::replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
-use crate::replica::request::{Request, SessionProbe, SessionUpdate};
+use crate::replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
 use crate::sessions::durability::Durability;
@@ -221,18 +222,7 @@ impl Shard {
             client.mailbox.record_replicated_will(ANY_CLIENT, sent..backlog.end);
             client.mailbox.set_raft_log_backlog(backlog.len as usize, false);
         }
-        let mut is_announced = false;
-        for s in &subscriptions {
-            let (group, filter) =
-                split_shared_filter(&s.filter).map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
-            is_announced |=
-                self.subscriptions.add(slot, client, group, filter, Options::unpack(s.options), fx).is_announced;
-        }
-        self.reclaim_exclusive_filters(
-            slot,
-            subscriptions.into_iter().filter(|s| s.is_exclusive).map(|s| s.filter).collect(),
-            fx,
-        );
+        let is_announced = self.restore_logged_subscriptions(slot, &subscriptions, fx);
         if logs_qos0 {
             self.begin_overlap(slot, backlog.end);
             self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Overlap { slot, serial }, now, fx);
@@ -242,5 +232,34 @@ impl Shard {
             fx.hold_until_routed(pending.conn);
         }
         is_present
+    }
+
+    /// Gives a client its subscriptions from the Raft log. Returns true if a route was announced.
+    fn restore_logged_subscriptions(
+        &mut self,
+        slot: u32,
+        subscriptions: &[Subscription],
+        fx: &mut impl Effects,
+    ) -> bool {
+        let client = &mut self.clients[slot];
+        let mut is_announced = false;
+        for s in subscriptions.iter().filter(|s| !is_marker(&s.filter)) {
+            let (group, filter) =
+                split_shared_filter(&s.filter).map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
+            is_announced |=
+                self.subscriptions.add(slot, client, group, filter, Options::unpack(s.options), fx).is_announced;
+        }
+        for marker in subscriptions.iter().map(|s| &*s.filter).filter(|text| is_marker(text)) {
+            let is_own = parse_marker(marker).is_some_and(|(login, _)| login == client.login_digest());
+            if !(is_own && self.subscriptions.restore_marker(slot, client, marker)) {
+                self.sessions.outbox.push_session_change(slot, SessionUpdate::Unsubscribe(marker));
+            }
+        }
+        self.reclaim_exclusive_filters(
+            slot,
+            subscriptions.iter().filter(|s| s.is_exclusive).map(|s| s.filter.clone()).collect(),
+            fx,
+        );
+        is_announced
     }
 }

@@ -8,7 +8,8 @@ use broker::{ClientInfo, DropReason, EventKind, Selection, Selector, SelectorSco
 use cluster::{Command, Identity, Outcome};
 use consensus::{Event, NodeKey, Role};
 use control::replica::ReplicaMessage;
-use mqtt::Now;
+use mqtt::packet::SubscriptionOptions;
+use mqtt::{Now, QoS};
 use sim::actions::Actions;
 use sim::journal::Journal;
 use sim::journals::{DiskSpace, Journals};
@@ -521,6 +522,16 @@ impl Node {
             new.iter().for_each(|drops| all.merge(drops));
             all.iter().filter(|(of, _)| *of == reason).map(|(_, tally)| tally.total()).sum()
         })
+    }
+
+    /// Subscribes for a client with QoS 1, as `emqx_ctl subscriptions add` does.
+    #[track_caller]
+    pub fn assign(&self, id: &str, filter: &str) {
+        let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
+        let lister = Node::new(self.stage.clone(), lister_of(&self.stage.world(), self.number, id));
+        let is_own =
+            self.each_shard(|shard, _, fx| shard.subscribe_for_client(id, filter, options, fx)).contains(&true);
+        assert!(is_own || lister.replica_input(|it| it.subscribe_for(id, filter, options)), "the node has {id}");
     }
 
     /// Ends a client and its session.
