@@ -448,3 +448,23 @@ fn a_change_of_one_bridge_leaves_the_others_as_they_are() {
     reload(&node, &with("two"));
     assert!(!bridges(&node, "forwards a").ok().contains("added"));
 }
+
+#[test]
+fn an_echo_arrives_under_a_topic_that_its_bridge_does_not_forward_and_never_leaves_again() {
+    let (mut node, mut hub) = (new_node(), Node::new());
+    let port = hub.start().mqtt().port();
+    let trip = |name, from, to| {
+        let topics = format!("forwards = {from}/#; subscription.1.topic = {from}/#; subscription.1.qos = 1");
+        lines(name, port, &format!("{topics}; receive_mountpoint = {to}"))
+    };
+    // Together the two bridges would make a loop.
+    reload(node.start(), &(trip("a", "ping", "pong") + &trip("b", "pong", "ping")));
+    let (mut near, mut far) = (subscribed(node.connect("near"), "pong/#"), subscribed(hub.connect("far"), "#"));
+    for text in ["1", "1", "2", "3"] {
+        near.publish("ping/x", text, 1);
+        assert_eq!(
+            [next(&mut near).line(), next(&mut far).line()],
+            [format!("pong/ping/x {text}"), format!("ping/x {text}")]
+        );
+    }
+}

@@ -63,13 +63,6 @@ fn report_invalid(reader: &mut Reader<'_>, environment: &Environment) {
         trial.expand(resource.connection().and_then(find));
         let outcome = match resource.connection().map(find) {
             Some(None) => Err("its connector does not exist, or cannot run".into()),
-            Some(Some(connection)) if connection.config.rows("static_clientids").next().is_some() => {
-                reader.report(
-                    &resource.id,
-                    "static_clientids are only for actions: this source uses a generated client id",
-                );
-                Ok(())
-            }
             _ => check_resource(&mut without_values_of_a_node(trial), environment),
         };
         outcome.unwrap_or_else(|why| reader.report(&resource.id, &format!("cannot run: {why}")));

@@ -17,6 +17,7 @@ mod link;
 pub(crate) mod receiver;
 mod relay;
 mod retained;
+mod round_trip;
 mod setup;
 mod shared;
 mod status;

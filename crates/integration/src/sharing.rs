@@ -11,7 +11,7 @@ use crate::form::Params;
 use crate::sinks::mqtt::BRIDGE_MQTT;
 
 /// The parameters that a source takes from the resource in its `connection`.
-const OF_CONNECTION: [&str; 13] = [
+const OF_CONNECTION: [&str; 14] = [
     "address",
     "cacertfile",
     "certfile",
@@ -23,6 +23,7 @@ const OF_CONNECTION: [&str; 13] = [
     "proto_ver",
     "server_name_indication",
     "ssl",
+    "static_clientids",
     "username",
     "verify",
 ];
@@ -130,7 +131,12 @@ impl Resource {
     pub fn expand(&mut self, connection: Option<&Resource>) {
         self.collapse();
         let Some(other) = connection.filter(|other| other.type_name == BRIDGE_MQTT.name) else { return };
-        let config = other.config.complete(BRIDGE_MQTT.fields).unwrap_or_default();
+        let mut config = other.config.complete(BRIDGE_MQTT.fields).unwrap_or_default();
+        // The logins of fixed client ids stay with the resource that connects, whose form hides their passwords.
+        let id = |row: Params| json!({"node": row.text("node"), "clientid": row.text("clientid")});
+        let ids: Vec<_> = config.rows("static_clientids").map(id).collect();
+        config.0.shift_remove("static_clientids");
+        config.0.extend((!ids.is_empty()).then(|| ("static_clientids".to_owned(), Value::Array(ids))));
         self.config.0.extend(config.0.into_iter().filter(|(name, _)| OF_CONNECTION.contains(&name.as_str())));
     }
 

@@ -100,6 +100,9 @@ impl Bridge {
     }
 
     async fn replace_forwarder(&mut self) {
+        if let Some(Link::Own(own)) = &self.link {
+            own.update_forwards(&self.setup);
+        }
         if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
             let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone(), self.is_down.clone());
             ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder).await;

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::greeting::{LocalState, greet_each_connection};
 use super::receiver::BridgeReceiver;
 use super::retained::RestoringSink;
+use super::round_trip::OutgoingTopics;
 use super::setup::{BridgeSetup, DOWN};
 use super::status::{BridgeChange, BridgeState, Counters};
 use crate::delivery::Delivery;
@@ -73,6 +74,7 @@ impl BridgeConnection {
             .with_version(setup.options.version)
             .with_topics(setup.incoming_topics.clone()),
         );
+        receiver.set_outgoing(OutgoingTopics::new(setup));
         let client = Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
             clients: vec![client.clone()],
@@ -100,6 +102,10 @@ impl BridgeConnection {
 
     pub fn subscribe(&self, all: &Subscriptions) {
         subscribe(&self.client, &self.receiver, all);
+    }
+
+    pub fn update_forwards(&self, setup: &BridgeSetup) {
+        self.receiver.set_outgoing(OutgoingTopics::new(setup));
     }
 
     pub fn state(&self) -> (BridgeState, Option<String>) {

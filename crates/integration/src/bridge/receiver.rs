@@ -1,4 +1,5 @@
-//! Publishes the messages from the remote broker in this cluster. Drops echoes, which are messages that this cluster sent.
+//! Publishes the messages from the remote broker in this cluster. Drops echoes, which are messages that this cluster sent,
+//! unless they complete a round trip.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use node::{Node, Publisher};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use super::round_trip::OutgoingTopics;
 use super::status::Counters;
 use super::topics::TopicMap;
 use crate::delivery::BoxFuture;
@@ -33,6 +35,7 @@ pub(crate) struct BridgeReceiver {
     broker: u64,
     mountpoint: Mountpoint,
     topics: TopicMap,
+    outgoing: Mutex<Option<OutgoingTopics>>,
     node: Arc<Node>,
     publisher: Publisher,
     counters: Arc<Counters>,
@@ -56,6 +59,7 @@ impl BridgeReceiver {
             broker,
             mountpoint: mountpoint.clone(),
             topics: TopicMap::default(),
+            outgoing: Mutex::default(),
             node: node.clone(),
             publisher: node.publisher(),
             counters,
@@ -76,6 +80,10 @@ impl BridgeReceiver {
 
     pub(super) fn with_topics(self, topics: TopicMap) -> BridgeReceiver {
         BridgeReceiver { topics, ..self }
+    }
+
+    pub(super) fn set_outgoing(&self, outgoing: OutgoingTopics) {
+        *self.outgoing.lock() = Some(outgoing);
     }
 
     /// Sets the filters through which sent messages may come back. Peers use them after the next announcement.
@@ -134,11 +142,15 @@ impl BridgeReceiver {
 
     /// Removes echoes: received messages that this cluster has sent itself. The nodes are asked one after another, so that
     /// one echo matches only one of several identical sent messages.
-    pub async fn drop_echoes(&self, messages: &mut Vec<Message>) {
-        let remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
-            let (before, mut is_echo) = (messages.len(), answer.into_iter().flatten());
-            messages.retain(|_| is_echo.next() != Some(true));
-            self.counters.looped.fetch_add((before - messages.len()) as u64, Ordering::Relaxed);
+    /// Returns the removed messages with their positions.
+    pub async fn drop_echoes(&self, messages: &mut Vec<Message>) -> BTreeMap<usize, Message> {
+        let (count, mut echoes) = (messages.len(), BTreeMap::new());
+        let mut remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
+            let Some(answer) = answer.filter(|it| it.contains(&true)) else { return };
+            let left = (0..count).filter(|at| !echoes.contains_key(at));
+            let positions: Vec<_> = left.zip(&answer).filter_map(|(at, is_echo)| is_echo.then_some(at)).collect();
+            let mut is_echo = answer.into_iter();
+            echoes.extend(positions.into_iter().zip(messages.extract_if(.., |_| is_echo.next() == Some(true))));
         };
         let claim_own = |own: &Arc<OwnEchoes>| {
             let all = messages.iter().zip(self.build_echo_query(messages).echoes);
@@ -155,6 +167,17 @@ impl BridgeReceiver {
                 remove(messages, answer);
             }
         }
+        echoes
+    }
+
+    /// Returns the local message of an echo that completes a round trip, and counts any other echo.
+    fn keep_round_trip(&self, echo: &MessageRef<'_>) -> Option<Message> {
+        let is_kept = |local: &Message| {
+            self.outgoing.lock().as_ref().is_some_and(|it| it.is_round_trip(echo.topic, local.view().topic))
+        };
+        let kept = self.add_mountpoint_and_origin(echo).ok().filter(is_kept);
+        self.counters.looped.fetch_add(kept.is_none().into(), Ordering::Relaxed);
+        kept.map(|local| mark::as_returned(&local.view()))
     }
 
     /// Counts a dropped message. Logs it only when the total is a power of two.
@@ -178,12 +201,16 @@ impl BridgeReceiver {
 impl Consumer for BridgeReceiver {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            self.drop_echoes(&mut messages).await;
-            let report = |why| self.count_failed(why);
-            let messages: Vec<_> = messages
-                .into_iter()
-                .filter_map(|message| self.add_mountpoint_and_origin(&message.view()).map_err(report).ok())
-                .collect();
+            let count = messages.len();
+            let echoes = self.drop_echoes(&mut messages).await;
+            let mut others = messages.into_iter();
+            let local = |at| match echoes.get(&at) {
+                Some(echo) => self.keep_round_trip(&echo.view()),
+                None => {
+                    self.add_mountpoint_and_origin(&others.next()?.view()).map_err(|why| self.count_failed(why)).ok()
+                }
+            };
+            let messages: Vec<_> = (0..count).filter_map(local).collect();
             let messages = filter_publishable(&self.node, &messages, |why| self.count_failed(&why));
             publish_until_confirmed(&self.node, &self.publisher, &messages).await;
             self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);

@@ -44,6 +44,15 @@ impl TopicMap {
         self.0.iter().map(|entry| (entry.filter.as_str(), entry.qos))
     }
 
+    /// True if an entry maps some topic to this one.
+    pub fn produces(&self, mapped: &str) -> bool {
+        self.0.iter().any(|entry| {
+            mapped
+                .strip_prefix(&entry.added)
+                .is_some_and(|rest| matches(&entry.filter, &[&entry.removed, rest].concat()))
+        })
+    }
+
     /// Returns the topic on the other side, which is `None` if it is invalid, and the highest QoS of the matching entries.
     /// The result is `None` if no entry matches.
     pub fn map(&self, topic: &str) -> Option<(Option<String>, QoS)> {

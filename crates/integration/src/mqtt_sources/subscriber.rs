@@ -1,5 +1,6 @@
 //! The resource `mqtt_subscriber`: fixed subscriptions at another broker. Received messages are handled as in a bridge.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connectors::mqtt::{Consumer, Subscriptions};
@@ -7,13 +8,16 @@ use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::{Message, QoS};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::fixed_id::{FixedIdSource, session_key};
 use super::remote::fields::{ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME};
 use super::remote::{RemoteSession, watch_connection};
 use crate::bridge::receiver::BridgeReceiver;
 use crate::component::ResourceType;
+use crate::definition::Resource;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, FieldKind, Params};
+use crate::sinks::mqtt::fixed_session::{DeclaredSources, FixedSession};
 use crate::sinks::mqtt::subscribed::RemoteFilterFile;
 use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version, with_random_suffix};
 use crate::source::election::Election;
@@ -64,6 +68,8 @@ pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
 
 struct Subscriber {
     remote: RemoteSession,
+    /// If set, `remote` never connects.
+    fixed: Option<FixedIdSource>,
     subscriptions: Subscriptions,
     mountpoint: Mountpoint,
     appends: bool,
@@ -86,7 +92,20 @@ struct PublishingConsumer {
     route: Route,
 }
 
-fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+/// Tells the sessions of fixed client ids their sources. Call it before the resources are opened.
+pub(crate) fn declare_fixed_sessions(resources: &[Resource], node: &str) {
+    let mut all = BTreeMap::<_, DeclaredSources>::new();
+    for resource in resources.iter().filter(|it| !it.disabled) {
+        let Some(key) = session_key(&resource.config, node) else { continue };
+        let config = resource.connection().and_then(|_| resource.config.complete(MQTT_SUBSCRIBER.fields).ok());
+        all.entry(key)
+            .or_default()
+            .extend(config.and_then(|it| Some((resource.id.clone(), read_subscriptions(&it).ok()?))));
+    }
+    FixedSession::declare_all(all);
+}
+
+fn read_subscriptions(config: &Params) -> Result<Subscriptions, String> {
     let subscription = |row: Params| {
         parse_filter(row.text("topic"))?;
         let options = SubscriptionOptions {
@@ -97,8 +116,11 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         };
         Ok((row.text("topic").to_owned(), options))
     };
-    let subscriptions: Subscriptions =
-        config.rows("subscription_opts").map(subscription).collect::<Result<_, String>>()?;
+    config.rows("subscription_opts").map(subscription).collect()
+}
+
+fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let subscriptions = read_subscriptions(config)?;
     if subscriptions.is_empty() {
         return Err("subscription_opts has no topic".into());
     }
@@ -113,6 +135,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
             parse_mqtt_version(config.text("proto_ver")),
             client_id.to_owned(),
         )?,
+        fixed: FixedIdSource::new(config, &environment.node, &subscriptions)?,
         subscriptions,
         mountpoint: Mountpoint::new(config.text("mountpoint"), &environment.node)?,
         appends,
@@ -128,6 +151,13 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
 impl Source for Subscriber {
     fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()> {
         Box::pin(async {
+            if let Some(fixed) = &self.fixed {
+                let consumer = self.create_consumer(channel);
+                tokio::select! {
+                    () = consumer.receiver.clone().announce_periodically() => return,
+                    () = fixed.run(channel, consumer.clone()) => return,
+                }
+            }
             // A standby node also records the subscribed filters, because it may become the active node later.
             RemoteFilterFile::load(&channel.node, &channel.id, &self.subscriptions).await;
             self.remote.run(&Election::new(channel), || self.serve(channel)).await;
@@ -135,37 +165,42 @@ impl Source for Subscriber {
     }
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(self.remote.check())
+        match &self.fixed {
+            Some(fixed) => Box::pin(fixed.check()),
+            None => Box::pin(self.remote.check()),
+        }
     }
 }
 
 impl Subscriber {
-    async fn serve(&self, channel: &Arc<SourceChannel>) {
+    fn create_consumer(&self, channel: &Arc<SourceChannel>) -> Arc<PublishingConsumer> {
         let SourceChannel { id, node, .. } = &**channel;
-        let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
-        let receiver = BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, id.clone(), node, Arc::default());
+        // If each node subscribes, each gets its own echo of a message.
+        let is_on_each_node = self.fixed.as_ref().is_some_and(|fixed| !fixed.is_elected);
+        let listener = if is_on_each_node { format!("{}/{id}", node.name()) } else { id.clone() };
+        let receiver = BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, listener, node, Arc::default());
         let receiver = Arc::new(receiver.with_version(self.remote.options.version));
         if !self.route.keeps_echoes {
             receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
         }
+        Arc::new(PublishingConsumer { receiver, channel: channel.clone(), route: self.route.clone() })
+    }
+
+    async fn serve(&self, channel: &Arc<SourceChannel>) {
+        let SourceChannel { id, node, .. } = &**channel;
+        let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
+        let consumer = self.create_consumer(channel);
         let suffix = match (self.appends, self.is_clean) {
             (true, true) => with_random_suffix(""),
             (true, false) => format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16),
             (false, _) => String::new(),
         };
-        let client = self.remote.create_client(
-            &suffix,
-            Arc::new(PublishingConsumer {
-                receiver: receiver.clone(),
-                channel: channel.clone(),
-                route: self.route.clone(),
-            }),
-        );
+        let client = self.remote.create_client(&suffix, consumer.clone());
         client.subscribe(self.subscriptions.clone());
         client.set_removes_unknown_filters(true);
         tokio::join!(
             subscribed.sync_with_client(&client),
-            receiver.announce_periodically(),
+            consumer.receiver.clone().announce_periodically(),
             watch_connection(&client, channel)
         );
     }

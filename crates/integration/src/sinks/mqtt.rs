@@ -2,6 +2,7 @@
 
 mod action;
 pub mod echoes;
+pub(crate) mod fixed_session;
 pub(crate) mod mark;
 pub(crate) mod own_echoes;
 pub(crate) mod subscribed;

@@ -84,3 +84,40 @@ fn bridges_of_the_older_form_work_without_rules() {
     remote.routes_nowhere("down/#");
     assert_eq!(column(&api.get("connectors").expect(200), "name"), json!(["hook"]));
 }
+
+#[test]
+fn an_action_and_two_sources_share_the_only_client_id() {
+    for (version, is_clean) in [("v4", true), ("v4", false), ("v5", false)] {
+        let (remote, mut node) = (started(), started_with(""));
+        let api = Api::admin(&node);
+        let ids = json!([{"node": node.name, "ids": ["registered"]}]);
+        let connector = json!({"type": "mqtt", "name": "far", "server": remote.mqtt().to_string(), "proto_ver": version,
+            "clean_start": is_clean, "static_clientids": ids});
+        api.post("connectors", connector).expect(201);
+        let part =
+            |name, parameters| json!({"type": "mqtt", "name": name, "connector": "far", "parameters": parameters});
+        api.post("actions", part("reply", json!({"topic": "reply", "payload": "${event} ${payload}"}))).expect(201);
+        for name in ["a", "b"] {
+            api.post("sources", part(name, json!({"topic": name, "qos": 1}))).expect(201);
+            let sql = format!("SELECT * FROM \"$bridges/mqtt:{name}\"");
+            api.post("rules", json!({"id": name, "sql": sql, "actions": ["mqtt:reply"]})).expect(201);
+            remote.routes(name, &remote);
+        }
+        let mut far = remote.client("far");
+        far.subscribe("reply", 1);
+        for name in ["a", "b"] {
+            far.publish(name, "now", 1);
+            assert_eq!(far.message().text(), format!("$bridges/mqtt:{name} now"));
+        }
+        assert_eq!(remote.ctl(&["clients", "list"]).has("Client(registered,").ok().lines().count(), 2);
+        becomes(json!("connected"), || api.get("sources/mqtt:a").expect(200)["status"].take());
+        api.put("sources/mqtt:a/enable/false", json!({})).expect(204);
+        remote.routes_nowhere("a");
+        if !is_clean {
+            node.stop();
+            (0..50).for_each(|number| far.publish("b", &number.to_string(), 1));
+            node.start();
+            (0..50).for_each(|number| assert_eq!(far.message().text(), format!("$bridges/mqtt:b {number}")));
+        }
+    }
+}

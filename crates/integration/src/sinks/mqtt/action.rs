@@ -9,6 +9,7 @@ use mqtt::{Epoch, MessageRef, QoS};
 use rules::{Dialect, Escape, Template, Value};
 
 use super::echoes::ExpectedEchoes;
+use super::fixed_session::FixedSession;
 use super::target::{Address, EXAMPLE_FILES, Mountpoint, parse_mqtt_version, with_random_suffix};
 use super::{MqttSink, mark};
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
@@ -19,6 +20,9 @@ use crate::message_fields::{ConstantOrTemplate, PropertyList, parse_qos, parse_r
 
 /// The default of `ciphers`. FlockMQ ignores the value, but EMQ X 4.4 uses it when it imports the resource.
 const CIPHERS: &str = "ECDHE-ECDSA-AES256-GCM-SHA384,ECDHE-RSA-AES256-GCM-SHA384,ECDHE-ECDSA-AES128-GCM-SHA256,ECDHE-RSA-AES128-GCM-SHA256";
+
+/// The time for which a broker with MQTT 5.0 keeps the persistent session of a fixed client id.
+const SESSION_EXPIRY: Duration = Duration::from_secs(7 * 86_400);
 
 #[rustfmt::skip]
 pub const BRIDGE_MQTT: ResourceType = ResourceType {
@@ -105,7 +109,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
     let server = address.server_settings(tls, config.duration("retry_interval"))?;
     let (client_id, appends) = (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
-    let client = |(client_id, login): (String, &Params)| {
+    let options = |(client_id, login): (String, &Params)| {
         let options = Options {
             version: parse_mqtt_version(config.text("proto_ver")),
             client_id,
@@ -120,26 +124,39 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
             reconnect_max: config.duration("reconnect_interval"),
             bridge: BridgeOptions::default(),
         };
-        options.check().map(|()| Arc::new(Client::new(server.clone(), options, None)))
+        options.check().map(|()| options)
     };
     // Without a random suffix there is only one connection, as connections with the same client id would disconnect each
     // other.
     let count = if appends { config.number("pool_size") } else { 1 };
     let fixed: Vec<_> = config.rows("static_clientids").collect();
-    let clients: Vec<_> = if fixed.is_empty() {
+    let all: Vec<_> = if fixed.is_empty() {
         let id = || if appends { with_random_suffix(&client_id) } else { client_id.clone() };
-        (0..count).map(|_| client((id(), config))).collect::<Result<_, _>>()?
+        (0..count).map(|_| options((id(), config))).collect::<Result<_, _>>()?
     } else {
         let own = fixed.iter().filter(|row| row.text("node") == environment.node);
         let logins = own
             .map(|row| (row.text("clientid").to_owned(), if row.text("username").is_empty() { config } else { row }));
-        logins.map(client).collect::<Result<_, _>>()?
+        logins.map(options).collect::<Result<_, _>>()?
     };
-    if clients.is_empty() {
+    if all.is_empty() {
         return Err(format!("static_clientids has no row for the node {}", environment.node));
     }
+    // The first fixed client id also serves the sources.
+    let client = |(at, options): (usize, Options)| {
+        if at > 0 || fixed.is_empty() {
+            return Arc::new(Client::new(server.clone(), options, None));
+        }
+        let options = Options {
+            clean_start: config.flag("clean_start"),
+            session_expiry: SESSION_EXPIRY,
+            is_source: true,
+            ..options
+        };
+        FixedSession::find((address.key(), options.client_id.clone())).create_client(server.clone(), options)
+    };
     Ok(Arc::new(MqttSink {
-        clients,
+        clients: all.into_iter().enumerate().map(client).collect(),
         is_v5: parse_mqtt_version(config.text("proto_ver")).is_v5(),
         echoes: ExpectedEchoes::for_broker(address.key()),
         no_local: None,

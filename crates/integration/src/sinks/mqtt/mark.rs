@@ -8,6 +8,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// The start of the publisher name: the client id that EMQ X 4.4 uses, and the version of the marker format. Two hashes of
 /// 16 hexadecimal digits follow.
 const PREFIX: &str = "bridge\u{0}1";
+/// Follows the hashes of a message that this cluster has sent and got back (ADR 0131).
+const RETURNED: &[u8] = b"!";
 /// A user property that keeps a cluster link from fetching back a message that this cluster has sent (ADR 0044). Its value
 /// is a hash of topic and payload, because applications may copy a request's properties into their response.
 const LINK_PROPERTY: &str = "flockmq-link";
@@ -19,12 +21,18 @@ pub fn marked_publisher(broker: u64, bridge: &str, topic: &str) -> String {
     format!("{PREFIX}{:016x}{:016x}", hash(broker, bridge), hash(broker, topic))
 }
 
+/// Adds to the marker of a bridged message that it has completed a round trip.
+pub fn as_returned(message: &MessageRef<'_>) -> Message {
+    MessageRef { publisher: &[message.publisher, RETURNED].concat(), ..*message }.to_message()
+}
+
 /// True if forwarding a message could cause a loop: it would leave through the bridge that brought it, or return to its
-/// broker with the same topic. A message from a cluster link is never forwarded.
+/// broker with the same topic. A message from a cluster link or a round trip is never forwarded.
 pub fn would_cause_loop(message: &MessageRef<'_>, broker: u64, bridge: Option<&str>, topic: &str) -> bool {
     let is = |digits: &[u8], text| digits == format!("{:016x}", hash(broker, text)).as_bytes();
     let mark = message.publisher.strip_prefix(PREFIX.as_bytes()).and_then(|mark| mark.split_at_checked(16));
     message.publisher == linked::PUBLISHER
+        || mark.is_some_and(|(_, rest)| rest.ends_with(RETURNED))
         || mark.is_some_and(|(first, second)| bridge.is_some_and(|bridge| is(first, bridge)) || is(second, topic))
 }
 
