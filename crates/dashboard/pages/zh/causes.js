@@ -546,6 +546,7 @@ export const causes = {
   "the command must be HGET or HMGET with the field password_hash": "命令须为带有 password_hash 字段的 HGET 或 HMGET",
   "the command must be HGETALL with a key": "命令须为带有键的 HGETALL",
   "the directory has no such entry": "目录中没有该条目",
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: An LDAP filter has such placeholders.
   "the filter must be one such as (uid=${username})": "过滤器须形如 (uid=${username})",
   "the search finds more than one entry": "搜索到多个条目",
   "the entry is disabled": "该条目已停用",
