@@ -41,8 +41,8 @@ pub use broker::access::{AclAnswer, Grant};
 pub use explain::{DecisionSource, DecisionStep};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
 pub use lists::{
-    AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, ListChange, Lists, User, ban_file,
-    is_valid_name, user_file,
+    AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, ListChange, Lists, TENANT, Tenant,
+    TenantLimits, TenantState, User, ban_file, is_valid_name, user_file,
 };
 pub use method::{Denial, LoginRequest};
 pub use methods::{open_back_end, open_back_ends};

@@ -8,6 +8,7 @@ pub mod ban_file;
 mod bans;
 mod digests;
 mod table;
+mod tenants;
 #[cfg(test)]
 mod tests;
 pub mod user_file;
@@ -31,6 +32,8 @@ pub use bans::{Ban, BanTarget};
 pub(crate) use digests::StoredDigest;
 use digests::{DIGEST, Digests};
 pub use table::FileError;
+use tenants::Tenants;
+pub use tenants::{TENANT, Tenant, TenantLimits, TenantState};
 pub use users::User;
 use users::{USER, Users};
 
@@ -202,6 +205,7 @@ pub struct Lists {
     digests: Digests,
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
+    tenants: Tenants,
 }
 
 impl Lists {
@@ -240,7 +244,7 @@ impl Lists {
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
         let entries = self.acl.all().into_iter().map(|(_, _, acl)| acl.newest_first().count()).sum::<usize>();
-        self.accounts.len() + self.bans.len() + self.users.len() + self.acl_lists.len() + entries
+        self.accounts.len() + self.bans.len() + self.users.len() + self.acl_lists.len() + self.tenants.len() + entries
     }
 
     /// Returns the account of that name.
@@ -301,7 +305,7 @@ impl Lists {
     /// True if the lists are built from records with this key.
     pub fn owns_key(key: &[u8]) -> bool {
         let first_word = key.split(|byte| *byte == 0).next();
-        [BAN, ACCOUNT, USER, DIGEST, ACL_ENTRY, ACL_LIST].iter().any(|word| Some(word.as_bytes()) == first_word)
+        [BAN, ACCOUNT, USER, DIGEST, ACL_ENTRY, ACL_LIST, TENANT].iter().any(|word| Some(word.as_bytes()) == first_word)
     }
 
     /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
@@ -316,6 +320,10 @@ impl Lists {
                 is_new.then(|| ListChange::Banned(kind, (*name).to_owned()))
             }
             _ if kind.is_pattern() => None,
+            (TENANT, []) if kind == Kind::All && mqtt::tenant::is_valid_name(name) => {
+                self.set_tenant(name, decode_json_value(value));
+                Some(ListChange::Tenant)
+            }
             (ACCOUNT, []) => {
                 self.accounts.set(kind, name, decode_json_value(value));
                 None
@@ -358,6 +366,8 @@ pub enum ListChange {
     Acl,
     /// The digest of a password has changed. Cached permissions stay valid.
     Digest,
+    /// A tenant was added, changed or removed. Cached permissions stay valid.
+    Tenant,
 }
 
 fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {

@@ -11,6 +11,7 @@ pub mod message;
 pub mod packet;
 pub mod reason;
 pub mod session;
+pub mod tenant;
 pub mod topic;
 pub mod version;
 

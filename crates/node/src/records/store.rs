@@ -222,6 +222,10 @@ impl RecordStore {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(ListChange::Acl) => self.acl_changed = true,
             Some(ListChange::Digest) => return,
+            Some(ListChange::Tenant) => {
+                self.changed_kinds.insert(auth::TENANT.into());
+                return;
+            }
             None => {}
         }
         self.version.fetch_add(1, Ordering::Release);
