@@ -22,7 +22,7 @@ protocols: mqtt config
 platform: mqtt cluster store config
 net: config platform
 connectors: mqtt config platform net
-auth: broker config platform net connectors
+auth: mqtt broker config platform net connectors
 discovery: cluster config platform net
 security: config net auth
 emqx4: mqtt config auth
