@@ -586,6 +586,7 @@ export const causes = {
   "a file may have {n} rows; split it": "一个文件最多 {n} 行，请拆分",
   "JSON must be a list of objects, which begins with [": "JSON 须为以 [ 开头的对象列表",
   "invalid JSON in column {n}: {cause}": "第 {n} 列的 JSON 无效：{cause}",
+  "a list": "列表",
   "it is no object": "它不是对象",
   "{name} must be a text in quotes": "{name} 须为带引号的文本",
   "no head line names the column {name}; the columns are {names}": "表头中没有 {name} 列；可用的列为 {names}",

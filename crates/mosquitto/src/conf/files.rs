@@ -19,6 +19,8 @@ const CONFIG_DIRS: [&str; 5] = [
 pub(super) const CONF_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of all other files, without the database.
 pub(super) const NAMED_BYTES_MAX: usize = 128 << 20;
+/// Maximum number of their lines and JSON objects.
+pub(super) const NAMED_ENTRIES_MAX: usize = 2_000_000;
 const DIRECTORY_ENTRIES_MAX: usize = 10_000;
 const CERTIFICATE_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
@@ -101,7 +103,7 @@ impl Conf {
     /// Counts the contents of a file against the limits of all files. Without contents it tests whether one more may be read.
     fn charge(&self, line: &Line, bytes: &[u8], out: &mut Conversion) -> Option<()> {
         let mark = if line.name == "plugin_opt_config_file" { b'{' } else { b'\n' };
-        let entries = bytes.split(|byte| *byte == mark).count();
+        let entries = bytes.split(|byte| *byte == mark).take(NAMED_ENTRIES_MAX + 1).count();
         let spent = self.file_bytes.spend(bytes.len()).and(self.file_entries.spend(entries));
         spent.map_err(|why| out.refuse(&line.place, format!("{}: {why}", line.name))).ok()
     }

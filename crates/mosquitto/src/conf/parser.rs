@@ -30,7 +30,10 @@ impl Conf {
             has_per_listener_settings: false,
             version: Version::Unknown,
             file_bytes: Budget::new(files::NAMED_BYTES_MAX, "the named files are larger than 128 MB together"),
-            file_entries: Budget::new(2_000_000, "the named files have more than 2,000,000 lines or JSON objects"),
+            file_entries: Budget::new(
+                files::NAMED_ENTRIES_MAX,
+                "the named files have more than 2,000,000 lines or JSON objects",
+            ),
         };
         let mut parser = Parser {
             conf,
