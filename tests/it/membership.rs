@@ -456,3 +456,22 @@ fn the_doctor_reports_a_member_that_runs_twice_on_both_sides() {
     twin.stop();
     until("it is over", || nodes[0].ctl(&["cluster", "doctor"]).code == 0);
 }
+
+#[test]
+fn a_new_replicant_serves_only_when_it_has_found_a_core() {
+    let (mut core, mut replicant) = (Node::new(), Node::new());
+    for node in [&core, &replicant] {
+        node.set("cluster.discovery", "static");
+        node.set("cluster.static.seeds", &core.name);
+    }
+    replicant.set("node.role", "replicant");
+    core.start().connect("pump").keep().expiry(3600).open().subscribe("commands", 1);
+    core.stop();
+    let console = replicant.root.join("log/test-stdout");
+    std::thread::scope(|scope| {
+        scope.spawn(|| replicant.start().client("office").publish("commands", "stop", 1));
+        until("it waits", || std::fs::read_to_string(&console).is_ok_and(|it| it.contains("replicant waits")));
+        core.start();
+    });
+    assert_eq!(core.connect("pump").keep().expiry(3600).open().message().text(), "stop");
+}

@@ -139,6 +139,24 @@ impl Service {
         self.admin.donor.resume_evacuation().await
     }
 
+    /// Makes a replicant with discovery wait until a core runs. Alone it would lack the cluster's users, settings and sessions.
+    pub async fn wait_for_core(&self, ready: &node::ready::StartupReporter) {
+        const POLL: std::time::Duration = std::time::Duration::from_millis(250);
+        let settings = self.admin.node.settings();
+        let has_core = async || {
+            let running = crate::api::nodes::details_of_all(&self.admin).await;
+            running.is_ok_and(|all| all.iter().any(|it| !it.is_replicant))
+        };
+        if !settings.node.is_replicant || !settings.cluster.discovery.is_automatic() || has_core().await {
+            return;
+        }
+        tracing::warn!("this replicant takes no clients until it has found a core");
+        ready.warn("This replicant waits for a node with node.role = core.");
+        while !has_core().await {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
     /// Waits until the stored rules are active. No message may be published before that.
     pub async fn apply_rules(&self) {
         self.admin.rules.apply().await;

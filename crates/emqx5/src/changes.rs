@@ -3,6 +3,7 @@
 //! The settings in force are translated back, and then forth with and without that layer. The differences are the change.
 
 mod chains;
+mod known_files;
 
 use config::cluster_values::is_per_node;
 use config::secrets::redacted_value;
@@ -16,6 +17,7 @@ use crate::translation::{Translation, key_word};
 use crate::tree::Tree;
 use crate::{general, layers};
 pub(crate) use chains::ChainMerge;
+pub use known_files::keep_files_of_connectors;
 
 /// The sections whose content becomes records, and not settings.
 pub const RULE_SECTIONS: [&str; 5] = ["rule_engine", "connectors", "actions", "sources", "bridges"];
@@ -108,6 +110,7 @@ pub(crate) fn changes_with(
         let is_same = now == value
             || config::value::duration(now).is_ok_and(|time| config::value::duration(value) == Ok(time))
             || redacted_value(key, now) == *value
+            || (trust == Trust::Request && known_files::is_present_file(settings, key, value))
             || (value.is_empty() && settings.values.entry(key).is_none());
         key != DEFINITIONS_KEY && !is_same
     });
@@ -145,10 +148,13 @@ fn differences(before: &Translation, after: &Translation) -> ClusterValues {
 fn present_tree(configuration: &Configuration, settings: &Settings) -> Tree {
     let document = general::to_document(settings);
     let mut files = configuration.tree.to_json();
-    // The cluster may have switched a listener of the files on or off.
+    // The cluster may have switched a listener of the files on or off. One that it has removed passes nothing on to a new one.
     for (kind, listeners) in files.get_mut("listeners").and_then(Json::as_object_mut).into_iter().flatten() {
         for (name, listener) in listeners.as_object_mut().into_iter().flatten() {
             if let Some(keys) = listener.as_object_mut() {
+                if settings.layers.cluster.contains_key(&format!("listener.{kind}.{}.*", key_word(name))) {
+                    keys.clear();
+                }
                 keys.remove("enabled");
                 keys.insert(
                     "enable".to_owned(),

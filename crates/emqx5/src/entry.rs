@@ -71,6 +71,21 @@ pub fn translate_json<T>(body: &Json, root: &Path, translate: impl FnOnce(&Entry
     if lines.is_empty() { Ok(translated) } else { Err(lines.join("; ")) }
 }
 
+/// See [`Entry::expand_path`].
+pub(crate) fn expand_path(path: &str, environment: &Environment) -> String {
+    let (first, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
+    let Some(name) = first.strip_prefix('$').map(|name| name.trim_matches(['{', '}'])) else {
+        return path.to_owned();
+    };
+    let dir = match (name, environment.variable(name).filter(|dir| !dir.is_empty())) {
+        ("EMQX_ETC_DIR", _) => "etc",
+        (_, Some(dir)) => dir.trim_end_matches('/'),
+        ("EMQX_LOG_DIR", None) => "log",
+        (_, None) => first,
+    };
+    format!("{dir}{rest}")
+}
+
 impl<'a> Reading<'a> {
     /// Returns a reading of a tree that a caller of the API has sent. Its translators read no secret from a file.
     pub fn of_request(tree: &'a Tree, root: &'a Path, environment: &'a Environment) -> Self {
@@ -268,17 +283,7 @@ impl<'a> Entry<'a> {
 
     /// Replaces a leading `${NAME}` or `$NAME` of a path by that variable. `${EMQX_ETC_DIR}/a` becomes `etc/a`.
     pub fn expand_path(&self, path: &str) -> String {
-        let (first, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
-        let Some(name) = first.strip_prefix('$').map(|name| name.trim_matches(['{', '}'])) else {
-            return path.to_owned();
-        };
-        let dir = match (name, self.reading.environment.variable(name).filter(|dir| !dir.is_empty())) {
-            ("EMQX_ETC_DIR", _) => "etc",
-            (_, Some(dir)) => dir.trim_end_matches('/'),
-            ("EMQX_LOG_DIR", None) => "log",
-            (_, None) => first,
-        };
-        format!("{dir}{rest}")
+        expand_path(path, self.reading.environment)
     }
 
     /// Returns a secret in the form of our settings, which also know `file://PATH`.

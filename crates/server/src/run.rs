@@ -196,6 +196,7 @@ impl RunningNode {
                         let _ = first_round.await;
                     }
                 }
+                StartStep::AwaitCore => self.admin.wait_for_core(ready).await,
                 StartStep::StartRules => {
                     self.admin.apply_rules().await;
                     self.integration.bridges.start().await;

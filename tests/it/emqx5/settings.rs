@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::accounts::with_keys;
 use super::api::{Api, Reply};
+use super::installation;
 use crate::client::Connect;
 use crate::node::{Node, until};
 
@@ -145,6 +146,56 @@ fn a_listener_is_added_stopped_and_removed() {
     let made = api.post("listeners/ssl:default", body).expect(200);
     assert_eq!(json!([made["running"], made["zone"]]), json!([true, "default"]));
     assert!(made["ssl_options"]["keyfile"].as_str().unwrap().contains("certs/uploaded/"), "{made}");
+}
+
+#[test]
+fn a_new_listener_inherits_nothing_from_a_deleted_one_and_keeps_its_restrictions() {
+    let mut node = installation::new();
+    let (bind, path) = (format!("127.0.0.1:{}", node.port(1)), "listeners/tcp:inner");
+    let text = format!(
+        r#"authentication = [{{mechanism = password_based, backend = built_in_database}}]
+           listeners.tcp.inner {{bind = "{bind}", enable_authn = false, mountpoint = "old/"}}"#
+    );
+    installation::write(&node, "etc/emqx.conf", &text);
+    node.start();
+    let api = Api::admin(&node);
+    api.delete(path).expect(204);
+    assert_eq!(api.post(path, json!({"bind": bind})).expect(200)["mountpoint"], "");
+    assert_ne!(Connect::new(bind.parse().unwrap(), "stranger").refused(), 0);
+
+    api.put(path, json!({"mountpoint": "new/"})).expect(200);
+    put_text(&api, "", "listeners.tcp.inner.enable = false").expect(400);
+    assert_eq!(api.get(path).expect(200)["mountpoint"], "new/");
+}
+
+#[test]
+fn a_text_may_repeat_the_files_of_the_configuration_but_not_redirect_them() {
+    let mut node = installation::new();
+    let [redis, cloud, other] = [6, 7, 1].map(|at| format!("127.0.0.1:{}", node.port(at)));
+    let text = format!(
+        r#"authorization.sources = [
+             {{type = redis, redis_type = single, cmd = "HGETALL a", server = "{redis}", password = "file://etc/one"}}
+           ]
+           connectors.mqtt.cloud {{
+             server = "{cloud}", username = u, password = "file://etc/two", ssl {{enable = true, cacertfile = "${{OWN}}/cert"}}
+           }}
+           listeners.ssl.default.ssl_options {{certfile = "${{OWN}}/cert", keyfile = "${{OWN}}/key"}}"#
+    );
+    let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let (cert, key) = (pair.cert.pem(), pair.signing_key.serialize_pem());
+    for (name, content) in [("emqx.conf", &*text), ("one", "1"), ("two", "2"), ("cert", &cert), ("key", &key)] {
+        installation::write(&node, &format!("etc/{name}"), content);
+    }
+    node.env("OWN", "etc");
+    node.start();
+    let api = Api::admin(&node);
+    for mode in ["mode=merge", "mode=replace"] {
+        put_text(&api, mode, &text).expect(200);
+        assert_eq!(api.get("connectors/mqtt:cloud").expect(200)["ssl"]["cacertfile"], "etc/cert");
+        for (old, new) in [("etc/one", "etc/key"), ("etc/two", "etc/key"), (&redis, &other), (&cloud, &other)] {
+            assert_eq!(put_text(&api, mode, &text.replace(old, new)).status, 400, "{mode} {old}");
+        }
+    }
 }
 
 #[test]

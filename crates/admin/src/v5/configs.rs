@@ -8,6 +8,8 @@ use emqx5::{Overlay, Tree, Trust, hocon};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::listener_settings::check_switched_off;
+use super::rebalance::is_operator;
 use super::rules::{self, LoadMode};
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::settings::changes::{self, Requester};
@@ -112,6 +114,10 @@ async fn apply_text(admin: &Admin, request: &Request, overlay: Overlay) -> Resul
     } else if let Some(section) = READ_ONLY.iter().find(|section| layer.member(section).is_some()) {
         return Err(Error::bad_request(format!("{section} is read-only: remove it, or add ignore_readonly=true")));
     }
+    // The operator repeats all keys of a listener when it switches that on again.
+    if let Some(listeners) = layer.member("listeners").filter(|_| overlay == Overlay::Merge && !is_operator(request)) {
+        check_switched_off(admin, &listeners.to_json())?;
+    }
     for note in apply(admin, request, layer, overlay).await? {
         tracing::warn!(note, "a part of the new configuration is not in effect");
     }
@@ -143,7 +149,8 @@ async fn apply(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) 
     let translated =
         run_blocking(move || edits(&settings, &layer, overlay, &requester).map(|edits| (edits, layer.to_json())));
     let refuse = |lines: Vec<String>| Error::bad_request(lines.join("\n"));
-    let ((mut edits, mut notes), document) = translated.await?.map_err(refuse)?;
+    let ((mut edits, mut notes), mut document) = translated.await?.map_err(refuse)?;
+    emqx5::keep_files_of_connectors(&admin.node.settings(), &mut document);
     // EMQX's operator sends its whole file, and gives it to new pods only after the answer 200.
     if request.is_api_key() && skips_read_only(request)? {
         let withheld =

@@ -67,6 +67,15 @@ impl ListenerId {
         }
     }
 
+    /// True if the listener has settings that the files lack.
+    fn has_cluster_values(&self, admin: &Admin) -> bool {
+        let (settings, own) = (admin.node.settings(), self.key());
+        settings.layers.cluster.iter().any(|(key, value)| {
+            let of_files = settings.layers.files.entry(key).map(|(text, _)| text);
+            object_prefix(key) == Some(&own) && !value.is_empty() && of_files != Some(value)
+        })
+    }
+
     async fn reply(&self, admin: &Admin) -> Result<Reply> {
         let (mut document, id) = (self.settings(admin)?, self.text());
         let own = listeners::list(admin, Scope::Node(admin.node.name().to_owned())).await?;
@@ -118,6 +127,19 @@ pub(super) fn switched_off(admin: &Admin) -> Vec<(String, Value)> {
     all
 }
 
+/// Refuses a section `listeners` that switches a listener off whose settings would be lost.
+pub(super) fn check_switched_off(admin: &Admin, listeners: &Value) -> Result<()> {
+    for (kind, of_kind) in listeners.as_object().into_iter().flatten() {
+        for (name, _) in of_kind.as_object().into_iter().flatten().filter(|(_, body)| switches_off(body)) {
+            let id = ListenerId { kind: kind.clone(), name: emqx5::key_word(name) };
+            if id.has_cluster_values(admin) {
+                return Err(Error::bad_request(format!("{}: {}", id.text(), would_forget_settings().message)));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn bad_id(message: &str) -> Error {
     Error::new(StatusCode::BAD_REQUEST, "BAD_LISTENER_ID", message)
 }
@@ -154,14 +176,9 @@ async fn update(admin: &Admin, request: Request) -> Result<Reply> {
     let id = ListenerId::parse(&request.path_part("id"))?;
     let (present, body) = (id.settings(admin)?, Value::from(request.body::<Map<String, Value>>()?));
     if switches_off(&body) || (present["enable"] == false && body["enable"].is_null()) {
-        let (settings, own) = (admin.node.settings(), id.key());
-        let has_cluster_values = settings.layers.cluster.iter().any(|(key, value)| {
-            let of_files = settings.layers.files.entry(key).map(|(text, _)| text);
-            object_prefix(key) == Some(&own) && !value.is_empty() && of_files != Some(value)
-        });
         let mut changed = present.clone();
         merge(&mut changed, without(body.clone(), "id type name running current_connections acceptors enable enabled"));
-        if has_cluster_values || changed != present {
+        if id.has_cluster_values(admin) || changed != present {
             return Err(would_forget_settings());
         }
     }

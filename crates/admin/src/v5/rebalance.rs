@@ -23,9 +23,13 @@ pub(super) const ROUTES: &[Route] = route_table! {
     POST "load_rebalance/{node}/stop" Administrator change("stop"), "Ends a rebalance.";
 };
 
+pub(super) fn is_operator(request: &Request) -> bool {
+    request.is_api_key() && request.caller.name == OPERATOR_KEY
+}
+
 /// Adapts the objects of nodes if the caller is EMQX's operator (ADR 0126).
 pub(super) fn adapt_for_operator(mut nodes: Vec<Value>, request: &Request) -> Vec<Value> {
-    if request.is_api_key() && request.caller.name == OPERATOR_KEY {
+    if is_operator(request) {
         for node in nodes.iter_mut().filter(|node| node["node_status"] == "running") {
             // The operator evacuates only this edition. Other tools would ask it for a licence.
             node["edition"] = "Enterprise".into();

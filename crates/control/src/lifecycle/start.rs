@@ -32,6 +32,8 @@ pub enum StartStep {
     LoadHooks,
     /// Waits for the end of the first round of discovery, if there is one.
     AwaitDiscovery,
+    /// Waits without a limit until a replicant with discovery has a core (ADR 0126).
+    AwaitCore,
     StartRules,
     /// Gives the sessions of the last run to their shards.
     RestoreSessions,
@@ -70,6 +72,7 @@ pub async fn start<E>(
                 "discovery takes longer than cluster.join_wait: clients are let in before it ends"
             );
         }
+        run(StartStep::AwaitCore).await?;
         run(StartStep::StartRules).await?;
         run(StartStep::RestoreSessions).await?;
         wait_for_tables_of_peers(node, connect_until).await;
