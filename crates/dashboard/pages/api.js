@@ -12,8 +12,27 @@ import { t } from "./words.js";
  *   warnings?: string[] }} Answer
  */
 
+/** @typedef {{ username: string, role: string, tenant?: string | null }} Account */
+
 /** The account that has logged in. `undefined` until the node has been asked, `null` without a login. */
-export const account = store(/** @type {{ username: string, role: string } | null | undefined} */ (undefined));
+export const account = store(/** @type {Account | null | undefined} */ (undefined));
+
+/** The tenant that an account of the platform has entered, or an empty text. It lasts for one login in one tab. */
+export const visited = store(sessionStorage.getItem("tenant") ?? "");
+visited.watch(() => sessionStorage.setItem("tenant", visited.value));
+account.watch(() => (!account.value || account.value.tenant) && visited.set(""));
+
+/** The tenant whose pages are shown. It is empty on the pages of the platform. */
+export const scope = () => account.value?.tenant || visited.value;
+
+/** The address of a request. @param {string} path @param {Record<string, string | number | boolean | undefined>} [query] */
+export function urlOf(path, query = {}) {
+  const isOwnLogin = path === "auth" || path === `change_pwd/${account.value?.username}`;
+  const all = Object.entries({ ...query, _tenant: isOwnLogin ? "" : visited.value });
+  const given = all.filter(([, value]) => value !== undefined && value !== "");
+  const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
+  return `api/v4/${path}${text && "?"}${text}`;
+}
 
 /** The paths of users, ACL rules and bans. Their answers warn if listeners ignore a change. */
 const STORED_ACCESS = /^(auth_|acl|banned)/;
@@ -39,12 +58,10 @@ export class ApiError extends Error {
  * @returns {Promise<Answer<any>>}
  */
 export async function request(method, path, { query = {}, body, signal, hasCode = true, isExact = false } = {}) {
-  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
-  const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
   /** @type {Response} */
   let response;
   try {
-    response = await fetch(`api/v4/${path}${text && "?"}${text}`, {
+    response = await fetch(urlOf(path, query), {
       method,
       signal,
       headers: { "x-requested-with": "dashboard" },

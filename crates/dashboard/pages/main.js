@@ -1,6 +1,6 @@
 /** The dashboard: navigation, login and the current page. */
 
-import { account, request, roleName } from "./api.js";
+import { account, request, roleName, scope, visited } from "./api.js";
 import { html } from "./html.js";
 import { KnownPassword, Login } from "./login.js";
 import { Dialogs } from "./parts/dialog.js";
@@ -9,6 +9,7 @@ import { translations } from "./reported.js";
 import { href, useRoute } from "./route.js";
 import { store, useStore } from "./store.js";
 import { render, useEffect, useRef } from "./vendor/preact.js";
+import { Visit } from "./views/tenants.js";
 import { findView, groups } from "./views.js";
 import { language, t } from "./words.js";
 
@@ -33,9 +34,13 @@ function Dashboard() {
   return html`<${Shell} who=${who} /><${Dialogs} />`;
 }
 
-/** @param {{ who: { username: string, role: string } }} props */
+/** @param {{ who: import("./api.js").Account }} props */
 function Shell({ who }) {
-  const { view, parts } = findView(useRoute().parts);
+  useStore(visited);
+  const asked = useRoute().parts;
+  // The back button of the browser leads from inside a tenant to its page.
+  if (visited.value && asked[0] === "tenants") visited.set("");
+  const { view, parts } = findView(asked);
   const isWide = useStore(wide);
   const menu = useRef(/** @type {HTMLDetailsElement | null} */ (null));
   useEffect(() => {
@@ -59,20 +64,22 @@ function Shell({ who }) {
       <details ref=${menu} open=${isWide}>
         <summary><img src="./static/icon.svg" alt="" /> FlockMQ <span class="here">${view.title()}</span></summary>
         <nav aria-label=${t("Pages")}>
-          ${groups.map(
+          ${groups().map(
             (group) => html`<div role="group" aria-label=${group.title()}>
               <span aria-hidden="true">${group.title()}</span>${group.views.map(link)}
             </div>`,
           )}
         </nav>
         <footer>
-          <span title=${roleName(who.role)}>${who.username}</span>
+          <span title=${roleName(who.role)}>${who.username}${who.tenant && ` · ${who.tenant}`}</span>
           <button onClick=${logout}>${t("Log out")}</button>
           <${Preferences} />
         </footer>
       </details>
     </aside>
-    <main id="main" tabindex="-1"><${KnownPassword} /><${view.page} key=${view.path} parts=${parts.slice(1)} /></main>
+    <main id="main" tabindex="-1">
+      <${KnownPassword} /><${Visit} /><${view.page} key=${`${scope()}/${view.path}`} parts=${parts.slice(1)} />
+    </main>
   `;
 }
 

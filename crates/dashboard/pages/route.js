@@ -34,6 +34,12 @@ export function href(parts, query = {}) {
   return `#/${parts.map(encodeURIComponent).join("/")}${text && "?"}${text}`;
 }
 
+/** Opens a page before the next rendering, which a link does not. @param {string[]} parts */
+export function navigate(parts) {
+  history.pushState(null, "", href(parts));
+  current.set(read());
+}
+
 /** Changes the query of the current page, without a new entry in the history. @param {Record<string, string | number | undefined>} changes */
 export function setQuery(changes) {
   const { parts, query } = current.value;

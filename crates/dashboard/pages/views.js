@@ -1,5 +1,6 @@
 /** All pages, in the groups of the navigation. */
 
+import { scope } from "./api.js";
 import { Bans } from "./views/access/bans.js";
 import { Authentication, Authorization } from "./views/access.js";
 import { Accounts } from "./views/accounts.js";
@@ -18,32 +19,36 @@ import { Plugins } from "./views/plugins.js";
 import { Rules } from "./views/rules.js";
 import { Security } from "./views/security.js";
 import { Settings } from "./views/settings.js";
+import { OwnUsage } from "./views/tenants/usage.js";
+import { Tenants } from "./views/tenants.js";
 import { Topics } from "./views/topics.js";
 import { Traces } from "./views/traces.js";
 import { Try } from "./views/try.js";
 import { t } from "./words.js";
 
 /**
- * `page` gets the parts of the address after `path`.
- * @typedef {{ path: string, title: () => string, page: (props: { parts: string[] }) => unknown }} View
+ * `page` gets the parts of the address after `path`. Only the platform has a page, unless `audience` says otherwise.
+ * @typedef {{ path: string, title: () => string, page: (props: { parts: string[] }) => unknown,
+ *   audience?: "tenants" | "all" }} View
  */
 
 /** @type {{ title: () => string, views: View[] }[]} */
-export const groups = [
+const GROUPS = [
   {
     title: () => t("Monitoring"),
     views: [
       { path: "", title: () => t("Overview"), page: Overview },
+      { path: "", title: () => t("Usage"), page: OwnUsage, audience: "tenants" },
       { path: "counters", title: () => t("Counters"), page: Counters },
       { path: "alarms", title: () => t("Alarms"), page: Alarms },
-      { path: "traces", title: () => t("Traces"), page: Traces },
+      { path: "traces", title: () => t("Traces"), page: Traces, audience: "all" },
     ],
   },
   {
     title: () => t("Messaging"),
     views: [
-      { path: "clients", title: () => t("Clients"), page: Clients },
-      { path: "topics", title: () => t("Topics"), page: Topics },
+      { path: "clients", title: () => t("Clients"), page: Clients, audience: "all" },
+      { path: "topics", title: () => t("Topics"), page: Topics, audience: "all" },
       { path: "rules", title: () => t("Rules"), page: Rules },
       { path: "try", title: () => t("Try MQTT"), page: Try },
     ],
@@ -52,9 +57,9 @@ export const groups = [
     title: () => t("Access control"),
     views: [
       { path: "security", title: () => t("Security report"), page: Security },
-      { path: "authentication", title: () => t("Authentication"), page: Authentication },
-      { path: "authorization", title: () => t("Authorization"), page: Authorization },
-      { path: "bans", title: () => t("Bans"), page: Bans },
+      { path: "authentication", title: () => t("Authentication"), page: Authentication, audience: "all" },
+      { path: "authorization", title: () => t("Authorization"), page: Authorization, audience: "all" },
+      { path: "bans", title: () => t("Bans"), page: Bans, audience: "all" },
     ],
   },
   {
@@ -72,12 +77,19 @@ export const groups = [
     views: [
       { path: "settings", title: () => t("Settings"), page: Settings },
       { path: "plugins", title: () => t("Plugins"), page: Plugins },
-      { path: "accounts", title: () => t("Accounts"), page: Accounts },
+      { path: "tenants", title: () => t("Tenants"), page: Tenants },
+      { path: "accounts", title: () => t("Accounts"), page: Accounts, audience: "all" },
       { path: "backups", title: () => t("Backups"), page: Backups },
       { path: "api", title: () => t("HTTP API"), page: Api },
     ],
   },
 ];
+
+/** The groups with the pages that the account can use. */
+export function groups() {
+  const isShown = (/** @type {View} */ { audience }) => (scope() ? Boolean(audience) : audience !== "tenants");
+  return GROUPS.map((group) => ({ ...group, views: group.views.filter(isShown) })).filter((group) => group.views.length > 0);
+}
 
 /** Addresses of earlier releases, which bookmarks still have. */
 const MOVED = new Map([
@@ -92,6 +104,6 @@ const MOVED = new Map([
 /** Returns the page of an address, and the parts of its present address. @param {string[]} asked */
 export function findView(asked) {
   const parts = MOVED.get(asked.join("/"))?.split("/") ?? asked;
-  const views = groups.flatMap((group) => group.views);
+  const views = groups().flatMap((group) => group.views);
   return { view: views.find((one) => one.path === (parts[0] ?? "")) ?? views[0], parts };
 }

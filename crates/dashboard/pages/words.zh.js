@@ -9,6 +9,7 @@ import { messages } from "./zh/messages.js";
 import { monitoring } from "./zh/monitoring.js";
 import { rules } from "./zh/rules.js";
 import { shared } from "./zh/shared.js";
+import { tenants } from "./zh/tenants.js";
 
 /** @type {Record<string, string>} */
 export const chinese = {
@@ -21,4 +22,5 @@ export const chinese = {
   ...monitoring,
   ...rules,
   ...access,
+  ...tenants,
 };

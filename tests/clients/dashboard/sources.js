@@ -129,6 +129,19 @@ await step("a comment in a query of several lines is refused", async () => {
   assert.deepEqual(await names("auth"), []);
 });
 
+await step("a source of SCRAM leads to its users, which are in effect", async () => {
+  await add("authentication", "SCRAM", { group: "provers" });
+  assert.equal(await tester.count(), 0);
+  await save();
+  const plugins = page.waitForResponse("**/api/v4/plugins");
+  await card("Sources").locator("li", { hasText: "SCRAM" }).getByRole("link", { name: "Users" }).click();
+  await plugins;
+  await until(async () => (await page.locator("select[name=group]").inputValue()) === "provers");
+  assert.equal(await page.getByText("This has no effect now").count(), 0);
+  await open("authentication/sources");
+  await remove("scram");
+});
+
 await step("the form of each type has Chinese for all its fields", () =>
   inChinese(async () => {
     for (const { purpose, type } of await get("source_types")) {

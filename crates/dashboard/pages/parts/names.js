@@ -1,5 +1,6 @@
 /** Names that devices gave. */
 
+import { scope } from "../api.js";
 import { html } from "../html.js";
 import { href } from "../route.js";
 import { t } from "../words.js";
@@ -16,8 +17,8 @@ export function nodeNames(names) {
   return all.length > 3 ? t("{n} nodes", { n: all.length }) : all.join(", ");
 }
 
-/** A link to the page of a node. @param {string} name */
-export const nodeLink = (name) => (name ? html`<a href=${href(["nodes", name])}>${name}</a>` : "–");
+/** A link to the page of a node. Tenants have no such page. @param {string} name */
+export const nodeLink = (name) => (name && !scope() ? html`<a href=${href(["nodes", name])}>${name}</a>` : name || "–");
 
 /** Links to few nodes, or one link to the list of all. @param {Iterable<string>} names */
 export function nodeLinks(names) {

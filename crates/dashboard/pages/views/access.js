@@ -1,6 +1,6 @@
 /** The pages for the authentication of devices and for their ACL. */
 
-import { may } from "../api.js";
+import { may, scope } from "../api.js";
 import { html } from "../html.js";
 import { Page, Tabs } from "../parts/page.js";
 import { href } from "../route.js";
@@ -13,11 +13,14 @@ import { AclRules } from "./access/rules.js";
 import { SourceEditor } from "./access/source-editor.js";
 import { Users } from "./access/users.js";
 
+/** True for the address of a source's form. Sources belong to the platform. @param {string} tab @param {string} [name] */
+const isEditor = (tab, name) => !scope() && (tab === "new" || (tab === "sources" && Boolean(name)));
+
 /** @param {{ parts: string[] }} props */
 export function Authentication({ parts: [tab, name] }) {
-  if (tab === "new" || (tab === "sources" && name)) return html`<${SourceEditor} key=${name} purpose="auth" name=${name} />`;
+  if (isEditor(tab, name)) return html`<${SourceEditor} key=${name} purpose="auth" name=${name} />`;
   const tabs = {
-    sources: { title: t("Sources"), page: html`<${Sources} purpose="auth" />` },
+    ...(!scope() && { sources: { title: t("Sources"), page: html`<${Sources} purpose="auth" />` } }),
     users: { title: t("Users"), page: html`<${Users} key="users" kind="username" />` },
     clientids: { title: t("Client ids"), page: html`<${Users} key="clientids" kind="clientid" />` },
     ...(may("administrator") && { import: { title: t("Import users"), page: html`<${UserImport} />` } }),
@@ -27,19 +30,19 @@ export function Authentication({ parts: [tab, name] }) {
 
 /** @param {{ parts: string[] }} props */
 export function Authorization({ parts: [tab, name] }) {
-  if (tab === "new" || (tab === "sources" && name)) return html`<${SourceEditor} key=${name} purpose="acl" name=${name} />`;
+  if (isEditor(tab, name)) return html`<${SourceEditor} key=${name} purpose="acl" name=${name} />`;
   if (tab === "list") return html`<${RuleList} />`;
   const tabs = {
-    sources: { title: t("Sources"), page: html`<${Sources} purpose="acl" />` },
+    ...(!scope() && { sources: { title: t("Sources"), page: html`<${Sources} purpose="acl" />` } }),
     rules: { title: t("Built-in rules"), page: html`<${AclRules} />` },
-    file: { title: t("ACL file"), page: html`<${AclFile} />` },
+    ...(!scope() && { file: { title: t("ACL file"), page: html`<${AclFile} />` } }),
   };
   return html`<${Tabbed} title=${t("Authorization")} path="authorization" tabs=${tabs} tab=${tab} />`;
 }
 
 /** @param {{ title: string, path: string, tabs: Record<string, { title: string, page: unknown }>, tab?: string }} props */
 function Tabbed({ title, path, tabs, tab = "" }) {
-  const current = Object.hasOwn(tabs, tab) ? tab : "sources";
+  const current = Object.hasOwn(tabs, tab) ? tab : Object.keys(tabs)[0];
   const titles = Object.entries(tabs).map(([name, { title }]) => ({ name, title }));
   return html`
     <${Page} title=${title}>

@@ -1,7 +1,7 @@
 /** Operators and programs that may use the dashboard and the HTTP API, and what they changed. */
 
 import { useAnswer } from "../answer.js";
-import { account, may, request, roleName, segment } from "../api.js";
+import { account, may, request, roleName, scope, segment } from "../api.js";
 import { time } from "../format.js";
 import { html } from "../html.js";
 import { askPassword } from "../login.js";
@@ -12,6 +12,7 @@ import { List } from "../parts/list.js";
 import { nodeLink } from "../parts/names.js";
 import { Badge, Card, Page, State, Tabs } from "../parts/page.js";
 import { Table } from "../parts/table.js";
+import { useTenants } from "../parts/tenant.js";
 import { href } from "../route.js";
 import { useStore } from "../store.js";
 import { t } from "../words.js";
@@ -19,10 +20,11 @@ import { given } from "./client.js";
 
 /**
  * @typedef {"viewer" | "operator" | "administrator"} Role
- * @typedef {{ username: string, tags: string, role: Role }} User
- * @typedef {{ app_id: string, name: string, desc: string, status: boolean, expired: number | "undefined", role: Role }} Application
+ * @typedef {{ username: string, tags: string, role: Role, tenant?: string | null }} User
+ * @typedef {{ app_id: string, name: string, desc: string, status: boolean, expired: number | "undefined", role: Role,
+ *   tenant?: string | null }} Application
  * @typedef {{ at: number, node: string, account: string, from: string, method: string, path: string, status: number, code: number | null,
- *   details?: { items: Record<string, unknown>[], omitted: number } }} Change
+ *   tenant?: string | null, details?: { items: Record<string, unknown>[], omitted: number } }} Change
  */
 
 /** @param {{ parts: string[] }} props */
@@ -39,12 +41,12 @@ export function Accounts({ parts: [tab = "users"] }) {
   return html`
     <${Page} title=${t("Accounts")} actions=${actions}>
       ${
-        may("administrator")
+        may("administrator") && !scope()
           ? html`
               <${Tabs} tabs=${titles} current=${current} href=${(/** @type {string} */ name) => href(["accounts", name])} />
               <${tabs[current].page} />
             `
-          : html`<p class="message">${t("Only administrators see the accounts.")}</p>`
+          : html`<p class="message">${scope() ? t("The administrators of the platform manage the accounts and API keys of a tenant.") : t("Only administrators see the accounts.")}</p>`
       }
     <//>
   `;
@@ -59,30 +61,35 @@ const roles = () => ({
 /** @param {Role} [value] @returns {import("../parts/dialog.js").Field} */
 const roleField = (value = "viewer") => ({ name: "role", label: t("Role"), type: "select", choices: choices(roles()), value });
 
+/** @param {import("../parts/dialog.js").Field[]} tenantFields @param {() => void} [reload] */
+export const addAccount = (tenantFields, reload) =>
+  ask({
+    title: t("Add a user of the dashboard"),
+    fields: [
+      { name: "username", label: t("User name"), required: true },
+      {
+        name: "password",
+        label: t("Password"),
+        type: "password",
+        required: true,
+        note: t("8 to 64 characters, of two kinds out of letters, digits and signs."),
+      },
+      ...tenantFields,
+      roleField(),
+      { name: "tags", label: t("Remark") },
+    ],
+    yes: t("Add"),
+    action: async (values) => {
+      await request("POST", "users", { body: { ...values, tenant: values.tenant || undefined } });
+      note(t("{username} can log in now.", values));
+      reload?.();
+    },
+  });
+
 function Users() {
   const found = useAnswer("users");
-  const add = () =>
-    ask({
-      title: t("Add a user of the dashboard"),
-      fields: [
-        { name: "username", label: t("User name"), required: true },
-        {
-          name: "password",
-          label: t("Password"),
-          type: "password",
-          required: true,
-          note: t("8 to 64 characters, of two kinds out of letters, digits and signs."),
-        },
-        roleField(),
-        { name: "tags", label: t("Remark") },
-      ],
-      yes: t("Add"),
-      action: async (values) => {
-        await request("POST", "users", { body: values });
-        note(t("{username} can log in now.", values));
-        found.reload();
-      },
-    });
+  const tenants = useTenants();
+  const add = () => addAccount(tenants.fields, found.reload);
   const change = (/** @type {User} */ { username, tags, role }) =>
     ask({
       title: t("Change {username}", { username }),
@@ -90,7 +97,7 @@ function Users() {
       yes: t("Change"),
       action: async (values) => {
         await request("PUT", `users/${segment(username)}`, { body: values });
-        if (username === account.value?.username) account.set({ username, role: values.role });
+        if (username === account.value?.username) account.set({ ...account.value, role: values.role });
         note(t("{username} is changed.", { username }));
         found.reload();
       },
@@ -110,6 +117,7 @@ function Users() {
   /** @type {import("../parts/table.js").Column<User>[]} */
   const columns = [
     { title: t("User name"), cell: (one) => html`<b>${one.username}</b>`, by: (one) => one.username },
+    ...tenants.columns,
     { title: t("Role"), cell: (one) => roleName(one.role), by: (one) => one.role },
     { title: t("Remark"), cell: (one) => one.tags || "–" },
     {
@@ -131,6 +139,7 @@ function Users() {
 
 function Applications() {
   const found = useAnswer("apps");
+  const tenants = useTenants();
   /** @param {Partial<Application>} one @returns {import("../parts/dialog.js").Field[]} */
   const fields = ({ name, desc, role, expired }) => [
     { name: "name", label: t("Name"), value: given(name ?? "") },
@@ -142,11 +151,18 @@ function Applications() {
     ask({
       title: t("Add an API key"),
       text: t("Programs log in with an API key and its secret."),
-      fields: [...fields({}), { name: "app_id", label: t("API key"), note: t("Empty: a random one.") }],
+      fields: [...fields({}), ...tenants.fields, { name: "app_id", label: t("API key"), note: t("Empty: a random one.") }],
       yes: t("Add"),
-      action: async ({ end, ...values }) => {
+      action: async ({ end, tenant, ...values }) => {
         const key = values.app_id || randomHex(8);
-        const body = { ...values, app_id: key, name: values.name || key, expired: endOf(end), status: true };
+        const body = {
+          ...values,
+          tenant: tenant || undefined,
+          app_id: key,
+          name: values.name || key,
+          expired: endOf(end),
+          status: true,
+        };
         const { data } = await request("POST", "apps", { body });
         found.reload();
         showSecret(key, data.secret);
@@ -185,6 +201,7 @@ function Applications() {
   /** @type {import("../parts/table.js").Column<Application>[]} */
   const columns = [
     { title: t("API key"), cell: (one) => html`<b>${one.app_id}</b>`, by: (one) => one.app_id },
+    ...tenants.columns,
     { title: t("Name"), cell: (one) => given(one.name) || "–" },
     { title: t("Description"), cell: (one) => given(one.desc) || "–" },
     { title: t("Role"), cell: (one) => roleName(one.role), by: (one) => one.role },
@@ -286,6 +303,7 @@ function Audit() {
   const columns = [
     timeColumn(t("Time"), (one) => one.at),
     { title: t("Account"), cell: (one) => html`<b>${one.account}</b><br /><small>${one.from}</small>` },
+    ...useTenants().columns,
     { title: t("Request"), cell: (one) => html`<span class="code">${one.method} ${pathOf(one)}</span>` },
     { title: t("Details"), cell: detailsOf },
     {

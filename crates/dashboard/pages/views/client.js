@@ -1,7 +1,7 @@
 /** One client: is it well, and if not, why? */
 
 import { useAnswer } from "../answer.js";
-import { may, request, segment } from "../api.js";
+import { may, request, scope, segment } from "../api.js";
 import { duration, number, time } from "../format.js";
 import { html } from "../html.js";
 import { askBan } from "../parts/ban.js";
@@ -13,6 +13,7 @@ import { Rows, useList } from "../parts/list.js";
 import { nodeLink, topicText } from "../parts/names.js";
 import { Badge, Card, Facts, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
+import { tenantLink } from "../parts/tenant.js";
 import { translated } from "../reported.js";
 import { href } from "../route.js";
 import { useEffect, useState } from "../vendor/preact.js";
@@ -47,7 +48,7 @@ export function ClientPage({ id }) {
         <${State} of=${past} />
         <${History} events=${past.data} silent=${past.meta?.silent} />
       <//>
-      ${found.data && html`<${Why} id=${id} isKnown=${client !== undefined} denied=${client?.acl_denied} />`}
+      ${found.data && !scope() && html`<${Why} id=${id} isKnown=${client !== undefined} denied=${client?.acl_denied} />`}
     <//>
   `;
 }
@@ -95,7 +96,7 @@ function healthOf(client) {
 function Actions({ id, client, reload }) {
   if (!may("operator")) return null;
   return html`
-    <button onClick=${() => traceMessages({ clientid: id })}>${t("Trace messages")}</button>
+    ${!scope() && html`<button onClick=${() => traceMessages({ clientid: id })}>${t("Trace messages")}</button>`}
     <button onClick=${() => startTrace({ clientid: id })}>${t("Log trace")}</button>
     ${client && html`<button class="danger" onClick=${() => kick(client, reload)}>${kickWord(client)}</button>`}
     <button class="danger" onClick=${() => ban(id, client, reload)}>${t("Ban")}</button>
@@ -163,6 +164,7 @@ function Session({ client }) {
     <div class="cards">
       <${Card} title=${t("Session")}>
         <${Facts} rows=${[
+          ...(client.tenant && !scope() ? [[t("Tenant"), tenantLink(client.tenant)]] : []),
           [t("Node"), nodeLink(client.node)],
           [t("User name"), given(client.username) || "–"],
           [t("Address"), `${client.ip_address}:${client.port}`],

@@ -1,7 +1,7 @@
 /** The list of all clients, with a search. */
 
 import { useAnswer } from "../answer.js";
-import { may, request, segment } from "../api.js";
+import { may, request, scope, segment } from "../api.js";
 import { bytes, duration, number } from "../format.js";
 import { html } from "../html.js";
 import { banTerms, sendBan } from "../parts/ban.js";
@@ -12,6 +12,7 @@ import { Rows, useList } from "../parts/list.js";
 import { nodeLink } from "../parts/names.js";
 import { Badge, Page, Tabs } from "../parts/page.js";
 import { ROWS } from "../parts/table.js";
+import { useTenants } from "../parts/tenant.js";
 import { href, setQuery, useRoute } from "../route.js";
 import { useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
@@ -23,7 +24,7 @@ import { ClientPage, given, kick, kickWord } from "./client.js";
  *   keepalive: number, expiry_interval: number, zone: string, mountpoint: string, subscriptions_cnt: number, max_subscriptions: number,
  *   inflight: number, max_inflight: number, mqueue_len: number, mqueue_bytes: number, max_mqueue: number, mqueue_dropped: number, awaiting_rel: number,
  *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials,
- *   listener?: string, client_attrs?: Record<string, string>, auth_expire_at?: number }} Client
+ *   tenant?: string | null, listener?: string, client_attrs?: Record<string, string>, auth_expire_at?: number }} Client
  * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_qos: number,
  *   last_retain: boolean, last_at: number }} Denials
  * @typedef {import("../parts/list.js").Listed<Client>} Answer
@@ -55,7 +56,7 @@ function List() {
   const count = total >= 0 ? counted : "";
   const actions = html`<span class="note">${count}</span>
     ${may("operator") && html`<button onClick=${() => endAbsent(found)}>${t("End absent sessions")}</button>`}
-    <button onClick=${why}>${t("Check access")}</button>`;
+    ${!scope() && html`<button onClick=${why}>${t("Check access")}</button>`}`;
   return html`
     <${Page} title=${t("Clients")} actions=${actions}>
       <${ClientFilters} />
@@ -143,7 +144,7 @@ const VERSIONS = { 3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0" };
 const GATEWAYS = Object.fromEntries(["MQTT-SN", "STOMP", "CoAP", "LwM2M"].map((name) => [name, name]));
 
 function ClientFilters() {
-  const nodes = useAnswer("nodes", {}, { every: 0 });
+  const nodes = useAnswer(scope() ? null : "nodes", {}, { every: 0 });
   const names = /** @type {{ node: string }[]} */ (nodes.data ?? []).map((one) => [one.node, one.node]);
   const spans = {
     300: t("in the last 5 minutes"),
@@ -166,7 +167,8 @@ function ClientFilters() {
     { name: "clean_start", label: t("Clean start"), type: "select", choices: anyOf({ true: t("yes"), false: t("no") }) },
     { name: "zone", label: t("Zone") },
   ];
-  return html`<${Filters} fields=${[{ name: "text", label: t("Client id, user name or address") }]} more=${more} />`;
+  const shown = more.filter((one) => !scope() || !["node", "zone"].includes(one.name));
+  return html`<${Filters} fields=${[{ name: "text", label: t("Client id, user name or address") }]} more=${shown} />`;
 }
 
 /** @param {{ found: Answer, text: string, onPage: (page: number) => void }} props */
@@ -174,7 +176,7 @@ function Found({ found, text, onPage }) {
   const empty = text
     ? html`${t("No client matches. Upper and lower case differ.")} <a href=${href(["clients", text])}>${t("Why can't “{id}” connect?", { id: text })}</a>`
     : t("No client matches.");
-  const columns = clientColumns();
+  const columns = clientColumns().toSpliced(1, 0, ...useTenants().columns);
   if (may("operator")) {
     columns.push({
       title: "",

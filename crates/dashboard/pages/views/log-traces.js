@@ -1,7 +1,7 @@
 /** Log traces: files with all packets of a client, a topic or an address. */
 
 import { useAnswer } from "../answer.js";
-import { may, request } from "../api.js";
+import { may, request, scope, segment, urlOf } from "../api.js";
 import { bytes } from "../format.js";
 import { html } from "../html.js";
 import { numberColumn, timeColumn } from "../parts/columns.js";
@@ -23,6 +23,8 @@ import { t } from "../words.js";
 export function startTrace({ clientid } = {}) {
   const types = { clientid: t("a client id"), topic: t("a topic filter"), ip_address: t("an address") };
   const now = new Date().toISOString().replace(/\D/g, "").slice(0, 14);
+  // A tenant's trace must end within a day, and the clock of the browser may be ahead.
+  const longest = { [scope() ? 720 : 1440]: scope() ? t("12 hours") : t("1 day") };
   ask({
     title: t("Start a log trace"),
     text: t("Each node writes all packets of the subject to a file. Payloads may be in it."),
@@ -40,7 +42,7 @@ export function startTrace({ clientid } = {}) {
         name: "minutes",
         label: t("Duration"),
         type: "select",
-        choices: choices({ 10: t("10 minutes"), 60: t("1 hour"), 1440: t("1 day") }),
+        choices: choices({ 10: t("10 minutes"), 60: t("1 hour"), ...longest }),
       },
     ],
     yes: t("Start"),
@@ -56,8 +58,8 @@ export function LogTraces() {
   /** @type {import("../answer.js").Live<Trace[]>} */
   const found = useAnswer("trace");
   const stop = (/** @type {string} */ name) =>
-    change(request("PUT", `trace/${name}/stop`).then(found.reload), t("{name} has stopped.", { name }));
-  const drop = (/** @type {string} */ name) => request("DELETE", `trace/${name}`);
+    change(request("PUT", `trace/${segment(name)}/stop`).then(found.reload), t("{name} has stopped.", { name }));
+  const drop = (/** @type {string} */ name) => request("DELETE", `trace/${segment(name)}`);
   /** @type {import("../parts/selection.js").Bulk<Trace>} */
   const bulk = { actions: [{ label: t("Delete"), run: (one) => drop(one.name) }], onDone: found.reload };
   const remove = (/** @type {string} */ name) =>
@@ -87,7 +89,7 @@ export function LogTraces() {
     {
       title: "",
       cell: (one) => html`
-        <a href="api/v4/trace/${one.name}/download" download>${t("Download")}</a>
+        <a href=${urlOf(`trace/${segment(one.name)}/download`)} download>${t("Download")}</a>
         ${may("operator") && one.status !== "stopped" && html` <button onClick=${() => stop(one.name)}>${t("Stop")}</button>`}
         ${may("operator") && html` <button onClick=${() => remove(one.name)}>${t("Delete")}</button>`}
       `,
@@ -109,7 +111,7 @@ const PART = 50_000;
 export function LogFile({ name }) {
   const { query } = useRoute();
   /** @type {import("../answer.js").Live<File[]>} */
-  const files = useAnswer(`trace/${name}/detail`);
+  const files = useAnswer(`trace/${segment(name)}/detail`);
   // The longest file is shown first, and stays when another one becomes longer.
   const longest = files.data?.toSorted((a, b) => b.size - a.size)[0];
   const first = useRef(/** @type {string | undefined} */ (undefined));
@@ -119,7 +121,7 @@ export function LogFile({ name }) {
   const choose = (/** @type {Event} */ event) =>
     setQuery({ node: /** @type {HTMLSelectElement} */ (event.target).value, page: undefined });
   return html`
-    <${Page} title=${name} actions=${html`<a class="button" href="api/v4/trace/${name}/download" download>${t("Download")}</a>`}>
+    <${Page} title=${name} actions=${html`<a class="button" href=${urlOf(`trace/${segment(name)}/download`)} download>${t("Download")}</a>`}>
       <p><a href=${href(["traces", "log"])}>${t("All log traces")}</a></p>
       <${State} of=${files} />
       ${
@@ -140,7 +142,11 @@ export function LogFile({ name }) {
 function LogPart({ name, node, parts }) {
   const [page, setPage] = useState(parts);
   /** @type {import("../answer.js").Live<{ items: string }>} */
-  const part = useAnswer(`trace/${name}/log`, { node, position: (page - 1) * PART, bytes: PART }, { every: 2000, isKept: true });
+  const part = useAnswer(
+    `trace/${segment(name)}/log`,
+    { node, position: (page - 1) * PART, bytes: PART },
+    { every: 2000, isKept: true },
+  );
   const text = useRef(/** @type {HTMLPreElement | null} */ (null));
   const isAtEnd = useRef(true);
   const onScroll = () => {

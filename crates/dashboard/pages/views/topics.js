@@ -1,7 +1,7 @@
 /** Topics: who gets the messages, and which messages are kept. */
 
 import { useAnswer } from "../answer.js";
-import { may, request, segment } from "../api.js";
+import { may, request, scope, segment } from "../api.js";
 import { bytes, number, time } from "../format.js";
 import { html } from "../html.js";
 import { numberColumn, timeColumn } from "../parts/columns.js";
@@ -94,7 +94,7 @@ function Routes() {
 }
 
 function DelayedMessages() {
-  const off = pluginsOf(useAnswer("modules", {}, { every: 0 }), "modules").get("emqx_mod_delayed")?.off ?? [];
+  const off = pluginsOf(useAnswer(scope() ? null : "modules", {}, { every: 0 }), "modules").get("emqx_mod_delayed")?.off ?? [];
   const drop = (/** @type {Delayed} */ one) => request("DELETE", `delayed/${segment(one.id)}`);
   /** @type {(onDone: () => void) => import("../parts/selection.js").Bulk<Delayed> | false} */
   const bulk = (onDone) =>

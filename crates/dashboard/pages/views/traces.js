@@ -1,5 +1,6 @@
 /** Traces: what becomes of messages, and what clients send. */
 
+import { scope } from "../api.js";
 import { html } from "../html.js";
 import { Page, Tabs } from "../parts/page.js";
 import { href } from "../route.js";
@@ -10,8 +11,9 @@ import { TracedMessage, TracedMessages } from "./message-trace.js";
 
 /** @param {{ parts: string[] }} props */
 export function Traces({ parts: [tab = "messages", name] }) {
-  if (tab === "messages" && name !== undefined) return html`<${TracedMessage} id=${name} />`;
   if (tab === "log" && name !== undefined) return html`<${LogFile} name=${name} />`;
+  if (scope()) return html`<${Page} title=${t("Traces")}><${LogTraces} /><//>`;
+  if (tab === "messages" && name !== undefined) return html`<${TracedMessage} id=${name} />`;
   const tabs = {
     messages: { title: t("Message trace"), list: TracedMessages },
     log: { title: t("Log traces"), list: LogTraces },

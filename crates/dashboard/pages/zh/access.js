@@ -45,7 +45,7 @@ export const access = {
   "Form of the hash": "哈希格式",
   "For example:": "例如：",
   "The file has changed or cannot be read. Choose it again.": "文件已被修改或无法读取，请重新选择。",
-  "The file is larger than 64 MB. Split it.": "文件超过 64 MB，请拆分。",
+  "The file is larger than {n} MB. Split it.": "文件超过 {n} MB，请拆分。",
   "Imported users: {n}": "已导入 {n} 个用户",
   "All users of the file are imported, or none.": "文件中的用户要么全部导入，要么都不导入。",
   "CSV or JSON file": "CSV 或 JSON 文件",
@@ -208,4 +208,6 @@ export const access = {
   nobody: "无人",
   "else allow": "其余允许",
   "else deny": "其余拒绝",
+  "Set the passwords of its users after you add this source. Only an MQTT 5 client can test such a login.":
+    "请在添加此来源之后设置其用户的密码。这种登录只能用 MQTT 5 客户端测试。",
 };

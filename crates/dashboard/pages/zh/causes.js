@@ -601,7 +601,7 @@ export const causes = {
   "password is longer than {n} bytes": "password 超过 {n} 字节",
   "password is missing": "缺少 password",
   "password is missing; a file with password_hash has the type hash": "缺少 password；包含 password_hash 的文件类型应为 hash",
-  "is_superuser must be true or false": "is_superuser 须为 true 或 false",
+  "{column} must be true or false": "{column} 须为 true 或 false",
   "it has a password already, so none is generated": "该行已有密码，因此不会生成密码",
   "the import was cancelled, and no user is imported": "导入已取消，未导入任何用户",
   "it is in the data directory, so each copy of the data would have it": "它位于数据目录中，数据的每份副本都会包含它",
@@ -663,4 +663,23 @@ export const causes = {
     '"{filter}" 中的 {level} 表示文本本身：只有独占一层的 %c 才代表客户端 ID，%u 才代表用户名',
   '"{filter}" matches no topic: a wildcard must be a whole level': '"{filter}" 不会匹配任何主题：通配符须独占一层',
   '"{name}" means the text itself: placeholders work only in topics': '"{name}" 表示文本本身：占位符只在主题中有效',
+  "tenant is not the name of a tenant": "tenant 列不是有效的租户名称",
+  "the name of a tenant has 1 to 64 lower-case letters, digits, -, _ or ., and begins with a letter or digit":
+    "租户名称由 1 到 64 个小写字母、数字、-、_ 或 . 组成，并以字母或数字开头",
+  "the tenant {name} exists already": "租户 {name} 已存在",
+  "there is no such tenant": "该租户不存在",
+  "there is no tenant {name}": "租户 {name} 不存在",
+  "the tenant {name} is being deleted": "租户 {name} 正在删除",
+  "the tenant {name} is being deleted, which needs all members": "租户 {name} 正在删除，需要所有成员参与",
+  "{node} runs a release without tenants: upgrade all nodes first": "{node} 运行的版本不支持租户：请先升级所有节点",
+  "{node} is down, and may have a release without tenants: start or remove it first":
+    "{node} 未运行，其版本可能不支持租户：请先启动或移除它",
+  "the user of a tenant cannot be a client of the platform": "租户的用户不能是平台客户端",
+  "the name must end with {suffix}, as this cluster also has users in a back end":
+    "名称须以 {suffix} 结尾，因为此集群在后端也有用户",
+  "another login has this name": "该登录名已被占用",
+  "another login has the name {name}": "登录名 {name} 已被占用",
+  "another import of this tenant is running": "该租户的另一个导入正在进行",
+  "only the platform can import slow hashes": "只有平台可以导入慢速哈希",
+  "there are {n} traces: delete those that are not needed": "已有 {n} 个追踪：请删除不需要的",
 };

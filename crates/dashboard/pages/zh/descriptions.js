@@ -960,14 +960,10 @@ export const descriptions = {
     "说明客户端能否连接、发布、订阅或接收，以及起决定作用的规则。参数：action（connect、publish、subscribe、receive）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。",
   "Lists the applications that may use the HTTP API.": "列出可使用 HTTP API 的应用。",
   "Returns one application.": "返回一个应用。",
-  "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator).":
-    "添加应用并返回其密钥。字段：app_id、name、secret、desc、status、expired、role (viewer、operator、administrator)。",
   "Changes an application. Fields: name, desc, status, expired, role, secret.":
     "修改应用。字段：name、desc、status、expired、role、secret。",
   "Removes an application.": "删除应用。",
   "Lists the users of the dashboard.": "列出 Dashboard 用户。",
-  "Adds a user of the dashboard. Fields: username, password, tags, role.":
-    "添加 Dashboard 用户。字段：username、password、tags、role。",
   "Changes a user of the dashboard. Fields: tags, role.": "修改 Dashboard 用户。字段：tags、role。",
   "Removes a user of the dashboard.": "删除 Dashboard 用户。",
   "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd.":
@@ -1138,13 +1134,11 @@ export const descriptions = {
     "在本节点保存文件。字段：file（文件内容）、filename，归档文件还需 encoding（base64）。",
   "Lists the client ids that have a password. Filters: clientid, _like_clientid, group.":
     "列出设有密码的客户端 ID。筛选条件：clientid、_like_clientid、group。",
-  "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them.":
-    "为客户端 ID 添加密码。字段：clientid、password 或 EMQ X 4.4 导出的 password_hash、is_superuser；也可以是它们的列表。",
   "Changes the password of a client id. Fields: password, is_superuser.": "修改客户端 ID 的密码。字段：password、is_superuser。",
   "Lists the users. Filters: username, _like_username, group.": "列出用户。筛选条件：username、_like_username、group。",
-  "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them.":
-    "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash、is_superuser；也可以是它们的列表。",
   "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
+  "The client attribute that names the tenant of a client. It counts only if the client cannot choose its value.":
+    "指明客户端所属租户的客户端属性。仅当客户端无法自行选择其值时才生效。",
   "A delayed message needs the right to its `$delayed/` topic too, and not only to its final topic.":
     "延迟消息除了最终主题的权限，还需要其 `$delayed/` 主题的权限。",
   "Withholds the will and the queued and retained messages of a banned client, and asks ACL back ends again when a will is due.":
@@ -1220,8 +1214,6 @@ export const descriptions = {
     "列出本节点正在进行的用户导入及剩余时间。过滤条件：导入请求查询参数中的 id。",
   "Cancels the imports of users on this node that have written nothing yet. Filter: id.":
     "取消本节点尚未写入任何内容的用户导入。过滤条件：id。",
-  "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, type, hash, overwrite, dry_run.":
-    "导入 CSV 或 JSON 文件中的用户：要么全部导入，要么都不导入。字段：content 或 content_base64、filename、as、group、type、hash、overwrite、dry_run。",
   "Type of the source. Each type has its own further settings. While a source of authentication is on for a listener, `allow_anonymous` does not count there: a client that no source accepts is refused.":
     "数据源的类型。每种类型各有其他配置项。只要监听器有开启的认证数据源，`allow_anonymous` 在那里就不起作用：未被任何数据源接受的客户端会被拒绝。",
   "Type of the source. Each type has its own further settings.": "数据源的类型。每种类型各有其他配置项。",
@@ -1319,16 +1311,12 @@ export const descriptions = {
     "取 `extended` 时，关于客户端的消息带有 `protocol` 而没有 `connack`，其 `expiry_interval` 以毫秒为单位。网关的消息位于 `gateway/NAME/clients` 之下，`stats` 之下的名称用斜杠代替点号。",
   "Returns a token for a user of the dashboard. Fields: username, password.": "为控制台用户返回令牌。字段：username、password。",
   "Ends the token of the request on all nodes. Field: username.": "在所有节点上注销本请求的令牌。字段：username。",
-  "Adds a user of the dashboard. Fields: username, password, description, role.":
-    "添加控制台用户。字段：username、password、description、role。",
   "Changes a user of the dashboard. Fields: description, role.": "修改控制台用户。字段：description、role。",
   "Removes a user of the dashboard, but not the default user or the caller.": "删除控制台用户，但不能删除默认用户或调用者。",
   "Changes a password, which ends the user's tokens. Fields: old_pwd, new_pwd.":
     "修改密码，该用户的令牌随之失效。字段：old_pwd、new_pwd。",
   "The same, with the method of version 5.0.": "同上，使用 5.0 版的方法。",
   "Lists the API keys.": "列出 API 密钥。",
-  "Adds an API key and returns its secret. Fields: name, desc, enable, expired_at, role.":
-    "添加 API 密钥并返回其 secret。字段：name、desc、enable、expired_at、role。",
   "Returns one API key.": "返回 API 密钥。",
   "Changes an API key. Without expired_at it does not expire.": "修改 API 密钥。没有 expired_at 时永不过期。",
   "Removes an API key.": "删除 API 密钥。",
@@ -1502,4 +1490,56 @@ export const descriptions = {
   "Returns who gets in at each port of this node, and the weaknesses with their remedies.":
     "返回本节点各端口允许谁接入，以及存在的弱点和解决办法。",
   "Returns the security report of one node.": "返回一个节点的安全报告。",
+  "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser, tenant, is_platform; or a list of them.":
+    "为客户端 ID 添加密码。字段：clientid、password（或 EMQ X 4.4 导出的 password_hash）、is_superuser、tenant、is_platform；也可以是它们的列表。",
+  "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser, tenant, is_platform; or a list of them.":
+    "添加用户。字段：username、password（或 EMQ X 4.4 导出的 password_hash）、is_superuser、tenant、is_platform；也可以是它们的列表。",
+  "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, tenant, type, hash, overwrite, dry_run.":
+    "导入 CSV 或 JSON 文件中的用户：全部导入或全不导入。字段：content 或 content_base64、filename、as、group、tenant、type、hash、overwrite、dry_run。",
+  "Lists the tenants with their limits and usage.": "列出租户及其限额和用量。",
+  "Adds a tenant. Fields: name, description, limits.": "添加租户。字段：name、description、limits。",
+  "Returns a tenant.": "返回一个租户。",
+  "Changes the given fields of a tenant: description, limits. A limit of null is removed.":
+    "修改租户的给定字段：description、limits。值为 null 的限额会被移除。",
+  "Disconnects and refuses the clients and accounts of a tenant. Its data stays.": "断开并拒绝租户的客户端和账号。其数据会保留。",
+  "Ends the suspension of a tenant.": "恢复已暂停的租户。",
+  "Deletes a tenant with all its data. With `dry_run=true` it only counts that data.":
+    "删除租户及其全部数据。带 `dry_run=true` 时只统计这些数据。",
+  "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator), tenant.":
+    "添加应用并返回其密钥。字段：app_id、name、secret、desc、status、expired、role（viewer、operator、administrator）、tenant。",
+  "Adds a user of the dashboard. Fields: username, password, tags, role, tenant.":
+    "添加控制台用户。字段：username、password、tags、role、tenant。",
+  "Lists the usage of the tenants in the cluster. With format=csv and no page, the file has all of them.":
+    "列出集群中各租户的用量。带 format=csv 且不分页时，文件包含全部租户。",
+  "Returns the usage of a tenant, with its history of up to a day. With format=csv, returns the history as a file.":
+    "返回租户的用量及最多一天的历史。带 format=csv 时以文件返回历史。",
+  "Adds a user of the dashboard. Fields: username, password, description, role, tenant.":
+    "添加控制台用户。字段：username、password、description、role、tenant。",
+  "Adds an API key and returns its secret. Fields: name, desc, enable, expired_at, role, tenant.":
+    "添加 API 密钥并返回其 secret。字段：name、desc、enable、expired_at、role、tenant。",
+  "Returns whether the node takes clients: 200 or 503.": "返回节点是否接受客户端：200 或 503。",
+  "Moves all clients and sessions of a node to others.": "将节点的所有客户端和会话迁移到其他节点。",
+  "Ends the evacuation of a node.": "结束节点的疏散。",
+  "Starts a rebalance that this node coordinates.": "启动由此节点协调的重平衡。",
+  "Ends a rebalance.": "结束重平衡。",
+  "Adds the listener with this `type` and `name` on all nodes.": "在所有节点上添加具有此 `type` 和 `name` 的监听器。",
+  "Returns the settings of a listener such as `tcp:default`.": "返回监听器（如 `tcp:default`）的配置。",
+  "Adds a listener on all nodes.": "在所有节点上添加监听器。",
+  "Changes the keys that the body has, on all nodes. Certificates may be PEM texts.":
+    "在所有节点上修改请求体中的配置项。证书可以是 PEM 文本。",
+  "Removes a listener from all nodes.": "从所有节点移除监听器。",
+  "Opens a listener on all nodes.": "在所有节点上打开监听器。",
+  "Closes a listener on each node until that node restarts. Its clients stay connected.":
+    "在各节点上关闭监听器，直到该节点重启。其客户端保持连接。",
+  "Reloads the certificates of a listener, and reopens it.": "重新加载监听器的证书并重新打开它。",
+  "Applies HOCON on all nodes. `mode` is `merge` or `replace`. `ignore_readonly=true` skips the keys that the caller cannot change.":
+    "在所有节点上应用 HOCON。`mode` 为 `merge` 或 `replace`。`ignore_readonly=true` 会跳过调用者无法修改的配置项。",
+  "Returns `mqtt` and the other settings that all zones inherit.": "返回 `mqtt` 及所有区域继承的其他配置。",
+  "Replaces the sections that the body has. Their other keys get the defaults.": "替换请求体中的配置段，其余配置项取默认值。",
+  "Returns the settings of retained messages.": "返回保留消息的配置。",
+  "Replaces the settings of retained messages.": "替换保留消息的配置。",
+  "Lists the subscriptions that each client gets.": "列出每个客户端自动获得的订阅。",
+  "Replaces that list of subscriptions.": "替换该订阅列表。",
+  "Lists the rules that rewrite topics.": "列出主题重写规则。",
+  "Replaces that list of rules.": "替换该规则列表。",
 };

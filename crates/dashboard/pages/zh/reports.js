@@ -52,6 +52,8 @@ export const reports = {
   "An ACL rule of {+of}, for {topic}.": "针对{+of}的访问规则：{topic}。",
   "It logged in as a superuser, which may do everything.": "它以超级用户身份登录，不受限制。",
   "The ACL in its token decides.": "由其令牌中的权限决定。",
+  "Its tenant is suspended or does not exist.": "其租户已暂停或不存在。",
+  "Only a platform client may use the topics of tenants.": "只有平台客户端可以使用租户的主题。",
   "Neither its client id nor its user name has a password here.": "其客户端 ID 和用户名都没有内置密码。",
   "{name} has never answered the shipped {key}.": "{name} 从未响应过出厂的 {key}。",
   "{name} allows it.": "{name} 允许。",
@@ -110,6 +112,7 @@ export const reports = {
   "Its listener was removed.": "其监听器已被删除。",
   "The node stopped, or joined or left a cluster.": "节点停止，或加入、离开了集群。",
   "The client sent a packet above max_packet_size.": "客户端的报文超过了 max_packet_size。",
+  "The tenant of the client was suspended.": "客户端所属的租户已被暂停。",
   "The client did something that the rules do not allow.": "客户端的操作被访问规则拒绝。",
   "The broker ended the connection: {+why}.": "Broker 断开了连接：{+why}。",
   "The user name or the password is wrong.": "用户名或密码错误。",
@@ -239,6 +242,7 @@ export const reports = {
     "{key} 仍是出厂值且从未得到响应（{+error}），授权由其他来源决定。若 {name} 只用于认证，请删除该配置（{origin}）并执行 `{command}`",
   "has expired": "已过期",
   expires: "即将过期",
+  "The tenant {id} is slowed or refused by {limits}": "租户 {id} 因 {limits} 被限速或拒绝",
   "{id} has reached max_connections ({n}) and refuses new clients": "{id} 已达 max_connections（{n}），拒绝新客户端",
   "An operator has stopped {id}: `{command}` opens it": "运维人员停止了 {id}：可用 `{command}` 开启",
   "connection congested": "连接拥塞",
@@ -637,6 +641,8 @@ export const reports = {
     "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
   "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
     "请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
+  "a tenant's device whose user is deleted or mistyped gets in without a tenant, and meets others there":
+    "租户的设备若用户已被删除或用户名有误，会以无租户身份接入，并与其他此类设备互通",
   "Each client can take the session of another user by its client id": "任何客户端都能凭客户端 ID 接管其他用户的会话",
   "set {key} = {value}": "请设置 {key} = {value}",
   "each device gets the login of mqtt.sn.username without a password of its own":

@@ -13,7 +13,7 @@ import { href } from "../../route.js";
 import { t } from "../../words.js";
 import { useRates } from "../counters/rates.js";
 import { review } from "../settings/change.js";
-import { PAGES, SourceButtons, typeName, useSources } from "./sources.js";
+import { PAGES, readsBuiltIn, SourceButtons, typeName, useSources } from "./sources.js";
 
 /**
  * @import { Purpose, Source } from "./sources.js"
@@ -141,7 +141,7 @@ const settingsLink = (text) => html`<a href=${href(["settings"], { show: "all", 
 /** A link to the users or rules of a source, if the nodes have them. @param {Purpose} purpose @param {string} type @param {Source["settings"]} [settings] */
 function contentLink(purpose, type, { user_id, group } = {}) {
   if (type === "file") return html`<a href=${href(["authorization", "file"])}>${t("Rules")}</a>`;
-  if (type !== "built_in" && type !== "mnesia") return undefined;
+  if (!readsBuiltIn(type)) return undefined;
   if (purpose === "acl") return html`<a href=${href(["authorization", "rules"])}>${t("Rules")}</a>`;
   return html`<a href=${href(["authentication", user_id === "clientid" ? "clientids" : "users"], { group })}>${t("Users")}</a>`;
 }

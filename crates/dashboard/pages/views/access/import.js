@@ -1,7 +1,7 @@
 /** The import of built-in users from a CSV or JSON file. A check of the file always comes first. */
 
 import { useAnswer } from "../../answer.js";
-import { request } from "../../api.js";
+import { account, request } from "../../api.js";
 import { duration, number } from "../../format.js";
 import { html } from "../../html.js";
 import { note } from "../../parts/dialog.js";
@@ -9,6 +9,7 @@ import { base64Of, saveFile } from "../../parts/download.js";
 import { Field } from "../../parts/field.js";
 import { choices } from "../../parts/filters.js";
 import { Card, Facts, State } from "../../parts/page.js";
+import { useTenants } from "../../parts/tenant.js";
 import { reported } from "../../reported.js";
 import { href, useRoute } from "../../route.js";
 import { useState } from "../../vendor/preact.js";
@@ -22,7 +23,8 @@ import { groupChoices } from "./users.js";
  * @typedef {{ id: string, body: object, counts: Counts }} Plan A request that has passed the check.
  */
 
-const FILE_BYTES_MAX = 64_000_000;
+/** Maximum size of a file in MB. In base64 it must fit into a request of that kind of account. */
+const FILE_MB_MAX = { platform: 64, tenant: 5 };
 const EXAMPLES = {
   "users.csv": "user_id,password,is_superuser\nmeter-1,first-secret,false\nbackend,second-secret,true\n",
   "hashes.csv": "user_id,password_hash,salt,is_superuser\nmeter-1,b6c743545a78…,e378187547bf,false\n",
@@ -41,8 +43,11 @@ export function UserImport() {
 /** @param {{ groups: Group[] }} props */
 function ImportForm({ groups }) {
   const { group = "", as } = useRoute().query;
-  const kindOf = (/** @type {string} */ name) => groups.findLast((one) => one.group === name)?.user_id_type ?? "username";
-  const [options, setOptions] = useState({ group, as: as ?? kindOf(group), hash: "", overwrite: "false" });
+  const tenants = useTenants();
+  const isOfTenant = Boolean(account.value?.tenant);
+  const kindOf = (/** @type {string} */ name) =>
+    (!isOfTenant && groups.findLast((one) => one.group === name)?.user_id_type) || "username";
+  const [options, setOptions] = useState({ group, as: as ?? kindOf(group), tenant: "", hash: "", overwrite: "false" });
   const [file, setFile] = useState(/** @type {File | undefined} */ (undefined));
   const [state, setState] = useState(/** @type {{ isBusy?: boolean, error?: string, plan?: Plan }} */ ({}));
   const { isBusy, error, plan } = state;
@@ -65,8 +70,14 @@ function ImportForm({ groups }) {
     choose(event);
   };
   const check = async (/** @type {File} */ file) => {
-    if (file.size > FILE_BYTES_MAX) throw new Error(t("The file is larger than 64 MB. Split it."));
-    const given = { ...options, hash: options.hash || undefined, overwrite: options.overwrite === "true" };
+    const n = isOfTenant ? FILE_MB_MAX.tenant : FILE_MB_MAX.platform;
+    if (file.size > n * 1e6) throw new Error(t("The file is larger than {n} MB. Split it.", { n }));
+    const given = {
+      ...options,
+      tenant: options.tenant || undefined,
+      hash: options.hash || undefined,
+      overwrite: options.overwrite === "true",
+    };
     // The node gets the bytes, because spreadsheets save in several encodings.
     const body = { ...given, filename: file.name, content_base64: await base64Of(file) };
     const { data } = await request("POST", "auth_import", { body: { ...body, dry_run: true } });
@@ -99,7 +110,11 @@ function ImportForm({ groups }) {
             html`<${Field} ...${bound("group")} label=${t("Group of users")} choices=${names}
               onChange=${(/** @type {string} */ group) => set({ group, as: kindOf(group) })} />`
           }
-          <${Field} ...${bound("as")} label=${t("The names are")} choices=${choices({ username: t("user names"), clientid: t("client ids") })} />
+          ${tenants.fields.map(
+            ({ label, choices }) => html`<${Field} ...${bound("tenant")} label=${label} choices=${choices}
+              help=${t("Without one, the column tenant of the file decides.")} />`,
+          )}
+          ${!isOfTenant && html`<${Field} ...${bound("as")} label=${t("The names are")} choices=${choices({ username: t("user names"), clientid: t("client ids") })} />`}
           <${Field} ...${bound("overwrite")} label=${t("Users that exist")} choices=${choices({ false: t("stay as they are"), true: t("are replaced") })} />
           <${HashField} ...${bound("hash")} label=${t("Form of the hashes, if the file has any")}
             first=${{ "": `${t("as for new passwords")}${hash ? ` (${hash})` : ""}` }} />

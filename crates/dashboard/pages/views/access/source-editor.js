@@ -139,6 +139,7 @@ function SourceForm({ type, source, all }) {
               ${inputs(usual)}
             </div>
             ${type.type === "http" && html`<p class="note">${reported(t("The service answers with {answer}. The result may also be deny or ignore.", { answer: HTTP_ANSWER }))}</p>`}
+            ${type.type === "scram" && html`<p class="note">${t("Set the passwords of its users after you add this source. Only an MQTT 5 client can test such a login.")}</p>`}
             ${folded("TLS", tls)}${folded(t("Advanced"), advanced)}
           </fieldset>
           ${Object.values(values).some((text) => text.includes(HIDDEN)) && html`<p class="note">${t("****** stands for a stored secret. Enter it again if you change the server.")}</p>`}
@@ -152,7 +153,7 @@ function SourceForm({ type, source, all }) {
           </div>`
         }
       </form>
-      ${may("administrator") && html`<${SourceTest} purpose=${purpose} version=${values} tested=${tested} />`}
+      ${may("administrator") && type.type !== "scram" && html`<${SourceTest} purpose=${purpose} version=${values} tested=${tested} />`}
     </div>
   `;
 }

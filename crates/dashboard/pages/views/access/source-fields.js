@@ -126,6 +126,7 @@ export const examplesOf = (type) => ({
   public_key: "-----BEGIN PUBLIC KEY-----",
   pubkey: "etc/certs/jwt.pem",
   sentinel: "mymaster",
+  ...(type === "ldap" && { username: "cn=broker,dc=example" }),
   base_dn: `uid=\${username},ou=device,dc=example`,
   bootstrap_file: "etc/users.csv",
 });

@@ -1,7 +1,7 @@
 /** Named sources of authentication and ACL: their names, and the changes that need no form. */
 
 import { useAnswer } from "../../answer.js";
-import { request, segment } from "../../api.js";
+import { request, scope, segment } from "../../api.js";
 import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
 import { nodeNames } from "../../parts/names.js";
@@ -36,6 +36,9 @@ export const typeName = (type) =>
     scram: "SCRAM",
   })[type] ?? type;
 
+/** True for the types of source that read the built-in database. @param {string} type */
+export const readsBuiltIn = (type) => ["built_in", "mnesia", "scram"].includes(type);
+
 /** @param {Pick<Source, "purpose" | "name">} source */
 export const pathOf = ({ purpose, name }) => `sources/${purpose}/${segment(name)}`;
 
@@ -54,7 +57,7 @@ export async function sendChange(method, path, body) {
 /** Fetches the named sources of a purpose, in their order. @param {Purpose} purpose @param {{ every?: number }} [options] */
 export function useSources(purpose, options) {
   /** @type {import("../../answer.js").Live<Source[]>} */
-  const found = useAnswer("sources", {}, options);
+  const found = useAnswer(scope() ? null : "sources", {}, options);
   return { ...found, data: found.data?.filter((one) => one.purpose === purpose) };
 }
 
@@ -65,9 +68,9 @@ export function useSources(purpose, options) {
  */
 export function useBuiltIn(purpose, fits) {
   const { data: sources } = useSources(purpose);
-  const plugin = pluginsOf(useAnswer("plugins"), "plugins").get("emqx_auth_mnesia");
+  const plugin = pluginsOf(useAnswer(scope() ? null : "plugins"), "plugins").get("emqx_auth_mnesia");
   if (!sources || !plugin || (plugin.on.length > 0 && fits(null))) return true;
-  return sources.some((one) => one.type === "built_in" && one.enable && fits(one.settings));
+  return sources.some((one) => readsBuiltIn(one.type) && one.enable && fits(one.settings));
 }
 
 /** The warning above users or rules that have no effect. @param {{ purpose: Purpose, isAsked: boolean }} props */
@@ -129,7 +132,7 @@ export function SourceButtons({ source, all, onDone }) {
   const remove = () =>
     ask({
       title: t("Remove {name}?", { name }),
-      text: html`${lossOf(source, all)}<p>${t("Its settings are lost.")} ${source.type === "built_in" && t("The built-in users and rules stay stored.")}</p>`,
+      text: html`${lossOf(source, all)}<p>${t("Its settings are lost.")} ${readsBuiltIn(source.type) && t("The built-in users and rules stay stored.")}</p>`,
       yes: t("Remove"),
       isDanger: true,
       action: run("DELETE", pathOf(source), undefined),

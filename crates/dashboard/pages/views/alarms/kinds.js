@@ -218,6 +218,11 @@ function kinds() {
       todo: t("Raise the limit, or add a node."),
       more: listeners,
     },
+    tenant_limit: {
+      title: t("A tenant is at a limit"),
+      text: t("Its clients are slowed or refused."),
+      todo: t("Raise the limit of the tenant, or reduce its load."),
+    },
     disk_stuck: {
       title: t("The disk does not answer"),
       text: t("Publishers wait if their messages have to be stored."),

@@ -1,0 +1,6 @@
+#!/usr/bin/env bash
+# Test: the dashboard in a browser: the platform sets up a customer, who logs in and uses each page; suspension and deletion.
+# Takes: 90 s
+set -euo pipefail
+. "$(dirname "$0")/dashboard/lib.sh"
+browse tenants
