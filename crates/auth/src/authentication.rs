@@ -148,7 +148,10 @@ impl Sources {
         let LoginRequest { client_id, username, password, peer, .. } = *request;
         let now_secs = Clock::epoch().0 / 1_000;
         if zone.enable_ban
-            && let Some((kind, ban)) = self.lists.read().ban_of(client_id, username, peer.ip(), now_secs)
+            && let lists = self.lists.read()
+            && let stored_id =
+                Some(client_id).filter(|_| !(lists.defers_client_id_bans() && trail.is_for_real_client()))
+            && let Some((kind, ban)) = lists.ban_of_login(stored_id, username, peer.ip(), now_secs)
         {
             trail.record_step(DecisionSource::Ban, Some(Verdict::Deny), || explain::describe_ban(kind, ban));
             return Decision::Deny(Denial::Banned);

@@ -10,6 +10,7 @@ pub(crate) mod reloading;
 pub(crate) mod rule;
 pub(crate) mod shipped_acl;
 pub(crate) mod superuser;
+pub(crate) mod tenant_fields;
 pub(crate) mod thread;
 
 use std::net::SocketAddr;
@@ -28,6 +29,8 @@ use crate::method::{Answer, Denial};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClientProfile {
     pub client_id: String,
+    /// The tenant, once the login has chosen one. No other field has its prefix.
+    pub tenant: Option<Arc<str>>,
     pub username: Option<String>,
     pub peer: SocketAddr,
     /// Port of the listener.
@@ -50,10 +53,11 @@ pub struct ClientProfile {
 }
 
 impl ClientProfile {
-    /// Creates a profile with only a client id, user name and address.
+    /// Creates a profile with only a client id, user name and address. A qualified client id gives the tenant.
     pub fn new(client_id: String, username: Option<String>, peer: SocketAddr) -> ClientProfile {
         ClientProfile {
-            client_id,
+            tenant: mqtt::tenant::of(&client_id).map(Arc::from),
+            client_id: mqtt::tenant::split(&client_id).map(|(_, id)| id.to_owned()).unwrap_or(client_id),
             username,
             peer,
             listener_port: 0,
@@ -72,6 +76,7 @@ impl ClientProfile {
     /// Returns the client in the form that ACL rules match against.
     pub fn as_subject(&self) -> AclSubject<'_> {
         AclSubject {
+            tenant: self.tenant.as_deref(),
             zone: &self.zone,
             attributes: &self.attributes,
             common_name: self.common_name.as_deref(),

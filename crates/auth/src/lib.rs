@@ -14,6 +14,7 @@ pub mod expression;
 mod hook;
 mod lists;
 mod login_key;
+mod membership;
 mod method;
 mod methods;
 mod named;
@@ -23,6 +24,7 @@ mod restriction;
 mod scram;
 mod scram_users;
 mod sources;
+mod tenant_choice;
 mod usage;
 mod verified;
 mod worker_pool;
@@ -42,8 +44,9 @@ pub use explain::{DecisionSource, DecisionStep};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
 pub use lists::{
     AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, ListChange, Lists, TENANT, Tenant,
-    TenantLimits, TenantState, User, ban_file, is_valid_name, user_file,
+    TenantLimits, TenantRecord, TenantState, User, ban_file, is_valid_name, user_file,
 };
+pub use membership::Membership;
 pub use method::{Denial, LoginRequest};
 pub use methods::{open_back_end, open_back_ends};
 pub use named::trial::{TrialOutcome, TrialQuestion};

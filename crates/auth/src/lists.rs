@@ -8,6 +8,7 @@ pub mod ban_file;
 mod bans;
 mod digests;
 mod table;
+mod tenant_records;
 mod tenants;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ pub use bans::{Ban, BanTarget};
 pub(crate) use digests::StoredDigest;
 use digests::{DIGEST, Digests};
 pub use table::FileError;
+pub use tenant_records::TenantRecord;
 use tenants::Tenants;
 pub use tenants::{TENANT, Tenant, TenantLimits, TenantState};
 pub use users::User;
@@ -212,7 +214,7 @@ impl Lists {
     /// True if any ACL entry applies to this client, for any topic.
     pub(crate) fn has_acl_for(&self, who: &AclSubject<'_>) -> bool {
         (!self.acl.0.is_empty() || !self.acl_lists.0.is_empty())
-            && holders_of(who).any(|(kind, name)| self.acl_entries_of_name(kind, name).next().is_some())
+            && find_in_holders(who, |kind, name| self.acl_entries_of_name(kind, name).next()).is_some()
     }
 
     /// Returns the first matching ACL entry, with the kind of name that it belongs to. Entries of the client id are checked
@@ -231,14 +233,18 @@ impl Lists {
                     None => filter_covers(&entry.topic, topic, who, entry.verdict()),
                 }
         };
-        holders_of(who).find_map(|(kind, name)| Some((kind, self.acl_entries_of_name(kind, name).find(fits)?)))
+        find_in_holders(who, |kind, name| Some((kind, self.acl_entries_of_name(kind, name).find(fits)?)))
     }
 
     /// Adds the entries that decide about the deliveries to a client. Returns `None` if there are too many.
     pub(crate) fn add_read_rules(&self, who: &AclSubject<'_>, rules: &mut ReadRules) -> Option<()> {
-        let entries = holders_of(who).flat_map(|(kind, name)| self.acl_entries_of_name(kind, name));
-        let mut for_reading = entries.filter(|entry| Operations::from(entry.action).applies_to(Operation::RECEIVE));
-        for_reading.try_for_each(|it| rules.add(who, it.verdict(), it.only.conditions(), &Topics::parse(&it.topic)))
+        let overflow = find_in_holders(who, |kind, name| {
+            let entries = self.acl_entries_of_name(kind, name);
+            let mut for_reading = entries.filter(|entry| Operations::from(entry.action).applies_to(Operation::RECEIVE));
+            for_reading
+                .find(|it| rules.add(who, it.verdict(), it.only.conditions(), &Topics::parse(&it.topic)).is_none())
+        });
+        overflow.is_none().then_some(())
     }
 
     /// Returns the number of all entries.
@@ -250,6 +256,11 @@ impl Lists {
     /// Returns the account of that name.
     pub fn account(&self, kind: AccountKind, name: &str) -> Option<&Account> {
         self.accounts.get(kind.record_key_kind(), name)
+    }
+
+    /// True if any account belongs to a tenant.
+    pub fn has_accounts_of_tenants(&self) -> bool {
+        self.accounts.0.values().flat_map(HashMap::values).any(|account| account.tenant.is_some())
     }
 
     /// Returns the accounts of a kind, sorted by name.
@@ -294,7 +305,8 @@ impl Lists {
     pub fn is_valid_record(key: &[u8], value: &[u8]) -> bool {
         let has_bounded_hash = || {
             let record: serde_json::Value = decode_json_value(Some(value)).unwrap_or_default();
-            record["hash"].as_str().is_none_or(|hash| passwords::is_legacy(hash) || passwords::is_self_describing(hash))
+            let hash = record["hash"].as_str().or(record[tenant_records::TENANT_HASH].as_str());
+            hash.is_none_or(|hash| passwords::is_legacy(hash) || passwords::is_self_describing(hash))
         };
         let mut lists = Lists::default();
         let is_copy = lists.apply(key, Some(value)) == Some(ListChange::Acl)
@@ -374,10 +386,20 @@ fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Opti
     serde_json::from_slice(value?).ok()
 }
 
-/// Returns the names whose ACL entries apply to a client, in their order.
-fn holders_of<'a>(who: &AclSubject<'a>) -> impl Iterator<Item = (Kind, &'a str)> + use<'a> {
-    let by_name = who.username.map(|name| (Kind::Username, name));
-    [Some((Kind::ClientId, who.client_id)), by_name, Some((Kind::All, ""))].into_iter().flatten()
+/// Visits the names whose ACL entries apply to a client in their order, until one gives a result.
+///
+/// The entries of a tenant come after the platform's entries for the user name, and before those for all clients.
+fn find_in_holders<T>(who: &AclSubject<'_>, mut visit: impl FnMut(Kind, &str) -> Option<T>) -> Option<T> {
+    // A client must not get the entries of a tenant by a user name that looks qualified.
+    let plain_name = who.username.filter(|name| !mqtt::tenant::is_reserved(name));
+    let specific = match who.tenant {
+        None => visit(Kind::ClientId, who.client_id).or_else(|| visit(Kind::Username, plain_name?)),
+        Some(tenant) => plain_name.and_then(|name| visit(Kind::Username, name)).or_else(|| {
+            let own = [(Kind::ClientId, Some(who.client_id)), (Kind::Username, who.username), (Kind::All, Some(""))];
+            own.into_iter().find_map(|(kind, name)| visit(kind, &mqtt::tenant::qualify(tenant, name?)))
+        }),
+    };
+    specific.or_else(|| visit(Kind::All, ""))
 }
 
 const ACL_ENTRY: &str = "right";

@@ -52,7 +52,8 @@ impl LoginRequest<'_> {
         let who = AclSubject { zone, attributes, common_name, placeholders, ..names };
         let mount = self.mountpoint.and_then(|mount| broker::fill_mountpoint(mount, &who).ok());
         ClientProfile {
-            client_id: self.client_id.to_owned(),
+            client_id: who.client_id.to_owned(),
+            tenant: who.tenant.map(Arc::from),
             username: self.username.map(str::to_owned),
             peer: self.peer,
             listener_port: self.listener_port,

@@ -10,6 +10,7 @@ use hmac::{Hmac, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha512};
 
+use crate::membership::Membership;
 use crate::method::{Answer, CheckOutcome, Denial};
 use crate::passwords::constant_time_eq;
 use crate::usage::SourceUsage;
@@ -145,6 +146,8 @@ pub struct ScramExchange {
     mechanism: Mechanism,
     /// The user name that the client claims.
     pub username: String,
+    /// The membership of the user whose keys are checked. The name may belong to another user by the end of the exchange.
+    pub membership: Membership,
     /// The first messages of client and server, which the client's proof signs.
     begin: String,
     /// The prefix that the client's second message must have.
@@ -204,6 +207,7 @@ impl ScramExchange {
         let exchange = ScramExchange {
             mechanism,
             username,
+            membership: Membership::default(),
             begin: format!("{bare},{answer}"),
             expected: format!("c={header},r={nonce}"),
             stored: BASE64_STANDARD.decode(&pair.stored).ok()?,

@@ -27,7 +27,7 @@ impl AccessControl {
     /// Handles the first SCRAM message of a client, and returns the server's reply. Returns `None` if the message is
     /// invalid.
     pub fn begin_scram(&self, request: ScramRequest<'_>, message: &[u8]) -> Option<(ScramExchange, String)> {
-        let (sources, mut usage) = (self.sources.load(), None);
+        let (sources, mut usage, mut membership) = (self.sources.load(), None, None);
         let (mut exchange, reply) = ScramExchange::begin(request.mechanism, message, |name| {
             let mut dummy = ScramKeys::dummy(name, self.cookie.reveal());
             let user = match sources.look_up_scram(request, name) {
@@ -37,9 +37,10 @@ impl AccessControl {
                 }
                 None => sources.scram_user("", name).filter(|_| sources.has_built_in),
             };
+            membership = user.as_ref().map(User::membership);
             user.and_then(|user| user.scram).unwrap_or(dummy)
         })?;
-        exchange.usage = usage;
+        (exchange.usage, exchange.membership) = (usage, membership.unwrap_or_default());
         Some((exchange, reply))
     }
 }

@@ -50,6 +50,8 @@ pub struct Sources {
     pub(crate) acl_order: Vec<String>,
     /// The gateways that ask the named sources for MQTT, unless they have their own.
     pub(crate) auth_gateways: Vec<String>,
+    /// The setting `tenants.attribute`.
+    pub(crate) tenant_attribute: Option<String>,
     pub(crate) methods: Vec<Arc<dyn Method>>,
     /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
@@ -87,6 +89,14 @@ impl AclSource {
 }
 
 impl Sources {
+    /// True if a back end or a hook server can admit clients, whose names the built-in users do not show.
+    pub fn has_external_logins(&self) -> bool {
+        let is_built_in = |name: &str| {
+            name == "mnesia" || self.named.iter().any(|source| source.name == name && source.config.built_in.is_some())
+        };
+        self.methods.iter().any(|method| !is_built_in(method.name()))
+    }
+
     /// Builds new sources from the settings, without the hook and unsorted: see [`Sources::into_next_generation`].
     pub(crate) fn with_settings(
         &self,
@@ -131,6 +141,7 @@ impl Sources {
             auth_order: settings.back_ends.auth_order.clone(),
             acl_order: settings.back_ends.acl_order.clone(),
             auth_gateways: settings.access.auth_gateways.clone(),
+            tenant_attribute: settings.access.tenant_attribute.clone(),
             rules,
             back_ends,
             methods,
@@ -226,6 +237,10 @@ impl Sources {
     /// Returns the rules that an operator has stored in the cluster in place of a file.
     pub fn edited_rules(&self) -> Option<&Arc<RuleFile>> {
         self.edited_rules.as_ref()
+    }
+
+    pub fn has_any_tenant(&self) -> bool {
+        self.lists.read().tenants().next().is_some()
     }
 
     /// Returns whether a file of rules is asked, which the stored rules can replace.

@@ -1,8 +1,10 @@
 //! Delayed messages: `$delayed/SECONDS/TOPIC`, as the module `emqx_mod_delayed` of 4.4 has them. The driver keeps them until
 //! they are due.
 
+use std::borrow::Cow;
+
 use cluster::Stamp;
-use mqtt::Epoch;
+use mqtt::{Epoch, tenant};
 
 use crate::base::session_group::SessionGroup;
 use crate::timing::shard::DELAY_SECS_MAX;
@@ -39,8 +41,19 @@ pub fn due_time(key: Key) -> Epoch {
 }
 
 /// True if messages to the topic are delayed.
+#[inline]
 pub(crate) fn is_delayed(topic: &str) -> bool {
-    topic.starts_with(PREFIX)
+    topic.starts_with('$') && has_prefix(topic)
+}
+
+#[inline(never)]
+fn has_prefix(topic: &str) -> bool {
+    tenant::device_name(topic).starts_with(PREFIX)
+}
+
+/// Like [`target_topic`], also for `$delayed/` behind the prefix of a tenant. The result keeps that prefix.
+pub fn stored_target(topic: &str) -> Option<Cow<'_, str>> {
+    Some(tenant::stored_name(tenant::of(topic), target_topic(tenant::device_name(topic))?))
 }
 
 /// The topic under which a delayed message is published.
@@ -54,7 +67,9 @@ pub fn is_malformed(topic: &str, now: Epoch) -> bool {
 }
 
 /// The topic and the time of a delayed message; `None` if the topic is malformed, or the time too far in the future.
+/// The topic lacks the prefix of a tenant that stands before `$delayed/`.
 pub(crate) fn parse(topic: &str, now: Epoch) -> Option<(&str, Epoch)> {
+    let topic = tenant::device_name(topic);
     let (seconds, topic) = (topic.strip_prefix(PREFIX)?.split_once('/')?.0, target_topic(topic)?);
     let seconds: u64 = seconds.parse().ok()?;
     // A message can be delayed only once.

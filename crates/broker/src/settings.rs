@@ -1,5 +1,6 @@
 //! The settings of the whole broker. The settings of a listener's clients are in [`config::Zone`].
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use config::{Access, AclCacheRules, Broker, Retainer, SessionOwner, SharedStrategy, Zone, Zones};
@@ -70,13 +71,13 @@ impl Default for Settings {
 impl Settings {
     /// The topics that the ACL has to allow for a message.
     #[inline]
-    pub(crate) fn acl_topics<'a>(&self, topic: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
-        let target = crate::delayed::target_topic(topic).filter(|_| self.delayed);
-        [(target.is_none() || self.checks_delay_prefix).then_some(topic), target].into_iter().flatten()
+    pub(crate) fn acl_topics<'a>(&self, topic: &'a str) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+        let target = if self.is_delayed(topic) { crate::delayed::stored_target(topic) } else { None };
+        [(target.is_none() || self.checks_delay_prefix).then_some(Cow::Borrowed(topic)), target].into_iter().flatten()
     }
 
     /// True if the topic is that of a delayed message. The topic includes the mountpoint: as in EMQ X 4.4, a client with a
-    /// mountpoint cannot delay messages.
+    /// mountpoint cannot delay messages. The prefix of a tenant does not count as one.
     #[inline]
     pub(crate) fn is_delayed(&self, topic: &str) -> bool {
         self.delayed && crate::delayed::is_delayed(topic)

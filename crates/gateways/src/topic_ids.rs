@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use mqtt::tenant;
 use node::{Node, NodeEvent, RecordKind};
 use protocols::sn::TopicStore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -68,7 +69,8 @@ impl TopicStore for ClusterTopicStore {
     }
 
     fn write(&mut self, client_id: &str, record: Option<Vec<u8>>) {
-        let change = (client_id.len() <= CLIENT_ID_BYTES_MAX).then(|| (TOPIC_IDS.key(client_id), record));
+        let change =
+            (tenant::device_name(client_id).len() <= CLIENT_ID_BYTES_MAX).then(|| (TOPIC_IDS.key(client_id), record));
         self.writes.push_back((self.node.write_records(Vec::from_iter(change)), Instant::now() + DISK_WAIT));
     }
 
@@ -80,6 +82,10 @@ impl TopicStore for ClusterTopicStore {
 
     fn has_capacity(&self) -> bool {
         self.node.records(TOPIC_IDS).memory_bytes() < BYTES_MAX
+    }
+
+    fn has_tenants(&self) -> bool {
+        self.node.records(TOPIC_IDS).ids_after(tenant::PREFIX, 1).iter().any(|id| tenant::is_reserved(id))
     }
 
     fn is_complete(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Qualified names: the topics, filters and client ids of a tenant, as the cluster stores them (ADR 0133).
 
+use std::borrow::Cow;
+
 /// The reserved first level of all qualified names, with its slash.
 pub const PREFIX: &str = "$tenants/";
 
@@ -42,9 +44,48 @@ pub fn strip<'a>(tenant: &str, qualified: &'a str) -> Option<&'a str> {
     split(qualified).filter(|(owner, _)| *owner == tenant).map(|(_, name)| name)
 }
 
+/// Returns the name that a device uses: a qualified name without its prefix, and any other name as it is.
+#[inline]
+pub fn device_name(stored: &str) -> &str {
+    split(stored).map_or(stored, |(_, name)| name)
+}
+
+/// Returns the stored form of a name that the devices of a tenant, or those without one, use.
+pub fn stored_name<'a>(tenant: Option<&str>, name: &'a str) -> Cow<'a, str> {
+    tenant.map_or(Cow::Borrowed(name), |tenant| Cow::Owned(qualify(tenant, name)))
+}
+
+/// Returns the part of a topic or filter that is below the reserved level, also behind `$delayed/`, `$share/` and the like.
+pub fn reserved_target(mut text: &str) -> Option<&str> {
+    while !is_reserved(text) {
+        text = match text.strip_prefix('$')?.split_once('/')? {
+            ("delayed" | "share", rest) => rest.split_once('/')?.1,
+            ("queue" | "exclusive", rest) => rest,
+            _ => return None,
+        };
+    }
+    Some(text)
+}
+
+/// True if two topics lead into the same tenant, or both into none.
+pub fn is_same_owner(first: &str, second: &str) -> bool {
+    let [first, second] = [first, second].map(|topic| reserved_target(topic).and_then(|it| it.split('/').nth(1)));
+    first == second
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_prefix_hides_the_reserved_level() {
+        for before in ["", "$delayed/5/", "$share/g/", "$queue/", "$exclusive/", "$share/g/$queue/$delayed/1/"] {
+            assert_eq!(reserved_target(&format!("{before}$tenants/+/a")), Some("$tenants/+/a"), "{before}");
+        }
+        for text in ["", "#", "$tenants", "$tenantsx/a", "a/$tenants/b/c", "$share/$tenants/a/b", "$SYS/$tenants/a/b"] {
+            assert_eq!(reserved_target(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn each_name_of_a_device_stays_inside_its_tenant() {

@@ -27,7 +27,11 @@ pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()
     let topics = NodeTopics::new(node);
     node.watch_events(move |event| {
         if let NodeEvent::Alarm(alarm) = event {
-            topics.send(&format!("alarms/{}", alarm.topic_suffix()), &alarm.to_json().to_string());
+            let payload = alarm.to_json().to_string();
+            // Clients without a tenant read `$SYS`, and must not learn the names in tenants.
+            if !alarm.name.starts_with("tenant") && !payload.contains(mqtt::tenant::PREFIX) {
+                topics.send(&format!("alarms/{}", alarm.topic_suffix()), &payload);
+            }
         }
     });
     start_presence_events(node);

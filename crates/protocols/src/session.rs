@@ -95,7 +95,8 @@ impl<'a> Request<'a> {
 #[allow(missing_docs, reason = "the fields are those of the MQTT packets")]
 pub enum Event<'a> {
     /// The client has logged in. Its `mountpoint` may come from the zone or from a back end, and the broker prefixes all
-    /// topics with it. A gateway must keep state that clients share separate for each mount point.
+    /// topics with it. A gateway must keep state that clients share separate for each mount point. It begins with the prefix
+    /// of a tenant exactly if the client belongs to that tenant.
     Connected { session_present: bool, assigned_id: Option<&'a str>, mountpoint: &'a str },
     /// A message for the client. The broker does not retransmit it on this connection, and QoS 0 has no flow control.
     Message(Publish<'a>),

@@ -181,7 +181,7 @@ impl Plugins {
             }
         }
         let differ = of_rules.is_some()
-            || ["auth", "acl_order", "acl.source.", "exhook.", "plugins."].into_iter().any(has_changed);
+            || ["auth", "acl_order", "acl.source.", "exhook.", "plugins.", "tenants."].into_iter().any(has_changed);
         Ok((differ.then_some(sources), of_rules))
     }
 }

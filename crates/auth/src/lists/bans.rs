@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use broker::access::rules::ClientMatcher;
 use config::Pattern;
+use mqtt::tenant;
 use serde::{Deserialize, Serialize};
 
 use super::{ByName, Kind, Lists, is_valid_name, record_key};
@@ -35,12 +36,13 @@ impl Ban {
 
     /// Returns the name under which a ban is stored. An address or a network has several spellings.
     pub fn canonical_name(kind: Kind, who: &str) -> String {
+        let (owner, who) = (tenant::of(who), tenant::device_name(who));
         let canonical = match kind {
             Kind::PeerHost => who.parse::<IpAddr>().ok().map(|ip| ip.to_canonical().to_string()),
             Kind::PeerHostNet => Network::parse(who).map(|network| network.to_string()),
             _ => None,
         };
-        canonical.unwrap_or_else(|| who.to_owned())
+        tenant::stored_name(owner, canonical.as_deref().unwrap_or(who)).into_owned()
     }
 }
 
@@ -52,6 +54,8 @@ pub enum BanTarget {
     Network(Network),
     ClientIdPattern(Pattern),
     UsernamePattern(Pattern),
+    /// The clients of a tenant that match by the names of their devices.
+    InTenant(String, Box<BanTarget>),
 }
 
 impl BanTarget {
@@ -70,6 +74,13 @@ impl BanTarget {
     /// # Errors
     /// A text for the operator.
     pub fn parse(kind: Kind, who: &str) -> Result<BanTarget, String> {
+        match tenant::split(who).filter(|_| is_valid_name(who)) {
+            Some((owner, name)) => Ok(BanTarget::InTenant(owner.into(), BanTarget::parse_plain(kind, name)?.into())),
+            None => BanTarget::parse_plain(kind, who),
+        }
+    }
+
+    fn parse_plain(kind: Kind, who: &str) -> Result<BanTarget, String> {
         match kind {
             _ if !is_valid_name(who) => Err("a name of 1 to 65535 bytes without NUL is needed".to_owned()),
             Kind::All => Err("a ban cannot be for all clients".to_owned()),
@@ -84,12 +95,16 @@ impl BanTarget {
         }
     }
 
+    /// True if the ban is for the client with this stored id.
     pub fn matches(&self, client_id: &str, username: Option<&str>, peer: IpAddr) -> bool {
         match self {
             BanTarget::ClientId(id) => id == client_id,
             BanTarget::Username(name) => username == Some(name),
             BanTarget::Network(network) => Network::around(peer.to_canonical(), network.bits) == *network,
-            BanTarget::ClientIdPattern(pattern) => pattern.is_match(client_id),
+            BanTarget::ClientIdPattern(pattern) => !tenant::is_reserved(client_id) && pattern.is_match(client_id),
+            BanTarget::InTenant(owner, target) => {
+                tenant::strip(owner, client_id).is_some_and(|id| target.matches(id, username, peer))
+            }
             BanTarget::UsernamePattern(pattern) => username.is_some_and(|name| pattern.is_match(name)),
         }
     }
@@ -127,10 +142,17 @@ impl fmt::Display for Network {
     }
 }
 
-/// All bans, with indexes for those that a client's own names do not find.
+/// All bans, by their stored names.
 #[derive(Default)]
 pub(super) struct Bans {
     by_name: ByName<Ban>,
+    /// An index for each tenant that needs one. That of the platform has the empty name.
+    indexes: BTreeMap<Box<str>, BanIndex>,
+}
+
+/// The bans of one tenant or of the platform that a client's own names do not find.
+#[derive(Default)]
+struct BanIndex {
     /// The names of banned networks, by their prefix length and first address. A client costs one look-up for each length.
     networks: BTreeMap<u8, HashMap<IpAddr, Box<str>>>,
     patterns: BTreeMap<(Kind, Box<str>), Pattern>,
@@ -140,20 +162,25 @@ impl Bans {
     /// Stores or removes a ban. Returns true if it was stored.
     pub fn set(&mut self, kind: Kind, name: &str, mut ban: Option<Ban>) -> bool {
         if kind.is_pattern() {
-            match (BanTarget::parse(kind, name), ban.is_some()) {
+            let (owner, text) = tenant::split(name).filter(|(owner, _)| !owner.is_empty()).unwrap_or(("", name));
+            let index = self.indexes.entry(owner.into()).or_default();
+            match (BanTarget::parse_plain(kind, text), ban.is_some()) {
                 (Ok(BanTarget::Network(Network { first, bits })), is_set) => {
-                    let of_length = self.networks.entry(bits).or_default();
+                    let of_length = index.networks.entry(bits).or_default();
                     of_length.remove(&first);
                     of_length.extend(is_set.then(|| (first, name.into())));
-                    self.networks.retain(|_, networks| !networks.is_empty());
+                    index.networks.retain(|_, networks| !networks.is_empty());
                 }
                 (Ok(BanTarget::ClientIdPattern(pattern) | BanTarget::UsernamePattern(pattern)), true) => {
-                    self.patterns.insert((kind, name.into()), pattern);
+                    index.patterns.insert((kind, name.into()), pattern);
                 }
                 _ => {
-                    self.patterns.remove(&(kind, name.into()));
+                    index.patterns.remove(&(kind, name.into()));
                     ban = None;
                 }
+            }
+            if index.networks.is_empty() && index.patterns.is_empty() {
+                self.indexes.remove(owner);
             }
         }
         let is_stored = ban.is_some();
@@ -169,28 +196,39 @@ impl Bans {
         self.by_name.get(kind, name).filter(|ban| ban.is_active(now)).map(|ban| (kind, ban))
     }
 
-    fn of_names(&self, client_id: &str, username: Option<&str>, now: u64) -> Option<(Kind, &Ban)> {
+    /// Finds a ban of the tenant `owner`, or of the platform, by the names that a device uses.
+    fn of_names(
+        &self,
+        owner: Option<&str>,
+        client_id: Option<&str>,
+        username: Option<&str>,
+        now: u64,
+    ) -> Option<(Kind, &Ban)> {
+        let exact = |kind, name: Option<&str>| {
+            let name = name.filter(|name| owner.is_some() || !tenant::is_reserved(name))?;
+            self.active(kind, &tenant::stored_name(owner, name), now)
+        };
         let of_pattern = |((kind, text), pattern): (&(Kind, Box<str>), &Pattern)| {
-            let name = if *kind == Kind::ClientIdRe { client_id } else { username? };
+            let name = if *kind == Kind::ClientIdRe { client_id? } else { username? };
             pattern.is_match(name).then(|| self.active(*kind, text, now))?
         };
-        (self.active(Kind::ClientId, client_id, now))
-            .or_else(|| self.active(Kind::Username, username?, now))
-            .or_else(|| self.patterns.iter().find_map(of_pattern))
+        exact(Kind::ClientId, client_id)
+            .or_else(|| exact(Kind::Username, username))
+            .or_else(|| self.indexes.get(owner.unwrap_or_default())?.patterns.iter().find_map(of_pattern))
     }
 
-    fn of_address(&self, peer: IpAddr, now: u64) -> Option<(Kind, &Ban)> {
-        let of_host =
-            self.by_name.0.get(&Kind::PeerHost).and_then(|_| self.active(Kind::PeerHost, &peer.to_string(), now));
-        of_host.or_else(|| {
-            let mut names = self.networks.iter().filter_map(|(bits, all)| all.get(&Network::around(peer, *bits).first));
+    fn of_address(&self, owner: Option<&str>, peer: IpAddr, now: u64) -> Option<(Kind, &Ban)> {
+        let of_host = || self.active(Kind::PeerHost, &tenant::stored_name(owner, &peer.to_string()), now);
+        self.by_name.0.get(&Kind::PeerHost).and_then(|_| of_host()).or_else(|| {
+            let networks = &self.indexes.get(owner.unwrap_or_default())?.networks;
+            let mut names = networks.iter().filter_map(|(bits, all)| all.get(&Network::around(peer, *bits).first));
             names.find_map(|name| self.active(Kind::PeerHostNet, name, now))
         })
     }
 }
 
 impl Lists {
-    /// Returns a ban of the client's id, user name or address at `now` (seconds since 1970).
+    /// Returns a ban of the client's stored id, user name or address at `now` (seconds since 1970).
     pub(crate) fn ban_of(
         &self,
         client_id: &str,
@@ -198,10 +236,34 @@ impl Lists {
         peer: IpAddr,
         now: u64,
     ) -> Option<(Kind, &Ban)> {
+        self.ban_of_login(Some(client_id), username, peer, now)
+    }
+
+    /// Like [`Lists::ban_of`]. While the stored id is unknown, only the platform's bans of user names and addresses count.
+    pub(crate) fn ban_of_login(
+        &self,
+        stored_id: Option<&str>,
+        username: Option<&str>,
+        peer: IpAddr,
+        now: u64,
+    ) -> Option<(Kind, &Ban)> {
         if self.bans.by_name.0.is_empty() {
             return None;
         }
-        self.bans.of_names(client_id, username, now).or_else(|| self.bans.of_address(peer.to_canonical(), now))
+        let find = |owner, id| {
+            self.bans
+                .of_names(owner, id, username, now)
+                .or_else(|| self.bans.of_address(owner, peer.to_canonical(), now))
+        };
+        match stored_id.and_then(tenant::split) {
+            Some((owner, id)) => find(Some(owner), Some(id)).or_else(|| find(None, None)),
+            None => find(None, stored_id),
+        }
+    }
+
+    /// True if the bans of client ids are checked after the authentication, which may put the id into a tenant.
+    pub(crate) fn defers_client_id_bans(&self) -> bool {
+        !self.tenants.is_empty()
     }
 
     /// Returns the ban for exactly this name at `now` (seconds since 1970).
@@ -216,12 +278,13 @@ impl Lists {
 
     /// True if a client id is banned at `now` (seconds since 1970), itself or by a regular expression.
     pub fn is_client_id_banned(&self, client_id: &str, now: u64) -> bool {
-        self.bans.of_names(client_id, None, now).is_some()
+        self.bans.len() > 0
+            && self.bans.of_names(tenant::of(client_id), Some(tenant::device_name(client_id)), None, now).is_some()
     }
 
-    /// Returns the number of bans with a regular expression. Each CONNECT is matched against all of them.
+    /// Returns the number of the platform's bans with a regular expression. Each CONNECT is matched against all of them.
     pub fn count_ban_patterns(&self) -> usize {
-        self.bans.patterns.len()
+        self.bans.indexes.get("").map_or(0, |index| index.patterns.len())
     }
 
     /// Returns the bans that are in force at `now` (seconds since 1970).

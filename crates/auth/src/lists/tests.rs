@@ -249,3 +249,50 @@ fn a_rule_for_deliveries_stays_one_and_allows_an_older_release_nothing() {
     assert_eq!(actions, [Action::Receive, Action::Pub]);
     assert!(lists.first_matching_acl_entry(&who("c", None), Operation::SUBSCRIBE, "t").is_none());
 }
+
+#[test]
+fn a_ban_of_a_tenant_stays_inside_it_and_one_of_a_plain_client_id_stays_outside() {
+    let (ban, ip) = (Ban { by: "x".into(), reason: String::new(), at: 1, until: None }, IpAddr::from([10, 0, 0, 1]));
+    for (kind, name) in [
+        (Kind::ClientId, "d"),
+        (Kind::ClientIdRe, "d$"),
+        (Kind::Username, "u"),
+        (Kind::UsernameRe, "^u"),
+        (Kind::PeerHost, "::ffff:10.0.0.1"),
+        (Kind::PeerHostNet, "10.1.2.3/8"),
+    ] {
+        let is_for_all = !matches!(kind, Kind::ClientId | Kind::ClientIdRe);
+        for (prefix, expected) in [("", [true, is_for_all, is_for_all]), ("$tenants/acme/", [false, true, false])] {
+            let (mut lists, name) = (Lists::default(), format!("{prefix}{name}"));
+            put(&mut lists, &Ban::key(kind, &name), &ban);
+            let (ids, target) = (["d", "$tenants/acme/d", "$tenants/bolt/d"], BanTarget::parse(kind, &name).unwrap());
+            assert_eq!(ids.map(|id| lists.ban_of(id, Some("u"), ip, 2).is_some()), expected, "{name}");
+            assert_eq!(ids.map(|id| target.matches(id, Some("u"), ip)), expected, "{name}");
+            lists.apply(&Ban::key(kind, &name), None);
+            assert_eq!((lists.count(), lists.count_ban_patterns()), (0, 0));
+        }
+    }
+}
+
+#[test]
+fn the_acl_entries_of_a_tenant_apply_only_to_its_clients() {
+    let clients = [("d", "u"), ("$tenants/acme/d", "u"), ("$tenants/bolt/d", "u"), ("d", "$tenants/acme/u")];
+    for (kind, name, expected) in [
+        (Kind::ClientId, "d", [true, false, false, true]),
+        (Kind::Username, "u", [true, true, true, false]),
+        (Kind::All, "", [true; 4]),
+        (Kind::ClientId, "$tenants/acme/d", [false, true, false, false]),
+        (Kind::Username, "$tenants/acme/u", [false, true, false, false]),
+        (Kind::All, "$tenants/acme/", [false, true, false, false]),
+    ] {
+        let (mut lists, entry) = (Lists::default(), entry("to/%c", Action::Sub, true, 1));
+        put(&mut lists, &entry.key(kind, name), &entry);
+        for ((id, user), applies) in clients.into_iter().zip(expected) {
+            let (client, mut rules) = (who(id, Some(user)), ReadRules::default());
+            lists.add_read_rules(&client, &mut rules).unwrap();
+            let may_read = rules.verdict("to/d", mqtt::QoS::AtMostOnce) == Verdict::Allow;
+            let matches = lists.first_matching_acl_entry(&client, Operation::SUBSCRIBE, "to/d").is_some();
+            assert_eq!([lists.has_acl_for(&client), matches, may_read], [applies; 3], "{name} for {id}");
+        }
+    }
+}

@@ -6,14 +6,17 @@ use config::BuiltInSource;
 use serde::{Deserialize, Serialize};
 
 use super::{Kind, Lists, record_key};
+use crate::membership::Membership;
 use crate::scram::ScramKeys;
 
 pub(super) const USER: &str = "user";
 
 /// A built-in user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct User {
     /// Password hash for [`crate::passwords::verify`].
+    #[serde(alias = "tenant_hash")]
     pub hash: String,
     /// SCRAM keys derived from the same password, if the user may log in by SCRAM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -26,12 +29,22 @@ pub struct User {
     /// The only client id with which the user may log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
+    /// The tenant of the user's clients (ADR 0133).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// True if the user's clients may use the topics of all tenants. It has no effect for the user of a tenant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_platform: bool,
 }
 
 impl User {
     /// Returns an ordinary user.
     pub fn new(hash: String, created_at: u64) -> User {
-        User { hash, scram: None, created_at, is_superuser: false, client_id: None }
+        User { hash, scram: None, created_at, is_superuser: false, client_id: None, tenant: None, is_platform: false }
+    }
+
+    pub(crate) fn membership(&self) -> Membership {
+        Membership { tenant: self.tenant.as_deref().map(Into::into), is_platform: self.is_platform }
     }
 
     /// Returns the record key of a user of the default group.

@@ -47,6 +47,10 @@ impl Method for BuiltInUsers {
                 let name = name.filter(|_| self.only.is_none_or(|only| only == kind))?;
                 Some((kind, name, lists.user_in(group, kind, name)?))
             });
+        // Tenants share client ids, so the password of a client id does not count for the user of another tenant.
+        if matches!(users, [Some((.., of_id)), Some((.., of_name))] if of_id.tenant != of_name.tenant) {
+            users[0] = None;
+        }
         if users.iter().all(Option::is_none) {
             return CheckOutcome::Done(Answer::Unknown);
         }
@@ -57,7 +61,7 @@ impl Method for BuiltInUsers {
             if let Some((.., user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
                 && verify(&user.hash, password)
             {
-                return CheckOutcome::Done(allow(user.is_superuser));
+                return CheckOutcome::Done(allow(user));
             }
         }
         if self.only.is_some() && users.iter().all(Option::is_none) {
@@ -69,10 +73,10 @@ impl Method for BuiltInUsers {
             let record = User::digest_key(group, kind, name);
             match self.verified.look_up(&lists, &record, &user.hash, password) {
                 Some(true) if delayed.is_some() => {}
-                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(user.is_superuser),
-                Some(true) => return CheckOutcome::Done(allow(user.is_superuser)),
+                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(allow(user)),
+                Some(true) => return CheckOutcome::Done(allow(user)),
                 Some(false) => self.verified.record_failure(address, &record),
-                None => undecided.push((record, user.hash.clone(), user.is_superuser)),
+                None => undecided.push((record, user.hash.clone(), allow(user))),
             }
         }
         let mut comparison = match undecided.last() {
@@ -84,7 +88,7 @@ impl Method for BuiltInUsers {
             (self.verified.clone(), if comparison.needs_hash { password.to_vec() } else { Vec::new() });
         let work: CheckWork = Box::new(move |callback| {
             let matching = undecided.iter().find(|(record, hash, _)| verified.verify(record, hash, &password));
-            callback(delayed.or(matching.map(|(.., is_superuser)| *is_superuser)).map_or(WRONG_PASSWORD, allow));
+            callback(delayed.or(matching.map(|(.., answer)| answer.clone())).unwrap_or(WRONG_PASSWORD));
         });
         CheckOutcome::Slow(work, comparison)
     }
@@ -96,8 +100,10 @@ pub(crate) fn refusal() -> CheckWork {
 }
 
 /// Returns the answer for the user whose password has matched. The other name of the client grants nothing.
-fn allow(is_superuser: bool) -> Answer {
-    Answer::Allow(is_superuser.then(|| Arc::new(Grant { is_superuser, ..Grant::default() })))
+fn allow(user: &User) -> Answer {
+    let mut grant = user.is_superuser.then(|| Arc::new(Grant { is_superuser: true, ..Grant::default() }));
+    user.membership().add_to(&mut grant);
+    Answer::Allow(grant)
 }
 
 #[cfg(test)]

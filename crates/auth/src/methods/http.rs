@@ -21,7 +21,7 @@ use hyper::{Method, Request, StatusCode, Uri};
 use net::http::BODY_BYTES_MAX;
 use serde_json::Value;
 
-use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit, tenant_fields};
 use crate::method::Denial;
 use body::{Body, Decision};
 
@@ -117,7 +117,8 @@ impl BackEnd for WebService {
                         return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
                     }
                     let is_superuser = self.is_superuser(facts).await;
-                    return Ok(LoginAnswer::Allow(Grant { is_superuser, mountpoint, ..Grant::default() }));
+                    let grant = tenant_fields::from_object(|name| said.field(name).cloned());
+                    return Ok(LoginAnswer::Allow(Grant { is_superuser, mountpoint, ..grant }));
                 }
                 400 | 401 => Denial::BadUserNameOrPassword,
                 403 => Denial::NotAuthorized,

@@ -14,7 +14,7 @@ use config::JwtBackEnd;
 use connectors::Fault;
 use serde_json::Value;
 
-use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer};
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, tenant_fields};
 use crate::method::Denial;
 use key_set::{KeyLookup, KeySet};
 use keys::Key;
@@ -89,7 +89,7 @@ impl JwtVerifier {
                     expires_at: claims.get("exp").and_then(claim_unix_seconds),
                     falls_through: false,
                 });
-                LoginAnswer::Allow(Grant { acl, ..Grant::default() })
+                LoginAnswer::Allow(Grant { acl, ..tenant_fields::from_object(|name| claims.get(name).cloned()) })
             }
             None => LoginAnswer::Deny(Denial::NotAuthorized),
         }

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::Explained;
 use super::values::{Values, plain_text};
-use crate::back_end::LoginAnswer;
 use crate::back_end::password_hash::matches_scheme;
+use crate::back_end::{LoginAnswer, tenant_fields};
 use crate::method::Denial;
 
 /// The record of a user in a database.
@@ -17,6 +17,8 @@ pub(super) struct StoredUser<'a> {
     pub hash: &'a [u8],
     pub salt: Option<&'a [u8]>,
     pub is_superuser: bool,
+    /// The result of [`tenant_fields`].
+    pub grant: Grant,
 }
 
 impl StoredUser<'_> {
@@ -25,7 +27,7 @@ impl StoredUser<'_> {
         if !matches_scheme(scheme, self.hash, self.salt.unwrap_or_default(), password).await? {
             return Ok(refuse(format!("the password does not match the stored hash, read as {scheme}")));
         }
-        let grant = Grant { is_superuser: self.is_superuser, ..Grant::default() };
+        let grant = Grant { is_superuser: self.is_superuser, ..self.grant.clone() };
         Ok((LoginAnswer::Allow(grant), "the password matches".into()))
     }
 }
@@ -50,9 +52,10 @@ pub(super) fn is_true(value: &Value) -> bool {
     text == "true" || text.parse::<i64>().is_ok_and(|number| number >= 1) || value.as_f64() == Some(1.0)
 }
 
-/// Reads `is_superuser`, `client_attrs` and the ACL of an answer or a token. The ACL allows nothing after `ends_at`.
+/// Reads `is_superuser`, `is_platform`, `client_attrs` and the ACL of an answer or a token. The ACL allows nothing after `ends_at`.
 pub(super) fn read_grant(fields: &Value, acl: Option<&Value>, ends_at: Option<f64>) -> Result<Grant, String> {
     let mut grant = Grant { is_superuser: is_true(&fields["is_superuser"]), ..Grant::default() };
+    grant.is_platform = tenant_fields::is_set(&fields[tenant_fields::IS_PLATFORM]);
     match &fields["client_attrs"] {
         Value::Null => {}
         Value::Object(attributes) => {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};
 use super::values::{Values, json_object};
 use super::{Explained, Remote};
-use crate::back_end::{BackEndFuture, LoginAnswer};
+use crate::back_end::{BackEndFuture, LoginAnswer, tenant_fields};
 use crate::methods::mongo::{RULE_FIELDS, field_bytes};
 
 pub(super) struct Mongo {
@@ -102,7 +102,13 @@ impl Remote for Mongo {
     fn login<'a>(&'a self, values: Values<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>> {
         Box::pin(async move {
             let MongoSource { password_field, salt_field, superuser_field, database, .. } = &self.settings;
-            let fields = [password_field, salt_field, superuser_field].map(String::as_str);
+            let fields = [
+                password_field.as_str(),
+                salt_field,
+                superuser_field,
+                tenant_fields::IS_PLATFORM,
+                tenant_fields::CLIENT_ATTRS,
+            ];
             let Some(found) = self.find(values, &fields, 1).await? else { return Ok(pass_on_binary_password()) };
             let Some(document) = found.first() else { return Ok(pass_on("no document fits the filter")) };
             let Some(hash) = field_bytes(document, password_field)? else {
@@ -110,7 +116,8 @@ impl Remote for Mongo {
             };
             let flag = document.get(superuser_field).and_then(|flag| serde_json::to_value(flag).ok());
             let is_superuser = flag.as_ref().is_some_and(is_true);
-            let user = StoredUser { hash, salt: field_bytes(document, salt_field)?, is_superuser };
+            let grant = tenant_fields::from_object(|name| serde_json::to_value(document.get(name)?).ok());
+            let user = StoredUser { hash, salt: field_bytes(document, salt_field)?, is_superuser, grant };
             user.check(database.password_hash, values.password).await
         })
     }

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};
 use super::values::Values;
 use super::{Explained, Remote, database_servers};
-use crate::back_end::{BackEndFuture, LoginAnswer};
+use crate::back_end::{BackEndFuture, LoginAnswer, tenant_fields};
 use crate::methods::redis::reply_bytes;
 
 const HASH_FIELDS: [&str; 2] = ["password_hash", "password"];
@@ -116,6 +116,9 @@ impl Remote for Redis {
                 hash: hash.ok_or_else(|| Fault::BadAnswer("the key has no field password_hash".into()))?,
                 salt: field("salt").and_then(reply_bytes),
                 is_superuser: field("is_superuser").is_some_and(|flag| is_true(&text(flag).into())),
+                grant: tenant_fields::from_columns(
+                    self.words.iter().skip(2).filter_map(|name| Some((name, text(field(name)?).into()))),
+                ),
             };
             user.check(self.password_hash, values.password).await
         })

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};
 use super::values::Values;
 use super::{Explained, Remote, database_servers};
-use crate::back_end::{BackEndFuture, LoginAnswer};
+use crate::back_end::{BackEndFuture, LoginAnswer, tenant_fields};
 
 pub(super) struct Sql<D: Database> {
     pool: Pool<D>,
@@ -96,7 +96,8 @@ impl<D: Database> Remote for Sql<D> {
             let Some(hash) = hash.map_err(Fault::BadAnswer)? else { return Ok(pass_on("password_hash is NULL")) };
             let salt = column("salt").map_or(Ok(None), |salt| salt.bytes("salt")).map_err(Fault::BadAnswer)?;
             let is_superuser = column("is_superuser").is_some_and(|value| is_true(&to_json(value)));
-            let user = StoredUser { hash: &hash, salt: salt.as_deref(), is_superuser };
+            let grant = tenant_fields::from_columns(table.columns.iter().zip(row.iter().map(to_json)));
+            let user = StoredUser { hash: &hash, salt: salt.as_deref(), is_superuser, grant };
             user.check(self.password_hash, values.password).await
         })
     }

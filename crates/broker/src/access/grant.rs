@@ -12,6 +12,12 @@ use super::{AclSubject, Attributes, Operation, Verdict};
 pub struct Grant {
     /// The client may do everything.
     pub is_superuser: bool,
+    /// The tenant that the login has chosen. A restored session has it only in its client id (ADR 0133).
+    pub tenant: Option<Arc<str>>,
+    /// True if a client without a tenant may use the topics of tenants.
+    pub is_platform: bool,
+    /// Names and values from a back end that sets no attributes. One may name the tenant, and the login then drops them all.
+    pub extra_fields: Box<[(String, String)]>,
     /// Replaces the mountpoint of the zone, without placeholders.
     pub mountpoint: Option<String>,
     /// The ACL in the client's token. Without one, the ACL sources are asked.
@@ -39,7 +45,11 @@ pub struct Grant {
 impl Grant {
     /// True if the ACL needs nothing from this login but the client's names.
     pub(crate) fn has_only_names(&self) -> bool {
-        !self.is_superuser && self.acl.is_none() && self.acts_as.is_none() && self.attributes.is_empty()
+        !self.is_superuser
+            && !self.is_platform
+            && self.acl.is_none()
+            && self.acts_as.is_none()
+            && self.attributes.is_empty()
     }
 
     pub(crate) fn common_name(&self) -> Option<&str> {

@@ -10,6 +10,7 @@ pub(crate) mod permissions;
 mod read_rules;
 pub mod rules;
 mod stored_grant;
+mod tenants;
 mod will_query;
 
 use config::PlaceholderRules;
@@ -68,7 +69,9 @@ pub fn is_checked_at_subscribe(filter: ParsedFilter<'_>, zone: &config::Zone) ->
 /// The attributes of a client that ACL rules can test.
 #[derive(Clone, Copy, Debug)]
 pub struct AclSubject<'a> {
+    /// The client id without the prefix of a tenant.
     pub client_id: &'a str,
+    pub tenant: Option<&'a str>,
     pub username: Option<&'a str>,
     pub peer: std::net::SocketAddr,
     /// The verdict if no rule matches (`acl_nomatch` of the zone).
@@ -86,11 +89,15 @@ pub struct AclSubject<'a> {
 }
 
 impl<'a> AclSubject<'a> {
-    /// A client of which only the names and the address are known. It is denied whatever no rule allows.
+    /// A client of which only the names and the address are known. It is denied whatever no rule allows. A qualified
+    /// client id gives the tenant.
     #[inline]
     pub fn new(client_id: &'a str, username: Option<&'a str>, peer: std::net::SocketAddr) -> AclSubject<'a> {
+        let (tenant, client_id) =
+            mqtt::tenant::split(client_id).map_or((None, client_id), |(tenant, id)| (Some(tenant), id));
         AclSubject {
             client_id,
+            tenant,
             username,
             peer,
             no_match: Verdict::Deny,

@@ -312,7 +312,7 @@ impl Permissions {
     ) -> Vec<(Operation, String)> {
         let checks = will.acl_checks(client.mountpoint(), settings);
         let remote = checks.filter(|(operation, topic)| self.depends_on_back_end(client, *operation, topic));
-        remote.map(|(operation, topic)| (operation, topic.to_owned())).collect()
+        remote.map(|(operation, topic)| (operation, topic.into_owned())).collect()
     }
 
     /// The verdict on a will by the present rules; `None` if back ends decide.
@@ -324,10 +324,13 @@ impl Permissions {
         now: Now,
         stats: &mut Stats,
     ) -> Option<Verdict> {
+        if client.is_barred_from(will.message.view().topic) {
+            return Some(Verdict::Deny);
+        }
         let mut result = Some(Verdict::Allow);
         for (operation, topic) in will.acl_checks(client.mountpoint(), settings) {
-            let is_local = !self.depends_on_back_end(client, operation, topic);
-            match is_local.then(|| self.check_locally(client, operation, topic, now, stats)).flatten() {
+            let is_local = !self.depends_on_back_end(client, operation, &topic);
+            match is_local.then(|| self.check_locally(client, operation, &topic, now, stats)).flatten() {
                 Some(Verdict::Deny) => return Some(Verdict::Deny),
                 Some(Verdict::Allow) => {}
                 None => result = None,

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use super::{Attributes, Grant, TokenAcl, Verdict};
 
+/// Follows the grant of a platform client. Release 0.4 ignores it.
+const PLATFORM_MARK: u8 = 1;
+
 #[derive(Serialize, Deserialize)]
 struct StoredGrant {
     is_superuser: bool,
@@ -58,6 +61,7 @@ impl Grant {
             &mut bytes,
             &StoredGrant { is_superuser, is_verified, certificate, cert_pem, acts_as, attributes, acl },
         );
+        bytes.extend(self.is_platform.then_some(PLATFORM_MARK));
         bytes
     }
 
@@ -74,6 +78,17 @@ impl Grant {
             falls_through,
         });
         let acts_as = acts_as.map(Into::into);
-        Some(Grant { is_superuser, is_verified, certificate, cert_pem, acts_as, attributes, acl, ..Grant::default() })
+        let is_platform = bytes.first() == Some(&PLATFORM_MARK);
+        Some(Grant {
+            is_superuser,
+            is_platform,
+            is_verified,
+            certificate,
+            cert_pem,
+            acts_as,
+            attributes,
+            acl,
+            ..Grant::default()
+        })
     }
 }

@@ -455,6 +455,7 @@ impl PriorityQueues {
 }
 
 fn topic_priority(topic: &str, zone: &Zone) -> u32 {
+    let topic = mqtt::tenant::device_name(topic);
     let own = zone.mqueue_priorities.iter().find(|(t, _)| t == topic).map(|(_, p)| u32::from(*p));
     own.unwrap_or(match zone.mqueue_default_priority {
         DefaultPriority::Highest => u32::MAX,

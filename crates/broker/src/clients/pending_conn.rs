@@ -24,7 +24,7 @@ use crate::timing::shard::LOGIN_MS;
 #[derive(Clone, Debug)]
 pub struct ConnInfo {
     /// The client id: from the CONNECT, the user name where the zone says so, from the certificate, or made by
-    /// [`crate::assigned_client_id`].
+    /// [`crate::assigned_client_id`]. For the client of a tenant it is qualified, like the mountpoint in its grant.
     pub client_id: String,
     /// True if the CONNECT has no client id. The CONNACK then carries the id, wherever that id comes from [MQTT-3.2.2-16].
     pub assigned: bool,
@@ -63,8 +63,8 @@ pub(crate) struct WaitingConn {
 
 /// Checks a CONNECT against the rules of its zone.
 pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Reason> {
-    let zone = &info.zone;
-    if info.client_id.is_empty() || info.client_id.chars().count() > zone.max_clientid_len {
+    let (zone, own_id) = (&info.zone, mqtt::tenant::device_name(&info.client_id));
+    if own_id.is_empty() || own_id.chars().count() > zone.max_clientid_len {
         return Err(Reason::ClientIdNotValid);
     }
     // A client id or user name in a mountpoint must not add a wildcard, or characters that subscribers refuse.
@@ -155,10 +155,15 @@ impl PendingConn {
     /// Answers the CONNECT. `expiry`: seconds that the session will outlive the connection.
     pub(crate) fn write_connack(&self, session: &mut Session, is_present: bool, expiry: u32, out: &mut OutputBuffer) {
         let names = self.info.listener.gateway.and_then(|_| self.login_attributes());
+        let mut mount = names.and_then(|names| names.mount);
+        // A gateway takes the tenant from this text, and uses the rest only to tell mountpoints apart.
+        if let Some(text) = mount.as_mut().filter(|it| mqtt::tenant::of(it) != mqtt::tenant::of(&self.info.client_id)) {
+            *text = format!("#{text}").into();
+        }
         let welcome = ConnackParams {
-            mountpoint: names.as_ref().and_then(|names| names.mount.as_deref()),
+            mountpoint: mount.as_deref(),
             session_present: is_present,
-            assigned_id: self.info.assigned.then_some(&*self.info.client_id),
+            assigned_id: self.info.assigned.then(|| mqtt::tenant::device_name(&self.info.client_id)),
             expiry,
             proof: self.info.proof.as_deref(),
         };

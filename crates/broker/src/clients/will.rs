@@ -1,5 +1,7 @@
 //! The will of a client, and its right to be published.
 
+use std::borrow::Cow;
+
 use mqtt::message::is_forwarded;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 
@@ -78,7 +80,7 @@ impl Will {
         &'a self,
         mount: &str,
         settings: &Settings,
-    ) -> impl Iterator<Item = (Operation, &'a str)> + use<'a> {
+    ) -> impl Iterator<Item = (Operation, Cow<'a, str>)> + use<'a> {
         let MessageRef { topic, qos, retain, .. } = self.message.view();
         let topic = topic.strip_prefix(mount).unwrap_or(topic);
         settings.acl_topics(topic).map(move |topic| (Operation::Publish { qos, retain }, topic))

@@ -2,7 +2,7 @@
 
 use crate::observers::event::Profile;
 
-/// A topic with its mountpoint, or a filter without its mountpoint and its group.
+/// A topic with its mountpoint, or a filter without its mountpoint and its group. Neither has the prefix of the client's tenant.
 #[derive(Clone, Copy, Debug)]
 pub enum Rewritable<'a> {
     Topic(&'a str),
@@ -19,7 +19,10 @@ pub struct ClientNames<'a> {
 impl<'a> From<Profile<'a>> for ClientNames<'a> {
     fn from(client: Profile<'a>) -> Self {
         let identity = client.identity();
-        ClientNames { client_id: identity.client_id, username: identity.username.unwrap_or_default() }
+        ClientNames {
+            client_id: mqtt::tenant::device_name(identity.client_id),
+            username: identity.username.unwrap_or_default(),
+        }
     }
 }
 

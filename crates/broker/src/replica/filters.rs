@@ -264,7 +264,11 @@ impl SubscriptionIndex {
         for (id, text, _) in self.plain.iter() {
             let Some(filter) = self.plain.filter_arc(id).cloned() else { continue };
             let route = RouteChange::Plain { filter, was: None, is: self.demands[id.0 as usize].demand() };
-            if text.starts_with('$') { all.push_front(route) } else { all.push_back(route) }
+            if text.starts_with('$') && !mqtt::tenant::is_reserved(text) {
+                all.push_front(route)
+            } else {
+                all.push_back(route)
+            }
         }
         all
     }

@@ -378,7 +378,11 @@ impl Shard {
         let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_for_older_session(slot, l));
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
         self.sessions.dedup.finish_handoff(slot, seen, now);
-        self.enqueue_all(slot, merge_late_and_held(late, held).into_iter().map(QueuedMessage::clear_id_if_shared), fx);
+        let (mut all, client) = (merge_late_and_held(late, held), &self.clients[slot]);
+        let barred =
+            all.extract_if(.., |it| client.is_connected() && client.is_barred_from_message(&it.message)).count();
+        self.record_drops(Some(slot), barred, crate::DropReason::DeliveryNotAuthorized, fx);
+        self.enqueue_all(slot, all.into_iter().map(QueuedMessage::clear_id_if_shared), fx);
         self.send_queued(slot, fx);
         self.clients.arm_timer(slot);
         if let Some(request) = arriving.next {

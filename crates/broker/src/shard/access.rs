@@ -24,6 +24,9 @@ impl Shard {
     /// Checks whether a client may publish to a topic.
     #[inline(always)]
     pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+        if self.clients[slot].is_barred_from_unmounted(topic) {
+            return Verdict::Deny;
+        }
         if self.settings.is_delayed(topic) {
             return self.may_publish_delayed(slot, operation, topic, now);
         }
@@ -70,7 +73,7 @@ impl Shard {
         if !client.zone.enable_acl {
             return verdict;
         }
-        let topic = self.settings.acl_topics(topic).next().filter(|_| operation.is_publish()).unwrap_or(topic);
+        let topic = &*self.settings.acl_topics(topic).next().filter(|_| operation.is_publish()).unwrap_or(topic.into());
         let is_superuser = client.grant().is_some_and(|grant| grant.is_superuser);
         let is_cached = !is_superuser
             && (self.stats.client_acl_cache_hit > hits
@@ -87,7 +90,7 @@ impl Shard {
     #[cold]
     fn may_publish_delayed(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         let is_allowed =
-            self.settings.acl_topics(topic).all(|it| self.check_acl(slot, operation, it, now) == Verdict::Allow);
+            self.settings.acl_topics(topic).all(|it| self.check_acl(slot, operation, &it, now) == Verdict::Allow);
         if is_allowed { Verdict::Allow } else { Verdict::Deny }
     }
 
@@ -152,7 +155,11 @@ impl Shard {
                     list.push((operation, topic.to_owned()));
                 }
             };
-            if operation.is_publish() { self.settings.acl_topics(topic).for_each(check) } else { check(topic) }
+            if operation.is_publish() && self.settings.is_delayed(topic) {
+                self.settings.acl_topics(topic).for_each(|it| check(&it))
+            } else {
+                check(topic)
+            }
         });
         if missing.is_empty() && !local.is_empty() {
             missing = self.permissions.answer_locally(&mut self.clients[slot], local);
@@ -179,9 +186,11 @@ impl Shard {
     }
 
     /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
-    /// a rule about them could not deny the will after a restart.
+    /// a rule about them could not deny the will after a restart. A will that is barred from its topic is dropped too.
     pub(super) fn drop_will_denied_by_attributes(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        if self.clients[slot].grant().is_some_and(|grant| !grant.attributes.is_empty())
+        let client = &self.clients[slot];
+        let is_barred = client.will.as_ref().is_some_and(|will| client.is_barred_from(will.message.view().topic));
+        if (is_barred || client.grant().is_some_and(|grant| !grant.attributes.is_empty()))
             && self.will_verdict(slot, now) == Some(Verdict::Deny)
             && let Some(will) = self.clients[slot].will.take()
         {

@@ -37,7 +37,9 @@ impl Shard {
             return None;
         }
         let Topic::Packet(text) = &published.topic else { return None };
-        let is_plain = published.properties.is_empty() && published.expiry.is_none() && !text.starts_with('$');
+        let is_plain = published.properties.is_empty()
+            && published.expiry.is_none()
+            && (!text.starts_with('$') || mqtt::tenant::is_reserved(text));
         let client = &self.clients[slot];
         let is_short = fx.pressure() >= Pressure::Shed || !fx.accepts_client_messages();
         let is_replaced = !std::ptr::eq(message.payload, published.payload);

@@ -67,6 +67,9 @@ impl Shard {
         }
         self.set_expiry(slot, pending.expiry_secs(), fx);
         let subscriptions = self.clients[slot].subscriptions().len();
+        if is_present {
+            self.end_barred_subscriptions(slot, fx);
+        }
         let has_other_login = (is_present && self.end_foreign_assignments(slot)) || has_other_login;
         if (is_present && last_serial == 0) || has_other_login || !pending.denied_filters.is_empty() {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
@@ -102,7 +105,9 @@ impl Shard {
     }
 
     fn report_connected(&self, slot: u32, pending: &PendingConn, is_present: bool, fx: &mut impl Effects) {
-        self.report_session(slot, if is_present { SessionChange::Resumed } else { SessionChange::Created }, fx);
+        let change = if is_present { SessionChange::Resumed } else { SessionChange::Created };
+        fx.count_login(pending.conn, self.clients[slot].expiry, change);
+        self.report_session(slot, change, fx);
         let connect = pending.connect_packet();
         fx.report_event(Event::Connected { client: Profile(&self.clients[slot]), properties: connect.properties });
         if self.wants_event(EventKind::Connack) {

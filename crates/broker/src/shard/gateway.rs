@@ -85,6 +85,7 @@ impl Shard {
         };
         let is_checked = is_checked_for_gateway(&self.clients[slot], operation);
         if (!is_checked || self.authorize(slot, operation, topic, now, fx) == Verdict::Allow)
+            && !self.clients[slot].is_barred_from_unmounted(topic)
             && (operation.is_publish() || !self.denies_gateway_read(slot, topic, operation.qos(), fx))
         {
             return Reason::Success;
@@ -109,7 +110,7 @@ impl Shard {
         let mut topics = self.settings.acl_topics(will.topic);
         let has_failed = self.clients[slot].acl_cache.as_ref().is_some_and(|cache| cache.has_failure());
         if !has_failed
-            && topics.any(|topic| self.permissions.depends_on_back_end(&self.clients[slot], operation, topic))
+            && topics.any(|topic| self.permissions.depends_on_back_end(&self.clients[slot], operation, &topic))
         {
             let verdict = self.may_publish(slot, operation, will.topic, now);
             if let Some(will) = &mut self.clients[slot].will {

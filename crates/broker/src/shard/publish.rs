@@ -209,8 +209,14 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let mut cache = self.take_encode_cache();
-        let (ticket, retained) =
-            if message.retain { self.retain_published(slot, message, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) = if !message.retain {
+            (None, None)
+        } else if self.refuse_beyond_retained_limit((slot, conn), published.ticket, message, fx) {
+            self.buffers.encode_cache = Some(cache);
+            return 0;
+        } else {
+            self.retain_published(slot, message, &mut cache, fx)
+        };
         let burst = self.detect_burst(slot, published, message, input, routes, fx);
         let mark = self.sessions.publish_mark();
         let recipients = match &burst {
@@ -341,6 +347,27 @@ impl Shard {
         ((wait == Completion::Later).then_some(ticket), stamp)
     }
 
+    /// Refuses a retained message that exceeds the limit of its tenant, if the client can be told so. Other such messages are
+    /// delivered, and not retained.
+    #[inline]
+    pub(super) fn refuse_beyond_retained_limit(
+        &mut self,
+        (slot, conn): (u32, ConnId),
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let is_refused = message.qos > QoS::AtMostOnce
+            && self.settings.retains
+            && !fx.is_within_retained_limit(message)
+            && self.clients[slot].info.version.is_v5();
+        if is_refused {
+            self.record_drop(Some(slot), message, DropReason::Quota, fx);
+            self.refuse_publish(slot, conn, ack, fx);
+        }
+        is_refused
+    }
+
     /// [`Shard::retain`] for the PUBLISH of a client.
     #[inline(never)]
     pub(super) fn retain_published(
@@ -393,6 +420,7 @@ impl Shard {
             return (Reason::TopicNameInvalid, None);
         };
         let ticket = self.tickets.add_hold(None);
+        let topic = &*mqtt::tenant::stored_name(mqtt::tenant::of(message.topic), topic);
         let later = MessageRef { topic, ..*message };
         let stamp = delayed::stamp_in(self.delayed_group(publisher), fx.next_stamp());
         if !fx.store_delayed(&later, due, stamp, ticket) {

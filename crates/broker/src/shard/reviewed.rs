@@ -75,6 +75,7 @@ impl Shard {
             ReviewResult::Drop => DropReason::Intercepted,
             ReviewResult::Change { topic, payload, qos } => {
                 let fits = topic.len() <= usize::from(u16::MAX)
+                    && mqtt::tenant::is_same_owner(message.view().topic, &topic)
                     && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
                 match u8::try_from(qos).ok().and_then(QoS::from_bits) {
                     Some(qos) if fits && valid_name(&topic, None) && !topic.contains('\0') => {
@@ -121,6 +122,7 @@ impl Shard {
             Ok(message)
                 if qos == QoS::ExactlyOnce
                     && self.refuse_before_dispatch((slot, conn), ack, message.topic, &mut Targets::default(), fx) => {}
+            Ok(message) if message.retain && self.refuse_beyond_retained_limit((slot, conn), ack, &message, fx) => {}
             Ok(message) => self.publish_reviewed_message(packet, qos, &message, now, fx),
             Err(DropReason::Intercepted) => {
                 let (reason, mark) = (Recipients::default().reason(qos), self.sessions.publish_mark());

@@ -2,7 +2,7 @@
 
 use mqtt::packet::Publish;
 use mqtt::topic::{ParsedFilter, valid_name};
-use mqtt::{Message, MessageRef};
+use mqtt::{Message, MessageRef, tenant};
 
 use super::Shard;
 use crate::base::info::ConnId;
@@ -15,13 +15,20 @@ use crate::observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewri
 const TEXT_BYTES_MAX: usize = u16::MAX as usize;
 
 impl Shard {
+    /// The rules act on the names of devices, and lead neither into a tenant nor out of it.
     pub(crate) fn rewritten_topic(&self, topic: &str, by: ClientNames<'_>, fx: &impl Effects) -> Rewritten {
         if !self.wants_event(EventKind::Publishing) {
             return Ok(None);
         }
-        match fx.rewrite(Rewritable::Topic(topic), by)? {
-            Some(new) if new.len() > TEXT_BYTES_MAX || !valid_name(&new, None) => Err(InvalidRewrite),
-            new => Ok(new),
+        let Some(mut new) = fx.rewrite(Rewritable::Topic(tenant::device_name(topic)), by)? else { return Ok(None) };
+        let is_valid = valid_name(&new, None);
+        if let Some(own) = tenant::of(topic) {
+            new = tenant::qualify(own, &new);
+        }
+        if is_valid && new.len() <= TEXT_BYTES_MAX && tenant::is_same_owner(topic, &new) {
+            Ok(Some(new))
+        } else {
+            Err(InvalidRewrite)
         }
     }
 
@@ -37,7 +44,7 @@ impl Shard {
         if message.publisher == crate::routing::linked::PUBLISHER {
             return Ok(None);
         }
-        let client_id = str::from_utf8(message.publisher_id()).unwrap_or_default();
+        let client_id = tenant::device_name(str::from_utf8(message.publisher_id()).unwrap_or_default());
         let by = client.map_or(ClientNames { client_id, username: "" }, Into::into);
         let new = self.rewritten_topic(message.topic, by, fx)?;
         Ok(new.map(|topic| MessageRef { topic: &topic, ..*message }.to_message()))

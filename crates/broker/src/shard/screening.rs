@@ -29,6 +29,9 @@ impl Shard {
         fx: &impl Effects,
     ) -> Option<DropReason> {
         let (client, message) = (&self.clients[slot], message.view());
+        if client.is_barred_from(message.topic) {
+            return Some(DropReason::DeliveryNotAuthorized);
+        }
         if self.settings.rechecks_publishers && fx.is_publisher_banned(&message) {
             return Some(DropReason::PublisherBanned);
         }
@@ -53,7 +56,8 @@ impl Shard {
         rights: SessionRights,
         fx: &impl Effects,
     ) -> Vec<(QueuedMessage, DropReason)> {
-        let is_screened = rights == SessionRights::Reduced || self.needs_screening(slot);
+        let is_screened =
+            rights == SessionRights::Reduced || self.needs_screening(slot) || self.has_barred_messages(slot);
         if !is_screened && !self.clients[slot].zone.checks_deliveries() {
             return Vec::new();
         }
@@ -69,6 +73,15 @@ impl Shard {
             self.clients[slot].mailbox = mailbox;
         }
         withheld
+    }
+
+    /// True if a client has inherited messages of tenants. Their subscription may have ended long ago.
+    fn has_barred_messages(&self, slot: u32) -> bool {
+        let client = &self.clients[slot];
+        let State::Connected { session, .. } = &client.state else { return false };
+        let is_barred = |message: &Message| client.is_barred_from_message(message);
+        session.inflight_entries().filter_map(|entry| entry.message()).any(is_barred)
+            || client.mailbox.iter().any(|queued| is_barred(&queued.message))
     }
 
     #[cold]

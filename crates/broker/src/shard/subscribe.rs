@@ -153,7 +153,8 @@ impl Shard {
         }
         let mut is_announced = false;
         for (text, asked) in all {
-            let Some(parsed) = ParsedFilter::parse(&text, None) else { continue };
+            let is_open = |it: &ParsedFilter<'_>| !self.clients[slot].is_barred_from_unmounted(it.filter());
+            let Some(parsed) = ParsedFilter::parse(&text, None).filter(is_open) else { continue };
             let options = self.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
             let (group, filter) = self.clients[slot].group_and_mounted_filter(parsed);
             let added = self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
@@ -300,6 +301,10 @@ impl Shard {
         let zone = &client.zone;
         let original = check_filter(wanted.filter, zone)?;
         let subscribed = rewritten.and_then(|text| ParsedFilter::parse(text, None)).unwrap_or(original);
+        let stored_bytes = client.mountpoint().len() + rewritten.unwrap_or(wanted.filter).len();
+        if stored_bytes > usize::from(u16::MAX) && mqtt::tenant::is_reserved(&client.id) {
+            return Err(Reason::TopicFilterInvalid);
+        }
         if let Some(max) = zone.max_subscriptions
             && client.subscriptions().len() + asked >= max
             && !self.has_subscribed(slot, subscribed)
@@ -308,7 +313,8 @@ impl Shard {
         }
         let operation = Operation::Subscribe { qos: wanted.options.qos };
         let is_checked = is_checked_at_subscribe(original, zone);
-        if (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
+        if client.is_barred_from_unmounted(subscribed.filter())
+            || (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
             || self.denies_membership(slot, subscribed, wanted.options.qos)
             || self.denies_gateway_read(slot, original.filter(), wanted.options.qos, fx)
         {
@@ -359,7 +365,9 @@ impl Shard {
             return false;
         }
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
-        if filter_with_group(group.as_deref(), &filter).len() > ASSIGNED_BYTES_MAX {
+        if filter_with_group(group.as_deref(), &filter).len() > ASSIGNED_BYTES_MAX
+            || self.clients[slot].is_barred_from(&filter)
+        {
             return false;
         }
         let SubscriptionOptions { qos, no_local, retain_as_published, retain_handling } = wanted;

@@ -158,6 +158,17 @@ impl Shard {
         true
     }
 
+    /// Ends the subscriptions to topics of tenants that a client has inherited, as from a platform client with its client id.
+    pub(super) fn end_barred_subscriptions(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let is_barred = |it: &&Subscription| client.is_barred_from(self.subscriptions.index.filter(it.filter));
+        let keys: Vec<_> = client.subscriptions().iter().filter(is_barred).map(|it| it.key()).collect();
+        for key in keys {
+            self.end_subscription(slot, key, Properties::NONE, fx);
+            self.session_changed(slot, Changed::Permission);
+        }
+    }
+
     /// Ends the own subscriptions of one client that the rules do not allow, and those with the `denied` filters.
     pub(super) fn recheck_client(&mut self, slot: u32, denied: &[String], now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];

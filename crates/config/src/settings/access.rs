@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::reader::{Reader, Setting, duration, flag, list, nonempty_secret, number, optional, path, string};
 use crate::table::{NO_ERLANG, Row, rows, settings};
+use crate::template::is_attribute_name;
 use crate::value::{self, Secret};
 use crate::values::Values;
 
@@ -41,6 +42,8 @@ settings! {
         rechecks_publishers: bool = flag, ["recheck_publishers": Flag = "off"];
         /// A delayed message needs the right to its `$delayed/` topic too, and not only to its final topic.
         checks_delay_prefix: bool = flag, ["acl_check_delay_prefix": Flag = "on"];
+        /// The client attribute that names the tenant of a client. It counts only if the client cannot choose its value.
+        tenant_attribute: Option<String> = read_attribute_name, ["tenants.attribute": Text @ NewConnections];
         /// Users that the node creates.
         users: Vec<BuiltInUser> = read_built_in_users, {
             /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has
@@ -95,6 +98,12 @@ fn read_gateway_names(setting: &Setting) -> Vec<String> {
     let is_gateway = |name: &String| super::gateways::Kind::ALL.iter().any(|kind| kind.listener_prefix() == name);
     setting.require(names.iter().all(is_gateway), "the gateways are stomp, mqttsn, coap and lwm2m");
     names
+}
+
+fn read_attribute_name(setting: &Setting) -> Option<String> {
+    let name = optional(string)(setting).filter(|name| !name.is_empty());
+    setting.require(name.as_deref().is_none_or(is_attribute_name), "must be a name of letters, digits, - and _");
+    name
 }
 
 fn flapping_policy(setting: &Setting) -> (u32, Duration, Duration) {

@@ -51,5 +51,7 @@ impl SysFilters {
 }
 
 fn can_match_sys_topics(filter: &str) -> bool {
-    filter.starts_with('$') && (filter.starts_with("$SYS/") || filter.contains("/$SYS/"))
+    filter.starts_with('$')
+        && (filter.starts_with("$SYS/") || filter.contains("/$SYS/"))
+        && mqtt::tenant::reserved_target(filter).is_none()
 }

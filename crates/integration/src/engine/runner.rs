@@ -187,7 +187,9 @@ impl RuleRunner {
         let input = Input::new(&columns);
         self.output.replicated.trigger = event.into();
         self.output.dating = stamp_timing(event_type);
-        if let Some(qos) = self.set.published_events[event_type as usize] {
+        if let Some(qos) = self.set.published_events[event_type as usize]
+            && !reveals_tenant(event)
+        {
             let payload = input.all_columns(Dialect::Classic).to_json();
             let message = plain_message(EVENTS_PUBLISHER, event_type.topic(), qos, payload.as_bytes(), now);
             if let Err(error) = self.output.publish(message.to_message()) {
@@ -215,4 +217,16 @@ impl Clone for RuleRunner {
     fn clone(&self) -> RuleRunner {
         RuleRunner::new(self.set.clone(), self.state.clone(), &self.memories)
     }
+}
+
+/// True if an event has a qualified name. Clients without a tenant can read `$events/`, so it is not published there.
+fn reveals_tenant(event: &Event<'_>) -> bool {
+    let (client, message) = event.client_and_message();
+    let topic = match *event {
+        Event::Subscribed { filter, .. } | Event::Unsubscribed { filter, .. } => Some(filter),
+        Event::AclChecked { topic, .. } => Some(topic),
+        _ => message.map(|message| message.topic),
+    };
+    topic.and_then(mqtt::tenant::reserved_target).is_some()
+        || client.is_some_and(|it| mqtt::tenant::is_reserved(it.client_id))
 }

@@ -31,7 +31,9 @@ impl ModuleObserver for Rewriter {
 
 impl Observer for Rewriter {
     fn selector(&self) -> Selector {
-        let filters = self.publish.iter().map(|rule| rule.filter.clone()).collect();
+        // The shard applies the rules inside each tenant too.
+        let filters =
+            self.publish.iter().flat_map(|it| [it.filter.clone(), mqtt::tenant::qualify("+", &it.filter)]).collect();
         let messages = self.publish.first().map(|_| EventKind::Publishing);
         let subscriptions = self.subscribe.first().map(|_| EventKind::Subscribing);
         Selector::new(messages.as_slice(), SelectorScope::Topics(filters))

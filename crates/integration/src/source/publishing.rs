@@ -44,7 +44,7 @@ pub(crate) async fn publish_until_confirmed(node: &Node, publisher: &Publisher, 
             } else {
                 sleep(FAILURE_PAUSE).await;
             }
-        } else if part.len() > 1 && part.iter().any(|message| delayed::target_topic(message.view().topic).is_some()) {
+        } else if part.len() > 1 && part.iter().any(|message| delayed::stored_target(message.view().topic).is_some()) {
             // Halves the batch, because the store of delayed messages may never have capacity for the whole batch.
             count = part.len() / 2;
         } else {

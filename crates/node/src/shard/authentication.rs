@@ -53,6 +53,7 @@ pub fn verify_challenge_response(
 pub struct EnhancedAuthState {
     pub mechanism: Mechanism,
     pub username: String,
+    pub membership: auth::Membership,
     pub capabilities: mqtt::session::ClientCapabilities,
     /// A re-authentication that waits for the client's answer.
     pub exchange: Option<ScramExchange>,
@@ -89,6 +90,10 @@ impl EnhancedAuthState {
             }
             (Reason::ContinueAuthentication, Some(exchange)) => {
                 let data = finish_scram_exchange(auth, name, &exchange)?;
+                // A connection cannot follow its user into another tenant.
+                if exchange.membership != self.membership {
+                    return Err(Reason::NotAuthorized);
+                }
                 send_auth_packet(client, Reason::Success, name, &data, out);
                 Ok(())
             }

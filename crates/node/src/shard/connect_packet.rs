@@ -9,12 +9,12 @@ use broker::ConnInfo;
 use broker::access::AclSubject;
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
-use mqtt::{Reason, Version, frame_for_version};
+use mqtt::{Reason, Version, frame_for_version, tenant};
 
 use super::SharedNodeState;
 use super::login_facts;
 use super::message::home_shard_index;
-use super::pending::{Login, PendingConnection};
+use super::pending::{AcceptedLogin, Login, PendingConnection};
 use crate::listener::Listener;
 
 /// The outcome of the admission check for a client that is not refused.
@@ -23,6 +23,8 @@ pub enum Admitted {
     Now(ConnInfo, Option<Arc<ClientProfile>>),
     /// Authentication is slow for this client, and has to run on another thread first.
     Later(SlowCheck),
+    /// The login has got a qualified client id, and goes on in the home shard of that id.
+    IntoTenant,
 }
 
 /// Largest CONNECT that a listener accepts.
@@ -54,7 +56,7 @@ pub fn read_connect_packet(
     let named =
         username.or(connect.username).filter(|_| listener.zone.use_username_as_clientid && pending.acts_as().is_none());
     let client_id = match named.or(names.and_then(|names| names.client_id.as_deref())) {
-        None if connect.client_id.is_empty() => generate_client_id(listener, shard, shared),
+        None if connect.client_id.is_empty() => generate_client_id(None, listener, shard, shared),
         name => name.unwrap_or(connect.client_id).to_owned(),
     };
     let effective = Connect { client_id: &client_id, username: username.or(connect.username), ..connect };
@@ -64,6 +66,11 @@ pub fn read_connect_packet(
     };
     // A gateway knows its clients by their own ids.
     let client_id = derived.client_id.filter(|_| pending.gateway.is_none()).unwrap_or(client_id);
+    // Only the node qualifies a client id. So each stored id with the prefix is that of a tenant's client.
+    if tenant::is_reserved(&client_id) {
+        refuse_connect(&connect, Reason::ClientIdNotValid, out);
+        return Err(Reason::ClientIdNotValid);
+    }
     let (connect, username) = (OwnedConnect::new(&connect), username.map(str::to_owned));
     let home = home_shard_index(&client_id, shared.shards);
     Ok(Some(Box::new(Login {
@@ -74,6 +81,8 @@ pub fn read_connect_packet(
         username,
         attributes: derived.attributes,
         proof: None,
+        membership: auth::Membership::default(),
+        accepted: None,
         answer: None,
         waits_since: None,
     })))
@@ -90,17 +99,12 @@ pub fn admit_client(
     needs_is_verified: bool,
     shared: &SharedNodeState,
 ) -> Result<Admitted, Reason> {
+    check_node_state(&login.connect.as_connect(), shared)?;
+    if let Some(accepted) = login.accepted.take() {
+        return finish_login(login, *accepted, pending, listener, sources);
+    }
     let earlier = login.answer.take();
     let (connect, peer, names) = (login.effective_connect(), pending.peer, pending.names.as_deref());
-    if shared.is_closed.load(Ordering::Acquire) {
-        return Err(Reason::ServerUnavailable);
-    }
-    if let Some(reason) = shared.service.read().refusal_reason() {
-        return Err(reason);
-    }
-    if control::memory::refuses_connect(shared.memory.pressure(), connect.clean_start) {
-        return Err(Reason::ServerBusy);
-    }
     if listener.zone.needs_username && connect.username.is_none_or(str::is_empty) {
         return Err(Reason::NotAuthorized);
     }
@@ -139,6 +143,8 @@ pub fn admit_client(
     if login.proof.is_some() && super::authentication::is_superuser(&connect, listener, sources) {
         Arc::make_mut(grant.get_or_insert_default()).is_superuser = true;
     }
+    login.membership.add_to(&mut grant);
+    sources.choose_tenant(&mut grant, &request, &listener.zone).map_err(reason_code)?;
     if let Some(id) = pending.acts_as() {
         Arc::make_mut(grant.get_or_insert_default()).acts_as = Some(id.clone());
     }
@@ -154,6 +160,7 @@ pub fn admit_client(
         let is_verified = grant.as_ref().is_some_and(|grant| grant.is_verified);
         Arc::new(ClientProfile {
             is_verified,
+            tenant: grant.as_ref().and_then(|grant| grant.tenant.clone()),
             mountpoint: granted.or(profile.mountpoint),
             attributes: grant.as_ref().map(|grant| grant.attributes.clone()).unwrap_or_default(),
             cert_pem: profile.cert_pem.filter(|_| sources.acl_needs_cert_pem()),
@@ -167,6 +174,64 @@ pub fn admit_client(
     {
         Arc::make_mut(grant.get_or_insert_default()).cert_pem = Some(pem.into());
     }
+    let accepted = AcceptedLogin { grant, profile };
+    match accepted.grant.as_ref().and_then(|grant| grant.tenant.clone()) {
+        Some(tenant) => enter_tenant(&tenant, login, accepted, listener, shared),
+        None => finish_login(login, accepted, pending, listener, sources),
+    }
+}
+
+fn check_node_state(connect: &Connect<'_>, shared: &SharedNodeState) -> Result<(), Reason> {
+    if shared.is_closed.load(Ordering::Acquire) {
+        return Err(Reason::ServerUnavailable);
+    }
+    if let Some(reason) = shared.service.read().refusal_reason() {
+        return Err(reason);
+    }
+    if control::memory::refuses_connect(shared.memory.pressure(), connect.clean_start) {
+        return Err(Reason::ServerBusy);
+    }
+    Ok(())
+}
+
+/// Puts the prefix of a tenant before the client id and the mountpoint of an accepted login (ADR 0133).
+#[cold]
+fn enter_tenant(
+    name: &str,
+    login: &mut Login,
+    mut accepted: AcceptedLogin,
+    listener: &Listener,
+    shared: &SharedNodeState,
+) -> Result<Admitted, Reason> {
+    let grant = Arc::make_mut(accepted.grant.get_or_insert_default());
+    let mount = tenant::qualify(name, grant.mountpoint.as_deref().unwrap_or_default());
+    let mut client_id = tenant::qualify(name, &login.client_id);
+    if client_id.len().max(mount.len()) > usize::from(u16::MAX) {
+        return Err(Reason::ClientIdNotValid);
+    }
+    if let Some(id) = &mut grant.acts_as {
+        *id = tenant::qualify(name, id).into();
+        // Only the home shard of this id is told when it is banned.
+        client_id = generate_client_id(Some(name), listener, home_shard_index(id, shared.shards), shared);
+    }
+    grant.mountpoint = Some(mount);
+    login.home = home_shard_index(&client_id, shared.shards);
+    (login.client_id, login.accepted) = (client_id, Some(Box::new(accepted)));
+    Ok(Admitted::IntoTenant)
+}
+
+/// Makes the last checks in the home shard, so that a ban or a suspension either refuses the client or finds it there.
+fn finish_login(
+    login: &mut Login,
+    AcceptedLogin { grant, profile }: AcceptedLogin,
+    pending: &PendingConnection,
+    listener: &Listener,
+    sources: &Sources,
+) -> Result<Admitted, Reason> {
+    let (connect, peer) = (login.effective_connect(), pending.peer);
+    let client_id = grant.as_ref().and_then(|grant| grant.acts_as.as_deref()).unwrap_or(&login.client_id);
+    let client = broker::ClientIdentity { client_id, username: connect.username, peer };
+    sources.check_stored_id(&client, &listener.zone).map_err(reason_code)?;
     let info = ConnInfo {
         assigned: connect.client_id.is_empty(),
         client_id: std::mem::take(&mut login.client_id),
@@ -237,7 +302,7 @@ fn is_v5_connect(bytes: &[u8]) -> bool {
 }
 
 /// Returns a random client id whose home is this shard.
-fn generate_client_id(listener: &Listener, shard: usize, shared: &SharedNodeState) -> String {
+fn generate_client_id(owner: Option<&str>, listener: &Listener, shard: usize, shared: &SharedNodeState) -> String {
     let length = listener.endpoint.gateway.and_then(|gateway| gateway.kind.properties().assigned_id_length);
     loop {
         let id = if let Some(length) = length {
@@ -247,6 +312,7 @@ fn generate_client_id(listener: &Listener, shard: usize, shared: &SharedNodeStat
         } else {
             broker::assigned_client_id(u128::from_ne_bytes(platform::random::bytes()))
         };
+        let id = owner.map(|name| tenant::qualify(name, &id)).unwrap_or(id);
         if home_shard_index(&id, shared.shards) == shard {
             return id;
         }

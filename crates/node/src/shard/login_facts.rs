@@ -67,8 +67,9 @@ pub fn complete_grant(
         let both = [common_name, subject].map(|name| name.clone().unwrap_or_default());
         Arc::make_mut(grant.get_or_insert_default()).certificate = Some(both.into());
     }
+    let has_tenant = grant.as_ref().is_some_and(|grant| grant.tenant.is_some());
     // As part of the grant, the mountpoint also keeps apart the sessions of tenants that share a user name.
-    if let Some(mount) = zone.mountpoint.as_deref().filter(|mount| mount.contains("${"))
+    if let Some(mount) = zone.mountpoint.as_deref().filter(|mount| has_tenant || mount.contains("${"))
         && grant.as_ref().is_none_or(|grant| grant.mountpoint.is_none())
     {
         let filled = broker::fill_mountpoint(mount, &client.logged_in(zone, grant.as_deref()))?;

@@ -62,11 +62,22 @@ pub struct Login {
     pub attributes: broker::access::Attributes,
     /// The final authentication data from [`PendingStep::Auth`], for the CONNACK.
     pub proof: Option<Box<[u8]>>,
+    /// The membership of the user that [`PendingStep::Auth`] has authenticated.
+    pub membership: auth::Membership,
+    /// The accepted login of a tenant's client, while it goes to the home shard of its qualified client id.
+    pub accepted: Option<Box<AcceptedLogin>>,
     /// The result of [`PendingStep::Check`].
     pub answer: Option<SlowAnswer>,
     /// The time at which this login began to wait for external hooks to check the last messages of the connection that it
     /// replaces.
     pub waits_since: Option<Now>,
+}
+
+/// The results of an authentication.
+pub struct AcceptedLogin {
+    pub grant: Option<Arc<auth::Grant>>,
+    /// The client as ACL back ends see it.
+    pub profile: Option<Arc<auth::ClientProfile>>,
 }
 
 impl Login {

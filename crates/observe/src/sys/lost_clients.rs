@@ -32,7 +32,8 @@ pub fn start_lost_client_events(node: &Arc<Node>) {
         if let NodeEvent::PeerFailed { name, clients } = event
             && let Some(node) = weak.upgrade()
         {
-            tokio::task::spawn_local(publish_disconnected_events(node, name.to_owned(), clients.to_vec()));
+            let without_tenant = clients.iter().filter(|id| !mqtt::tenant::is_reserved(id)).cloned().collect();
+            tokio::task::spawn_local(publish_disconnected_events(node, name.to_owned(), without_tenant));
         }
     });
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker::{ConnectionEndCause, Event, EventKind, Profile, Protocol, Selector, SelectorScope};
 use config::Settings;
-use mqtt::{Epoch, Property, QoS};
+use mqtt::{Epoch, Property, QoS, tenant};
 use node::{Node, Observer};
 use platform::Clock;
 use serde_json::{Value, json};
@@ -49,6 +49,11 @@ impl Observer for PresenceObserver {
 
     fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
         let (client, word) = match *event {
+            Event::Subscribed { filter, .. } | Event::Unsubscribed { filter, .. }
+                if tenant::reserved_target(filter).is_some() =>
+            {
+                return;
+            }
             // The node may not know yet that this very subscription wants the message.
             Event::Subscribed { client, filter, .. } if filter.starts_with("$SYS/") => (client, "subscribed"),
             _ if !self.0.is_sys_wanted() => return,
@@ -58,6 +63,10 @@ impl Observer for PresenceObserver {
             Event::Unsubscribed { client, .. } => (client, "unsubscribed"),
             _ => return,
         };
+        // Clients without a tenant read `$SYS`, and must learn nothing about the clients of tenants.
+        if tenant::is_reserved(client.id()) {
+            return;
+        }
         let settings = self.0.settings();
         let is_wanted = match *event {
             Event::Disconnected { cause: ConnectionEndCause::TakenOver, .. } => {

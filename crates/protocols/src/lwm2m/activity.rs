@@ -203,7 +203,8 @@ impl DeviceActivity {
                 return Ok(());
             }
         };
-        let report = report.map(|(topic, msg_type)| (topic, registration.encode_uplink(msg_type, &turn.endpoint.name)));
+        let report =
+            report.map(|(topic, msg_type)| (topic, registration.encode_uplink(msg_type, turn.endpoint.own_name())));
         if report.as_ref().is_some_and(|(_, json)| json.len() > turn.uplink_bytes_max()) {
             return Err((code::TOO_LARGE, "its uplink exceeds max_packet_size"));
         }

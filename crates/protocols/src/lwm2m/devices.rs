@@ -80,11 +80,18 @@ impl Devices {
             .copied()
     }
 
-    /// Returns a device that waits for its login under this name.
+    /// Returns the devices that send this name: at most one of each tenant, and one without a tenant.
+    pub fn with_own_name(&self, name: &str) -> impl Iterator<Item = (SessionId, &Endpoint)> {
+        let all = self.by_name.iter_hash(self.seed.hash_one(name_tag(name)));
+        all.map(|it| (*it, &self.slots[it.0 as usize].endpoint)).filter(move |(_, it)| it.own_name() == name)
+    }
+
+    /// Returns a device that waits for its login under this name, or whose login may still give it this name.
     pub fn find_pending_login(&self, name: &str) -> Option<SessionId> {
         let tag = name_tag(name);
         let all = self.logging_in.range((tag, SessionId(0))..=(tag, SessionId(u32::MAX)));
-        all.map(|(_, it)| *it).find(|it| *self.slots[it.0 as usize].endpoint.name == *name)
+        all.map(|(_, it)| *it)
+            .find(|it| [name, mqtt::tenant::device_name(name)].contains(&&*self.slots[it.0 as usize].endpoint.name))
     }
 
     /// Finds the device whose name hash is `tag`, among those that the peer may act for. Two names may have the same hash.

@@ -4,6 +4,7 @@
 //! before. The first block starts the login, so the gateway assembles no blocks for an unverified peer.
 
 mod restoration;
+mod tenants;
 
 use std::sync::Arc;
 
@@ -70,6 +71,9 @@ impl Machine for Gateway {
 
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
         let ack = |kind, packet_id| Request::Ack { kind, packet_id };
+        if let Event::Connected { mountpoint, .. } = event {
+            self.enter_tenant(session, mqtt::tenant::of(mountpoint), now, fx);
+        }
         match event {
             Event::Connected { mountpoint, .. } => self.run_device(session, now, fx, |_, turn| {
                 match mountpoint {
@@ -198,7 +202,7 @@ impl Gateway {
         let (path, mut sender) = (request_path(request), self.devices.find_by_peer(from));
         if sender.is_none() {
             let name = match (request.header.code, &*path) {
-                (code::POST | code::DELETE, ["rd", name]) => Some((*name).to_owned()),
+                (code::POST | code::DELETE, ["rd", name]) => Some(self.stored_name(name, from)),
                 (code::POST, ["dp"]) => self.endpoint_name_of_peer(from, fx),
                 _ => None,
             };
@@ -222,7 +226,9 @@ impl Gateway {
         let code = match (route, self.shared.duplicates.find(key, now)) {
             (RequestRoute::Login, _) if self.logins.contains(from) => return,
             // A duplicate registration logs in again if its registration has ended. The cached 2.01 response would be wrong.
-            (RequestRoute::Login, known) if known.is_none() || self.devices.find_by_name(name).is_none() => {
+            (RequestRoute::Login, known)
+                if known.is_none() || self.devices.find_by_name(&self.stored_name(name, from)).is_none() =>
+            {
                 let Err((code, cause)) = self.log_in(from, datagram, request, now, fx) else { return };
                 self.shared.log_refusal(cause, name, from, now);
                 code
@@ -257,8 +263,8 @@ impl Gateway {
             self.devices.endpoint(*session).is_some_and(|it| it.phase == RegistrationPhase::Registered)
         };
         // A request from the address of one device must not change the registration of another device.
-        let own = |name| {
-            self.devices.find_by_name(name).filter(|&it| {
+        let own = |name: &str| {
+            self.devices.with_own_name(name).map(|(it, _)| it).find(|&it| {
                 sender.map_or_else(|| self.endpoint_if_movable_to(it, from).is_some(), |sender| sender == it)
             })
         };
@@ -350,6 +356,8 @@ impl Gateway {
         }
         identity::check_name(name, from, fx.dtls_credential(from).as_ref(), &mut self.shared, now)?;
         let current = self.devices.find_by_name(name).and_then(|it| self.devices.endpoint(it)).map(|it| it.peer);
+        // The tenant is unknown before the login, which would already end the session of that device.
+        let current = from.credential.is_none().then(|| self.secure_holder_in_tenants(name)).flatten().or(current);
         identity::check_without_credential(name, from, current, &self.shared)?;
         if !self.logins.has_capacity(datagram) {
             return Err(refusal_for_reason(Reason::ServerBusy));
@@ -364,7 +372,9 @@ impl Gateway {
             return Err(refusal_for_reason(reason));
         }
         self.logins.insert(from, datagram);
-        if let Some(earlier) = self.devices.find_by_name(name).and_then(|earlier| self.activity(earlier)) {
+        if let Some(earlier) =
+            self.devices.find_by_name(&self.stored_name(name, from)).and_then(|earlier| self.activity(earlier))
+        {
             earlier.successor = Some(session);
         }
         Ok(())
@@ -398,7 +408,7 @@ impl Gateway {
         let [old, new] = [earlier, heir].map(|session| {
             let Endpoint { name, peer, first_ip, .. } = self.devices.endpoint(session)?;
             let filter = self.shared.topics.render(DeviceTopic::Command, name, *first_ip).to_owned();
-            Some((name, peer.credential, peer.association.is_some(), filter))
+            Some((mqtt::tenant::device_name(name), peer.credential, peer.association.is_some(), filter))
         });
         if old == new
             && let Some(queue) = self.activity(earlier).map(|activity| std::mem::take(&mut activity.queue))

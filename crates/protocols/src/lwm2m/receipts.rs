@@ -151,7 +151,7 @@ impl ReplyTarget {
     /// Replies now, and remembers the code so that each duplicate of the message gets the same reply.
     pub fn send(&self, code: u8, turn: &mut DeviceEnvironment) {
         self.remember_for_duplicates(code, turn);
-        self.encode(code, &turn.endpoint.name, |datagram| {
+        self.encode(code, mqtt::tenant::device_name(&turn.endpoint.name), |datagram| {
             turn.shared.storage.send(turn.session, &self.to, datagram, turn.fx)
         });
     }

@@ -46,7 +46,7 @@ pub enum Query<'a> {
 /// A stored registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The tag of the endpoint name in hexadecimal, and the name.
+    /// The tag of the endpoint name in hexadecimal, and the name. That of a tenant's device is qualified.
     pub key: String,
     /// The remaining lifetime in milliseconds.
     pub left_ms: u64,
@@ -73,8 +73,9 @@ pub fn stable_hash(bytes: &[u8]) -> u64 {
 }
 
 /// The tag of an endpoint name: a 32-bit hash. Each token contains the tag, so any node can find the token's device.
+/// The prefix of a tenant does not count, as a request does not have it.
 pub(super) fn name_tag(name: &str) -> u32 {
-    stable_hash(name.as_bytes()) as u32
+    stable_hash(mqtt::tenant::device_name(name).as_bytes()) as u32
 }
 
 pub(super) fn record_key(name: &str) -> String {

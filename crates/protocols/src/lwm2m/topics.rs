@@ -41,6 +41,7 @@ impl TopicTemplates {
     /// Builds a topic. `%e` and `%a` are replaced in one pass, so that a placeholder within the endpoint name is not
     /// expanded.
     pub fn render(&mut self, topic: DeviceTopic, name: &str, ip: IpAddr) -> &str {
+        let name = mqtt::tenant::device_name(name);
         let mut parts = self.templates[topic as usize].split('%');
         self.buffer.clear();
         self.buffer.extend(parts.next());

@@ -185,6 +185,11 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// The name that the device sends. After the login, `name` has the prefix of its tenant too.
+    pub fn own_name(&self) -> &str {
+        mqtt::tenant::device_name(&self.name)
+    }
+
     pub fn new(name: &str, peer: Peer, expires_at: Now, shared: &mut GatewayTables) -> Endpoint {
         let lengths = DeviceTopic::UPLINKS.map(|topic| shared.topics.render(topic, name, peer.ip).len());
         Endpoint {

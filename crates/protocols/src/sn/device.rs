@@ -1,7 +1,7 @@
 //! One device with its session: login, sleep (§6.14), supervision, and the order of its requests.
 
 use mqtt::packet::{AckKind, Publish};
-use mqtt::{Now, QoS};
+use mqtt::{Now, QoS, tenant};
 
 use super::backlog::Backlog;
 use super::handshakes::Handshake;
@@ -28,6 +28,7 @@ const INFLIGHT_BYTES_MAX: usize = 4 * GATEWAY_BYTES_MAX;
 pub struct Device {
     pub peer: Peer,
     pub reach: Reachability,
+    /// The client id as the cluster stores it. The login qualifies it for the device of a tenant.
     pub client_id: Box<str>,
     pub state: State,
     /// The memory of the device in bytes, as it is included in the gateway's total.
@@ -117,6 +118,18 @@ impl Device {
         }
     }
 
+    /// The client id that the device sends.
+    pub fn own_id(&self) -> &str {
+        tenant::device_name(&self.client_id)
+    }
+
+    /// Qualifies the client id if the mount point of the login is that of a tenant.
+    pub fn enter_tenant(&mut self, mountpoint: &str) {
+        if let Some(name) = tenant::of(mountpoint).filter(|_| !self.client_id.is_empty()) {
+            self.client_id = tenant::qualify(name, &self.client_id).into();
+        }
+    }
+
     pub fn is_logging_in(&self) -> bool {
         matches!(self.state, State::LoggingIn { .. })
     }
@@ -128,7 +141,7 @@ impl Device {
     /// Returns whether a CONNECT is only a retransmission, sent because the CONNACK was lost.
     pub fn is_repeated_connect(&self, new: &Handshake) -> bool {
         self.state == State::Accepted
-            && (self.flags, self.keep_alive, &self.client_id) == (new.flags, new.keep_alive, &new.client_id)
+            && (self.flags, self.keep_alive, self.own_id()) == (new.flags, new.keep_alive, &*new.client_id)
     }
 
     /// Answers a CONNECT without a new login.
@@ -214,7 +227,7 @@ impl Device {
             // A NAT may have given the port of a sleeping device to another device.
             (_, State::Asleep { .. }) if packet.needs_connection() => io.send(Packet::DISCONNECT),
             (Packet::Pingreq { client_id }, State::Asleep { seconds } | State::Awake { seconds }) => {
-                if *client_id_text(client_id) == *self.client_id {
+                if *client_id_text(client_id) == *self.own_id() {
                     (self.state, self.heard_at) = (State::Awake { seconds }, io.now);
                     self.retransmit_now();
                 }
@@ -374,6 +387,13 @@ impl Device {
             return Err(if session_present { EndReason::Normal } else { EndReason::Unwanted });
         };
         (self.state, self.heard_at) = (State::Awake { seconds: sleep.seconds }, io.now);
+        if self.will.is_none()
+            && sleep.will.is_valid(io.fx.zone())
+            && let Some(will) = sleep.will.boxed_unless_empty()
+        {
+            io.request(Request::SetWill(will.will_if_complete()));
+            self.will = Some(will);
+        }
         Ok(())
     }
 

@@ -59,8 +59,9 @@ impl DeviceDirectory {
         self.find(&self.by_peer, self.seed.hash_one(peer.address()), |device| device.peer == *peer)
     }
 
-    pub fn find_by_client_id(&self, client_id: &[u8]) -> Option<(SessionId, &Device)> {
-        self.find(&self.by_client, self.seed.hash_one(client_id), |device| device.client_id.as_bytes() == client_id)
+    /// Finds the device with this id that a peer may act for. Devices of several tenants may have the same id.
+    pub fn find_by_client_id(&self, id: &str, from: &Peer) -> Option<(SessionId, &Device)> {
+        self.find(&self.by_client, self.seed.hash_one(id), |it| it.own_id() == id && it.peer.may_move_to(from))
     }
 
     pub fn connectionless_session(&self, ip: IpAddr) -> Option<SessionId> {
@@ -90,7 +91,7 @@ impl DeviceDirectory {
     /// Makes a device that has logged in the owner of its client id.
     pub fn index_by_client_id(&mut self, session: SessionId) {
         let name = |session: &SessionId| self.devices[session.0 as usize].client_id.as_bytes();
-        let hash = |session: &SessionId| self.seed.hash_one(name(session));
+        let hash = |session: &SessionId| self.seed.hash_one(self.devices[session.0 as usize].own_id());
         if !name(&session).is_empty() {
             self.by_client.entry(hash(&session), |other| name(other) == name(&session), hash).insert(session);
         }
@@ -99,7 +100,7 @@ impl DeviceDirectory {
     pub fn remove(&mut self, session: SessionId) -> Option<Device> {
         let device = self.devices.try_remove(session.0 as usize)?;
         remove_from_index(&mut self.by_peer, self.seed.hash_one(device.peer.address()), session);
-        remove_from_index(&mut self.by_client, self.seed.hash_one(device.client_id.as_bytes()), session);
+        remove_from_index(&mut self.by_client, self.seed.hash_one(device.own_id()), session);
         if device.reach == Reachability::Connectionless {
             self.connectionless.remove(&device.peer.ip);
         }

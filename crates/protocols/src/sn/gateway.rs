@@ -58,7 +58,7 @@ impl Gateway {
             Some((_, device)) if device.is_logging_in() => {}
             // Firmware written for EMQ X 4.4 expects a CONNECT to end the sleep and keep the session, whatever its flags
             // say.
-            Some((session, device)) if device.is_in_sleep_mode() && device.client_id == new.client_id => {
+            Some((session, device)) if device.is_in_sleep_mode() && *device.own_id() == *new.client_id => {
                 self.run_device(session, now, fx, |device, io| device.reconnect_without_login(new, io));
             }
             _ if new.flags.has(Flags::WILL) => {
@@ -109,9 +109,10 @@ impl Gateway {
 
     fn log_in(&mut self, from: &Peer, new: Handshake, now: Now, fx: &mut dyn Effects) {
         let repeated = self.devices.find_by_peer(from).filter(|(_, device)| device.is_repeated_connect(&new));
-        let woken = self.devices.find_by_client_id(new.client_id.as_bytes()).filter(|(_, device)| {
-            device.is_in_sleep_mode() && device.peer.may_move_to(from) && !new.flags.has(Flags::CLEAN)
-        });
+        let woken = self
+            .devices
+            .find_by_client_id(&new.client_id, from)
+            .filter(|(_, device)| device.is_in_sleep_mode() && !new.flags.has(Flags::CLEAN));
         if let Some((session, _)) = repeated.or(woken) {
             self.move_to_address(session, from, fx);
             self.run_device(session, now, fx, |device, io| device.reconnect_without_login(new, io));
@@ -124,11 +125,15 @@ impl Gateway {
     /// Begins the login of a sleeping device whose persistent session may be on any node. Returns false if no login has
     /// begun.
     fn log_in_sleeping_device(&mut self, from: &Peer, client_id: &str, now: Now, fx: &mut dyn Effects) -> bool {
-        TopicIdTable::stored_sleep(client_id, &self.shared).is_some_and(|sleep| {
-            let (client_id, will) = (client_id.into(), Some(sleep.will));
-            let new = Handshake { client_id, will, is_wake_up: true, ..Handshake::default() };
-            self.open_session(from, Reachability::Attached, new, now, fx).is_ok()
-        })
+        // Only the login tells the tenant, and so the record of the device. Its will is then set afterwards.
+        let has_tenants = self.shared.storage.store.as_ref().is_some_and(|store| store.has_tenants());
+        let sleep = TopicIdTable::stored_sleep(client_id, &self.shared);
+        if sleep.is_none() && (!has_tenants || self.devices.find_by_peer(from).is_some()) {
+            return false;
+        }
+        let will = sleep.filter(|_| !has_tenants).map(|sleep| sleep.will);
+        let new = Handshake { client_id: client_id.into(), will, is_wake_up: true, ..Handshake::default() };
+        self.open_session(from, Reachability::Attached, new, now, fx).is_ok()
     }
 
     fn open_session(
@@ -290,8 +295,7 @@ impl Machine for Gateway {
             && !self.devices.find_by_peer(from).is_some_and(|(_, device)| device.is_logging_in())
         {
             let client_id = client_id_text(client_id);
-            let known =
-                self.devices.find_by_client_id(client_id.as_bytes()).filter(|(_, it)| it.peer.may_move_to(from));
+            let known = self.devices.find_by_client_id(&client_id, from);
             match known.map(|(session, _)| session) {
                 Some(session) => self.move_to_address(session, from, fx),
                 None if self.log_in_sleeping_device(from, &client_id, now, fx) => return,
@@ -332,7 +336,8 @@ impl Machine for Gateway {
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
         match event {
             Event::Ended(_) => return self.handle_session_end(session, now, fx),
-            Event::Connected { .. } => {
+            Event::Connected { mountpoint, .. } => {
+                self.devices.device(session).into_iter().for_each(|device| device.enter_tenant(mountpoint));
                 self.devices.index_by_client_id(session);
                 // A displaced device that sleeps keeps its session, because it may still wake up on another port.
                 if let Some((old, _)) = self.device_displaced_by(session).filter(|(_, old)| !old.is_in_sleep_mode()) {

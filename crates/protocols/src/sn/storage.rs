@@ -28,6 +28,11 @@ pub trait TopicStore: Send {
 
     /// Returns false if another node may have records that this node lacks.
     fn is_complete(&self) -> bool;
+
+    /// Returns whether some records have the qualified client ids of tenants.
+    fn has_tenants(&self) -> bool {
+        false
+    }
 }
 
 /// The store, and the sessions that wait for it.

@@ -6,6 +6,7 @@ mod limits;
 mod lossy;
 mod messages;
 mod persistence;
+mod tenants;
 
 use std::mem::take;
 use std::net::SocketAddr;

@@ -80,6 +80,10 @@ impl Body {
         self.decision() == Decision::Allow && !self.fields.get(IS_SUPERUSER).is_some_and(is_no)
     }
 
+    pub fn field(&self, name: &str) -> Option<&Value> {
+        self.fields.get(name)
+    }
+
     pub fn mountpoint(&self) -> Option<&str> {
         self.fields.get("mountpoint")?.as_str()
     }
@@ -124,6 +128,7 @@ fn fields_in_mixed_output(text: &str) -> Map<String, Value> {
     let object = text.find('{').filter(|_| !text.starts_with("[{")).map(|start| &text[start..]);
     let mut fields = object.map(fields_of_broken_json).unwrap_or_default();
     fields.remove("mountpoint");
+    fields.remove(crate::back_end::tenant_fields::IS_PLATFORM);
     fields
 }
 

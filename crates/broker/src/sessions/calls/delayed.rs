@@ -29,7 +29,7 @@ impl Shard {
     /// True if a delayed message must be refused, as the Raft log has no space for its copy or its subscribers' queues.
     pub(crate) fn refuses_delayed(&self, publisher: Option<u32>, message: &MessageRef<'_>) -> bool {
         let (outbox, own) = (&self.sessions.outbox, self.delayed_group(publisher));
-        let topic = crate::delayed::target_topic(message.topic).unwrap_or_default();
+        let topic = &*crate::delayed::stored_target(message.topic).unwrap_or_default();
         // Count only the refusals of single topics. A group that refuses all topics may have no subscriber for this one.
         let has_stalled_queue = |group: SessionGroup| {
             matches!(outbox[group].scarcity, ShortageRefusal::Backlogs(_))

@@ -261,7 +261,9 @@ impl Shard {
         };
         attachment.has_qos0 |= queued.options().qos == 0;
         let rights = attachment.rights;
-        if queued.publication.0 < attachment.screened_until && self.drops_at_screening(slot, &queued, rights, fx) {
+        let is_screened = queued.publication.0 < attachment.screened_until
+            || self.clients[slot].is_barred_from_message(&queued.message);
+        if is_screened && self.drops_at_screening(slot, &queued, rights, fx) {
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         if self.clients[slot].zone.checks_deliveries()
@@ -291,7 +293,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let message = queued.message.view();
-        if rights == SessionRights::Kept && message.created.0 > self.clients[slot].info.connected_at + CLOCK_SKEW_MS {
+        let is_new = message.created.0 > self.clients[slot].info.connected_at + CLOCK_SKEW_MS;
+        if rights == SessionRights::Kept && is_new && !self.clients[slot].is_barred_from(message.topic) {
             return false;
         }
         let reason = self.withholding_reason(slot, &queued.message, queued.options().qos, rights, fx);

@@ -15,7 +15,7 @@ pub(super) fn request_for(client: Profile<'_>, wanted: Vec<(Operation, String)>)
         gateway: client.protocol().gateway,
         common_name: certificate.and_then(|[name, _]| nonempty(name)),
         subject: certificate.and_then(|[_, subject]| nonempty(subject)),
-        mountpoint: nonempty(client.mountpoint()),
+        mountpoint: nonempty(mqtt::tenant::device_name(client.mountpoint())),
         is_verified: grant.is_some_and(|grant| grant.is_verified),
         cert_pem: grant.and_then(|grant| grant.cert_pem.as_deref()).map(str::to_owned),
         zone: zone.name.clone(),

@@ -154,7 +154,8 @@ impl Worker {
                 zone: zone.name.clone(),
                 placeholders: zone.placeholders,
                 attributes: client.attributes().clone(),
-                mountpoint: Some(client.mountpoint).filter(|mount| !mount.is_empty()),
+                mountpoint: Some(mqtt::tenant::device_name(&client.mountpoint).to_owned())
+                    .filter(|mount| !mount.is_empty()),
                 ..ClientProfile::new(id, client.username, client.peer)
             };
             self.remember_profile(at, Arc::new(profile));

@@ -61,10 +61,10 @@ impl Worker {
         let PendingStep::Auth(login, exchange) = step else { return None };
         let verified = authentication::verify_challenge_response(&login.effective_connect(), exchange, bytes, limit)
             .transpose()?;
-        let username = std::mem::take(&mut exchange.username);
+        let (username, membership) = (std::mem::take(&mut exchange.username), std::mem::take(&mut exchange.membership));
         let mut login = step.take_login_if(|_| true)?;
         let (proof, length) = verified.map_err(|reason| self.deny_login(at, &login, reason, now)).ok()?;
-        (login.username, login.proof) = (Some(username), Some(proof.into()));
+        (login.username, login.proof, login.membership) = (Some(username), Some(proof.into()), membership);
         Some((login, length))
     }
 
@@ -123,6 +123,8 @@ impl Worker {
             &self.shared,
         ) {
             Ok(Admitted::Now(info, profile)) => self.log_in(at, &login, info, profile, now),
+            Ok(Admitted::IntoTenant) if login.home == self.number => self.queue_login(at, login),
+            Ok(Admitted::IntoTenant) => self.move_to_home_shard(at, login),
             Ok(Admitted::Later(check)) => self.start_login_check(at, login, check, now),
             Err(reason) => self.deny_login(at, &login, reason, now),
         }
@@ -163,9 +165,11 @@ impl Worker {
         {
             let username = connect.username.unwrap_or_default().to_owned();
             let capabilities = ClientCapabilities::from(&connect);
-            let client = EnhancedAuthState { mechanism, username, capabilities, exchange: None };
+            let membership = login.membership.clone();
+            let client = EnhancedAuthState { mechanism, username, membership, capabilities, exchange: None };
             self.authenticated.insert(at, client);
         }
+        self.meter_login(at, &mut info);
         let is_persistent = connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0);
         let awaited = self.shard.changes_awaiting_disk();
         self.shard.connect_after_wait(ConnId(at), &connect, info, arrived_at, now, &mut self.effects);

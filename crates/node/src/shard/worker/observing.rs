@@ -57,7 +57,7 @@ impl Worker {
         let connect = Connect::decode(frame.body).ok();
         // The CONNACK uses the protocol version of the CONNECT, even if the CONNECT is refused.
         conn.version = connect.as_ref().map_or(conn.version, |connect| connect.version);
-        let said = connect.as_ref().map(|connect| connect.client_id);
+        let said = connect.as_ref().map(claimed_id);
         let client = client_identity(client_id.or(said).unwrap_or_default(), peer);
         observers.track_client(at, client);
         let gateway = conn.gateway();
@@ -75,6 +75,7 @@ impl Worker {
             && login.home == self.number
             && login.proof.is_none()
             && login.answer.is_none()
+            && login.accepted.is_none()
         {
             let connect = Connect { client_id: &login.client_id, ..login.effective_connect() };
             let request = &ConnectRequest::new(&connect, pending.peer, local, conn.gateway(), &conn.listener.zone);
@@ -131,6 +132,7 @@ impl Worker {
             properties: mqtt::Properties::NONE,
             bridge: false,
         });
+        let connect = Connect { client_id: claimed_id(&connect), ..connect };
         if let Some(request) = &connect_request(&mut self.conns[at as usize], &connect) {
             self.effects.observers.notify(&Event::Connecting { request }, self.effects.epoch);
         }
@@ -175,6 +177,11 @@ impl Worker {
             fx.observers.notify(&Event::Closed { client: client_identity(&id, peer), counter }, fx.epoch);
         }
     }
+}
+
+/// The client id of a refused CONNECT. One that looks qualified is left out, or its events would count as those of a tenant.
+fn claimed_id<'a>(connect: &Connect<'a>) -> &'a str {
+    if mqtt::tenant::is_reserved(connect.client_id) { "" } else { connect.client_id }
 }
 
 fn client_identity(client_id: &str, peer: SocketAddr) -> ClientIdentity<'_> {

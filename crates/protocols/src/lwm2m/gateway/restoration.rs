@@ -116,7 +116,7 @@ impl Gateway {
     /// its address.
     pub(super) fn endpoint_name_of_peer(&self, peer: &Peer, fx: &mut dyn Effects) -> Option<String> {
         match peer.association {
-            Some(_) => fx.dtls_credential(peer).map(|proof| proof.name),
+            Some(_) => fx.dtls_credential(peer).map(|proof| self.stored_name(&proof.name, peer)),
             None => self.shared.storage.find_by_address(peer).map(|(record, _)| name_from_key(&record.key).into()),
         }
     }
@@ -170,7 +170,9 @@ impl Gateway {
     /// its endpoint name.
     pub(super) fn await_first_message(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
         if self.restorations.handshakes.len() < HANDSHAKES_MAX
-            && fx.dtls_credential(peer).is_some_and(|proof| self.shared.storage.find_by_name(&proof.name).is_some())
+            && fx
+                .dtls_credential(peer)
+                .is_some_and(|proof| self.shared.storage.find_by_name(&self.stored_name(&proof.name, peer)).is_some())
         {
             self.restorations.handshakes.push_back((now.plus(FIRST_MESSAGE_MS), *peer));
         }
@@ -231,21 +233,21 @@ impl Gateway {
     ) -> Result<SessionId, RequestRefusal> {
         if let Some(session) = self.devices.find_pending_login(name) {
             // Restoring the old registration must not take over a new registration that is logging in.
-            return self
-                .restorations
-                .contains(session)
+            let is_same = self.devices.endpoint(session).is_some_and(|it| *it.name == *name);
+            return (is_same && self.restorations.contains(session))
                 .then_some(session)
                 .ok_or(refusal_for_reason(Reason::ServerBusy));
         }
-        if !self.shared.topics.is_valid_endpoint_name(name, body.first_ip, fx.zone()) {
+        let own_name = mqtt::tenant::device_name(name);
+        if !self.shared.topics.is_valid_endpoint_name(own_name, body.first_ip, fx.zone()) {
             return Err((code::FORBIDDEN, "ep is not valid as one topic level"));
         }
-        identity::check_name(name, peer, body.proof.as_ref(), &mut self.shared, now)?;
+        identity::check_name(own_name, peer, body.proof.as_ref(), &mut self.shared, now)?;
         let first_peer = Peer { ip: body.first_ip, ..*peer };
         let mut endpoint = Endpoint::new(name, first_peer, now.plus(EXCHANGE_LIFETIME_MS), &mut self.shared);
         (endpoint.peer, endpoint.contact) = (*peer, ContactLevel::Restored);
         let (session, version) = (self.devices.insert(endpoint), body.registration.version());
-        let login = Login { client_id: name, version: &version, ..Login::default() };
+        let login = Login { client_id: own_name, version: &version, ..Login::default() };
         if let Err(reason) = fx.reopen(session, peer, body.proof.as_ref(), &login) {
             self.devices.remove(session);
             return Err(refusal_for_reason(reason));

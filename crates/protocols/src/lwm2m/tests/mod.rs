@@ -8,6 +8,7 @@ mod observations;
 mod registrations;
 mod restarts;
 mod store;
+mod tenants;
 
 use std::mem::take;
 use std::sync::Arc;

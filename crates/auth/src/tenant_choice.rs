@@ -1,0 +1,165 @@
+//! Decides the tenant of a client that has passed its authentication (ADR 0133).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker::access::Grant;
+use config::Zone;
+use config::expression::{Node, Variable};
+
+use crate::method::{Denial, LoginRequest};
+use crate::sources::Sources;
+
+impl Sources {
+    /// Sets [`Grant::tenant`] from the user, the back end or the certificate. The grant must not have the attributes of the
+    /// zone's expressions yet.
+    ///
+    /// # Errors
+    /// The tenant is unknown, or the login names two tenants.
+    pub fn choose_tenant(
+        &self,
+        grant: &mut Option<Arc<Grant>>,
+        request: &LoginRequest<'_>,
+        zone: &Zone,
+    ) -> Result<(), Denial> {
+        let (fields, attribute) = (take_extra_fields(grant), self.tenant_attribute.as_deref());
+        let names = [
+            grant.as_ref().and_then(|grant| grant.tenant.as_deref()),
+            attribute.and_then(|name| grant.as_ref()?.attributes.get(name)),
+            fields.iter().find(|(name, _)| Some(name.as_str()) == attribute).map(|(_, value)| value.as_str()),
+            attribute.and_then(|name| request.attributes.get(name).filter(|_| !is_claimed(name, request, zone))),
+        ];
+        let Some(tenant) = names.into_iter().flatten().next() else { return Ok(()) };
+        let refuse = |cause: &str| {
+            tracing::warn!(
+                clientid = request.client_id,
+                tenant = format!("{tenant:.80}"),
+                cause,
+                "a login has no valid tenant"
+            );
+            Err(Denial::NotAuthorized)
+        };
+        if names.into_iter().flatten().any(|other| other != tenant) {
+            return refuse("the login names a second tenant");
+        }
+        if self.lists.read().tenant(tenant).is_none() {
+            return refuse("no tenant has this name");
+        }
+        let tenant = Arc::<str>::from(tenant);
+        let grant = Arc::make_mut(grant.get_or_insert_default());
+        if let Some(name) = attribute {
+            // ACL rules and back ends can tell tenants apart by this attribute, so no claim may take its place.
+            grant.attributes.insert(name, &tenant).map_err(|_| Denial::NotAuthorized)?;
+        }
+        (grant.tenant, grant.is_platform) = (Some(tenant), false);
+        Ok(())
+    }
+
+    /// Makes the checks that need the stored client id: the state of its tenant, and the bans.
+    ///
+    /// # Errors
+    /// The tenant is not active, or the client is banned.
+    pub fn check_stored_id(&self, client: &broker::ClientIdentity<'_>, zone: &Zone) -> Result<(), Denial> {
+        if mqtt::tenant::of(client.client_id).is_some_and(|tenant| !self.lists.read().is_active_tenant(tenant)) {
+            return Err(Denial::NotAuthorized);
+        }
+        let is_open = zone.enable_ban && self.lists.read().defers_client_id_bans();
+        if is_open && self.is_banned(client) { Err(Denial::Banned) } else { Ok(()) }
+    }
+}
+
+fn take_extra_fields(grant: &mut Option<Arc<Grant>>) -> Box<[(String, String)]> {
+    let Some(own) = grant.as_mut().filter(|grant| !grant.extra_fields.is_empty()) else { return Box::default() };
+    let fields = std::mem::take(&mut Arc::make_mut(own).extra_fields);
+    grant.take_if(|grant| **grant == Grant::default());
+    fields
+}
+
+/// True if the client can influence the value that the expressions of its zone give to an attribute.
+fn is_claimed(attribute: &str, request: &LoginRequest<'_>, zone: &Zone) -> bool {
+    let mut claimed = BTreeSet::new();
+    for (name, expression) in &zone.client_attrs {
+        if reads_claim(&expression.root, request, &claimed) {
+            claimed.insert(name.as_str());
+        }
+    }
+    claimed.contains(attribute)
+}
+
+fn reads_claim(node: &Node, request: &LoginRequest<'_>, claimed: &BTreeSet<&str>) -> bool {
+    match node {
+        Node::Text(_) | Node::Integer(_) | Node::Pattern(_) => false,
+        Node::List(nodes) | Node::Call(_, nodes) => nodes.iter().any(|node| reads_claim(node, request, claimed)),
+        Node::Variable(variable) => match variable {
+            Variable::CommonName | Variable::Subject | Variable::Zone | Variable::Listener | Variable::Protocol => {
+                false
+            }
+            Variable::Username => request.certificate_username.is_none_or(|name| Some(name) != request.username),
+            Variable::Attribute(name) => claimed.contains(name.as_str()),
+            Variable::ClientId
+            | Variable::ServerName
+            | Variable::PeerHost
+            | Variable::Port
+            | Variable::UserProperty(_) => true,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker::access::Attributes;
+    use config::expression::Expression;
+
+    use super::*;
+    use crate::authentication::tests::request;
+    use crate::lists::Tenant;
+
+    /// Returns the tenant of a login for which the last of the zone's expressions has given `acme`.
+    fn choose(grant: Grant, expressions: &[(&str, &str)]) -> Result<Option<String>, Denial> {
+        let sources = Sources { tenant_attribute: Some("t".into()), ..Sources::default() };
+        for name in ["acme", "bolt"] {
+            sources.lists.write().apply(&Tenant::key(name), Some(&serde_json::to_vec(&Tenant::default()).unwrap()));
+        }
+        let parse = |(name, text): &(&str, &str)| ((*name).to_owned(), Expression::parse(text).unwrap());
+        let zone = Zone { client_attrs: expressions.iter().map(parse).collect(), ..Zone::default() };
+        let (mut attributes, mut grant) = (Attributes::default(), Some(Arc::new(grant)));
+        expressions.iter().for_each(|(name, _)| attributes.insert(name, "acme").unwrap());
+        sources.choose_tenant(&mut grant, &LoginRequest { attributes: &attributes, ..request(None) }, &zone)?;
+        let grant = grant.unwrap_or_default();
+        assert!(grant.extra_fields.is_empty() && !(grant.is_platform && grant.tenant.is_some()));
+        Ok(grant.tenant.as_deref().map(str::to_owned))
+    }
+
+    #[test]
+    fn an_expression_names_a_tenant_only_if_the_client_cannot_influence_it() {
+        for (text, counts) in [
+            ("cn", true),
+            ("nth(1, tokens(dn, ','))", true),
+            ("'acme'", true),
+            ("username", false),
+            ("clientid", false),
+            ("peersni", false),
+            ("coalesce(cn, user_property.t)", false),
+            ("iif(username, 'acme', 'bolt')", false),
+        ] {
+            let expected = Ok(counts.then(|| "acme".to_owned()));
+            assert_eq!(choose(Grant::default(), &[("t", text)]), expected, "{text}");
+            assert_eq!(choose(Grant::default(), &[("a", text), ("t", "client_attrs.a")]), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_login_needs_one_known_tenant() {
+        let field = |name: &str, value: &str| Grant {
+            extra_fields: [(name.into(), value.into())].into(),
+            is_platform: true,
+            ..Grant::default()
+        };
+        assert_eq!(choose(field("t", "bolt"), &[("t", "username")]), Ok(Some("bolt".into())));
+        assert_eq!(choose(field("other", "bolt"), &[]), Ok(None));
+        assert_eq!(choose(field("t", "bolt"), &[("t", "cn")]), Err(Denial::NotAuthorized));
+        for unknown in ["", "nobody", "acme/x", "+"] {
+            assert_eq!(choose(field("t", unknown), &[]), Err(Denial::NotAuthorized), "{unknown}");
+        }
+    }
+}
