@@ -9,7 +9,7 @@ use observe::packet_trace::Trace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The records of the traces, by name.
+/// The records of the traces, by name. The trace of a tenant has a qualified name, and a subject that is not qualified.
 pub const TRACES: RecordKind = RecordKind("trace");
 
 /// A trace of a client, a topic or an address on all nodes. All nodes replicate its record, so the trace goes on after a restart,

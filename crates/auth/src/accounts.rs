@@ -43,8 +43,10 @@ impl Role {
 
 /// An account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Account {
     /// Password hash for [`super::passwords::verify`].
+    #[serde(alias = "tenant_hash")]
     pub hash: String,
     pub role: Role,
     /// Display name of an application, and the name of an API key. The key itself is the id in the record's key.
@@ -58,6 +60,9 @@ pub struct Account {
     /// Creation time in seconds since 1970, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<u64>,
+    /// The tenant to which the account is confined. `None` for an account of the platform.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 impl Account {

@@ -11,6 +11,7 @@ use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::{Value, json};
 
+use crate::tenants::{self, TENANT_RECORDS};
 use crate::{ImportedData, OldAccount, Record, User, lenient};
 
 /// The top-level JSON key for FlockMQ's own data, which EMQ X ignores.
@@ -92,7 +93,7 @@ impl ImportedData {
         let minor = check_version(export.get("version"))?;
         let own = &export[OWN];
         check_lists(export, &LISTS)?;
-        check_lists(own, &["restricted_rights", "retained", "users", "acl_lists", "ban_rules"])?;
+        check_lists(own, &["restricted_rights", "retained", "users", "acl_lists", "ban_rules", TENANT_RECORDS])?;
         let rows = |name: &str| export.get(name).and_then(Value::as_array).into_iter().flatten();
         // Until 4.2, one setting said whether all logins are user names or client ids. Operators must add it to the export
         // file.
@@ -178,6 +179,7 @@ impl ImportedData {
             ("users", parse_own_user as fn(&Value) -> Option<Vec<Record>>),
             ("acl_lists", parse_acl_list),
             ("ban_rules", parse_ban_rule),
+            (TENANT_RECORDS, tenants::parse_record),
         ] {
             for (number, row) in (1..).zip(own[list].as_array().into_iter().flatten()) {
                 let is_valid =
@@ -187,6 +189,8 @@ impl ImportedData {
                     .extend(records.ok_or_else(|| unreadable(format!("the entry {number} of {OWN}.{list}")))?);
             }
         }
+        self.sort_tenants_first()
+            .map_err(|name| ExportError::Field(format!("it has entries of the tenant {name}, but not that tenant")))?;
         // A superuser is also among the ordinary users, for older readers.
         let replaced: BTreeSet<&[u8]> = self.more_records.iter().map(|record| record.key.as_slice()).collect();
         self.users.retain(|(kind, name), _| !replaced.contains(auth::User::key(*kind, name).as_slice()));
@@ -363,6 +367,7 @@ fn parse_application(row: &Value) -> EntryResult<(String, OldAccount)> {
         enabled,
         expires_at: lenient::application_expiry(&row["expired"]).ok_or(FieldError::Fail("expired"))?,
         created_at: lenient::time(&row["created_at"]),
+        tenant: None,
     };
     let secret = string_field(row, "secret").filter(|secret| !secret.is_empty());
     Ok((
@@ -402,6 +407,7 @@ fn parse_retained_message(row: &Value) -> EntryResult<Message> {
     }
     let message = MessageRef {
         topic: string_field(row, "topic")
+            .or(string_field(row, "tenant_topic"))
             .filter(|name| topic::valid_name(name, None))
             .ok_or(FieldError::Skip("topic"))?,
         payload: &payload,

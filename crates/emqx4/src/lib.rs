@@ -10,6 +10,7 @@ pub mod lenient;
 mod mnesia;
 mod rule_rows;
 mod tables;
+mod tenants;
 pub mod terms;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use serde_json::{Value, json};
 pub use export::ExportError;
 pub use mnesia::{Database, TableKind};
 pub use rule_rows::RuleRows;
+pub use tenants::ExportedTenants;
 pub use write::ExportWriter;
 
 /// The data that was read from an EMQ X node's database or from an export file.
@@ -48,7 +50,7 @@ pub struct ImportedData {
     pub rule_rows: RuleRows,
     /// The records of the resources and rules that FlockMQ can run. The importer builds them from `rule_rows`.
     pub rule_records: Vec<Record>,
-    /// Records that the format of 4.4 cannot hold: superusers, users of other groups, ACL lists and bans by pattern.
+    /// Records that the format of 4.4 cannot hold: superusers, users of other groups, ACL lists, bans by pattern and tenants.
     pub more_records: Vec<Record>,
     /// The text of the edited ACL file.
     pub acl_file: Option<String>,
@@ -145,6 +147,7 @@ impl OldAccount {
             enabled: true,
             expires_at: None,
             created_at: None,
+            tenant: None,
         };
         Some(OldAccount { plain_secret: None, account })
     }

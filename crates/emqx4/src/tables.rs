@@ -179,6 +179,7 @@ fn parse_application(record: &[Term]) -> Option<((AccountKind, String), OldAccou
         enabled: *status == Term::Atom("true".to_owned()),
         expires_at: term_as_time(expired),
         created_at: None,
+        tenant: None,
     };
     let id = term_as_text(id).filter(|id| is_valid_name(id))?;
     Some(((AccountKind::Application, id), OldAccount::new(&term_as_text(secret)?, account)?))

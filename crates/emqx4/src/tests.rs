@@ -345,6 +345,7 @@ fn an_export_comes_back_as_it_was() {
         enabled: true,
         expires_at: Some(9),
         created_at: Some(4),
+        tenant: None,
     };
     let night =
         Account { name: String::new(), expires_at: None, created_at: None, role: Role::Operator, ..viewer.clone() };

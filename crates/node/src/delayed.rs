@@ -1,6 +1,8 @@
 //! Delayed messages (`$delayed/SECONDS/TOPIC`). They wait on this node's disk, not in memory, and are read in the order in which
 //! they are due. [`control::delayed`] publishes them.
 
+mod tenant_counts;
+
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -17,6 +19,7 @@ use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
 
 use platform::disk::{Callback, Change, Disk, RecordWrite};
+use tenant_counts::TenantCounts;
 
 /// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
 pub struct DelayedStore {
@@ -29,6 +32,7 @@ pub struct DelayedStore {
     messages_max: AtomicU64,
     /// Number of messages that are on disk or being written.
     count: AtomicU64,
+    tenants: TenantCounts,
     /// Lower bound of the stored keys. Scans start here, to skip deleted records that the store has not purged yet.
     pub(crate) first: Mutex<Key>,
     /// Notified when a message is due before all others.
@@ -39,9 +43,9 @@ impl DelayedStore {
     /// Opens the messages on disk.
     pub fn open(store: &Store, disk: Disk, messages_max: Option<u64>) -> Result<DelayedStore, StoreError> {
         let space = store.space("delayed")?;
-        let mut count = 0;
+        let (mut count, tenants) = (0, TenantCounts::default());
         for record in store.scan(&space)? {
-            record?;
+            tenants.change_stored(&record?.1, 1);
             count += 1;
         }
         let (count, first) = (AtomicU64::new(count), Mutex::new(0));
@@ -52,6 +56,7 @@ impl DelayedStore {
             disk,
             messages_max: AtomicU64::new(messages_max.unwrap_or(u64::MAX)),
             count,
+            tenants,
             first,
             is_sooner: Notify::new(),
         })
@@ -72,6 +77,19 @@ impl DelayedStore {
         self.messages_max.load(Ordering::Relaxed).saturating_sub(self.count())
     }
 
+    /// Returns how many more messages a tenant can store. It gets half of the capacity that the others leave.
+    pub(crate) fn capacity_of(&self, tenant: &str) -> u64 {
+        self.remaining_capacity().saturating_sub(self.tenants.of(tenant)).div_ceil(2)
+    }
+
+    /// Takes a message that is about to be removed out of the count of its tenant.
+    fn discount(&self, key: Key) -> Result<(), StoreError> {
+        if let Some(message) = self.message_with_key(key)? {
+            self.tenants.change(message.view().topic, -1);
+        }
+        Ok(())
+    }
+
     /// Stores a message until it is due. `then` is called when the message is on disk, and synced if the Raft log has a
     /// copy. Returns `false` if the store is full.
     pub fn write(self: &Arc<Self>, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, then: Callback) -> bool {
@@ -79,6 +97,7 @@ impl DelayedStore {
         if self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             return false;
         }
+        self.tenants.change(message.topic, 1);
         let key = key(due, stamp);
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
@@ -107,10 +126,40 @@ impl DelayedStore {
         Ok(found)
     }
 
+    /// Returns a part of the messages of a tenant, and the number of all of them.
+    pub(crate) fn page_of_tenant(
+        &self,
+        tenant: &str,
+        skip: usize,
+        limit: usize,
+    ) -> Result<(Vec<(Key, Message)>, usize), StoreError> {
+        let from = *self.first.lock();
+        let (mut found, mut count) = (Vec::new(), 0);
+        for record in self.store.scan_from(&self.space, &from.to_be_bytes())? {
+            let (key, value) = record?;
+            if let (Ok(key), Ok(message)) = ((*key).try_into(), Message::from_bytes(&value))
+                && mqtt::tenant::of(message.view().topic) == Some(tenant)
+            {
+                if count >= skip && found.len() < limit {
+                    found.push((Key::from_be_bytes(key), message));
+                }
+                count += 1;
+            }
+        }
+        Ok((found, count))
+    }
+
+    pub(crate) fn message_with_key(&self, key: Key) -> Result<Option<Message>, StoreError> {
+        let bytes = key.to_be_bytes();
+        let next = self.store.scan_from(&self.space, &bytes)?.next().transpose()?;
+        Ok(next.filter(|(found, _)| **found == bytes).and_then(|(_, value)| Message::from_bytes(&value).ok()))
+    }
+
     /// Deletes a message. Returns `false` if there is none with that key.
     pub fn delete(&self, key: Key) -> Result<bool, StoreError> {
         let is_there = self.contains_key(key)?;
         if is_there {
+            self.discount(key)?;
             self.write_change(Change::Remove { key: key.to_be_bytes().into() }, None);
             self.decrease_count(1);
         }
@@ -138,6 +187,7 @@ impl DelayedStore {
 
     /// Deletes all messages. The caller has made a backup.
     pub fn wipe(&self) -> Result<(), StoreError> {
+        self.tenants.clear();
         for record in self.store.scan(&self.space)? {
             self.write_change(Change::Remove { key: record?.0 }, None);
             self.decrease_count(1);
@@ -168,6 +218,7 @@ impl DelayedStore {
     pub(crate) async fn restore(&self, messages: Vec<(Key, Message)>) -> Option<()> {
         self.count.fetch_add(messages.len() as u64, Ordering::Relaxed);
         for (key, message) in &messages {
+            self.tenants.change(message.view().topic, 1);
             self.write_change(Change::Put { key: key.to_be_bytes().into(), value: message.as_bytes().into() }, None);
         }
         self.wait_for_pending_writes().await?;
@@ -214,7 +265,11 @@ impl DelayedStore {
     }
 
     /// Removes the records of a batch, and waits until the removal is on disk. Until then a scan would read them again.
-    pub(crate) async fn remove(&self, keys: &[Key]) {
+    pub(crate) async fn remove(self: &Arc<Self>, keys: &[Key]) {
+        if !self.tenants.is_empty() {
+            let keys = keys.to_vec();
+            self.read(move |store| keys.into_iter().try_for_each(|key| store.discount(key))).await;
+        }
         let (done, removed) = oneshot::channel();
         let mut then: Option<Callback> = Some(Box::new(move || {
             let _ = done.send(());

@@ -93,13 +93,27 @@ pub struct Trace {
     pub level: Level,
     /// The path of the file as the operator entered it. A relative path starts from the directory of the installation.
     pub path: PathBuf,
+    /// If set, the trace has only the clients of this tenant, under their own ids.
+    tenant: Option<String>,
     lines: TraceFileQueue,
 }
 
 impl Trace {
     /// Opens the file. Lines are appended if it exists.
     pub fn open(subject: TraceTarget, level: Level, path: &Path) -> io::Result<Trace> {
-        Ok(Trace { subject, level, path: path.to_owned(), lines: TraceFileQueue::open(path)? })
+        let lines = TraceFileQueue::open(path, file::BYTES_MAX)?;
+        Ok(Trace { subject, level, path: path.to_owned(), tenant: None, lines })
+    }
+
+    /// Opens the file of a tenant's trace. `subject` has the name that its devices use.
+    pub fn open_for_tenant(tenant: &str, subject: TraceTarget, path: &Path) -> io::Result<Trace> {
+        let lines = TraceFileQueue::open(path, file::TENANT_BYTES_MAX)?;
+        Ok(Trace { subject, level: Level::All, path: path.to_owned(), tenant: Some(tenant.to_owned()), lines })
+    }
+
+    /// Returns the id of a client in the file; `None` if the trace must not show that client.
+    fn shown_id<'a>(&self, who: &ClientIdentity<'a>) -> Option<&'a str> {
+        self.tenant.as_ref().map_or(Some(who.client_id), |tenant| mqtt::tenant::strip(tenant, who.client_id))
     }
 
     fn write_packets(
@@ -110,6 +124,9 @@ impl Trace {
         gateway: Option<Gateway>,
         mut bytes: &[u8],
     ) {
+        if self.shown_id(who).is_none() {
+            return;
+        }
         while let Ok(Some(frame)) = mqtt::frame_for_version(version, bytes, usize::MAX) {
             let packet = Packet::decode(version, &frame);
             if self.subject.matches_packet(packet.as_ref().ok()) {
@@ -122,8 +139,8 @@ impl Trace {
 
     /// Writes a line such as `2026-11-25T03:31:52.123Z [debug] ID@127.0.0.1:50412 [MQTT] RECV PINGREQ(Q0, R0, D0)`
     fn write(&self, level: Level, who: &ClientIdentity<'_>, text: &str) {
-        if level >= self.level {
-            let mut line = escape_control_chars(&format!("{}@{} {text}", who.client_id, who.peer));
+        if let Some(id) = self.shown_id(who).filter(|_| level >= self.level) {
+            let mut line = escape_control_chars(&format!("{id}@{} {text}", who.peer));
             if line.len() > LINE_BYTES_MAX {
                 line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
                 line.push_str("...");
@@ -140,7 +157,9 @@ impl Observer for Trace {
             TraceTarget::Topic(_) => {
                 return Selector::new(&[PacketsReceived, PacketsSent], SelectorScope::All);
             }
-            TraceTarget::Client(id) => SelectorScope::Client(id),
+            TraceTarget::Client(id) => SelectorScope::Client(
+                self.tenant.as_ref().map(|tenant| mqtt::tenant::qualify(tenant, &id)).unwrap_or(id),
+            ),
             TraceTarget::Address(address) => SelectorScope::Addresses(Arc::new(move |ip| ip == address.to_canonical())),
             TraceTarget::AddressStart(start) => {
                 SelectorScope::Addresses(Arc::new(move |ip| ip.to_string().starts_with(&start)))

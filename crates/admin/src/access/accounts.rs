@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::configured_passwords::{Line, LineState, SeenPasswords};
 use super::records;
 use crate::http::sessions::{Digest, digest};
+use crate::http::tenancy::check_tenant;
 use crate::rest::refusal::{Refusal, Result, run_blocking};
 
 /// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
@@ -87,8 +88,21 @@ impl Accounts {
         known.or(first.filter(|(first, _)| first == name).map(|(_, account)| account))
     }
 
+    /// Finds an account that may log in now. Its tenant must be active.
+    pub fn find_admitted(&self, kind: AccountKind, name: &str) -> Option<Account> {
+        let is_active = |tenant: &str| self.node.access_control().lists().is_active_tenant(tenant);
+        self.find(kind, name).filter(|it| it.may_log_in(now_secs()) && it.tenant.as_deref().is_none_or(is_active))
+    }
+
     /// Writes an account, or removes it.
     pub async fn write(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
+        if let Some(tenant) = account.as_ref().and_then(|account| account.tenant.as_deref()) {
+            check_tenant(&self.node, tenant).map_err(Refusal::bad_parameter)?;
+            // The deletion of the tenant would bring it back, as an administrator with the configured password.
+            if self.first_accounts.read().for_kind(kind).is_some_and(|(first, _)| first == name) {
+                return Err(Refusal::bad_parameter("the default account cannot belong to a tenant"));
+            }
+        }
         records::write(&self.node, vec![(Account::key(kind, name), account.map(|account| json!(account)))]).await
     }
 
@@ -108,6 +122,12 @@ impl Accounts {
         {
             tracing::warn!(name, why = why.message, "an account keeps the password hash of EMQ X 4.4");
         }
+    }
+
+    /// Stores the hash of a user's new password. The account is read again, as its role or tenant may have changed meanwhile.
+    pub async fn set_user_hash(&self, name: &str, hash: String) -> Result<()> {
+        let account = self.find(AccountKind::User, name).ok_or_else(|| Refusal::not_found("the user was removed"))?;
+        self.write(AccountKind::User, name, Some(Account { hash, ..account })).await
     }
 
     /// The default secret for new applications that are created without one.
@@ -201,6 +221,7 @@ impl Accounts {
             enabled: true,
             expires_at: None,
             created_at: known.as_ref().map_or(Some(now_secs()), |known| known.created_at),
+            tenant: known.as_ref().and_then(|known| known.tenant.clone()),
         };
         line.record(&account.hash).await;
         if known.as_ref() == Some(&account) {
@@ -264,6 +285,7 @@ impl DefaultAccounts {
                 enabled: true,
                 expires_at: None,
                 created_at: None,
+                tenant: None,
             };
             (name.clone(), account)
         };

@@ -3,20 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use auth::{AclEntry, AclRule, Kind, is_valid_name};
+use auth::{AclEntry, AclRule, Kind, Lists, is_valid_name};
 use config::{Settings, SourcePurpose};
+use mqtt::tenant;
 use node::Node;
 use platform::Clock;
 use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::records;
+use crate::http::tenancy::check_tenant;
+use crate::rest::Namespace;
 use crate::rest::refusal::{Code, Refusal, Result, run_blocking};
 
 /// Maximum number of rules in a list, unless a named source sets `max_rules`.
 const RULES_MAX: usize = 1_000;
 /// Maximum size of the topics of a list, which is one record.
 const LIST_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of the rules of a tenant, and maximum size of each of their names and topics in bytes.
+const TENANT_RULES_MAX: usize = 100_000;
+const TENANT_TEXT_BYTES_MAX: usize = 512;
 
 /// Locked during a change, because its writes depend on the rules that exist.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -33,6 +39,45 @@ pub fn check_topic(topic: &str) -> Result<()> {
     let filter = topic.strip_prefix("eq ").unwrap_or(topic);
     if filter.contains('\0') || mqtt::topic::ParsedFilter::parse(filter, None).is_none() {
         return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{topic} is no topic filter")));
+    }
+    Ok(())
+}
+
+/// Returns the sorted names of a namespace that have rules. The rules of a tenant for everybody have no name by which the platform
+/// could tell them from its own, so only that tenant lists them.
+pub fn holders<'a>(lists: &'a Lists, namespace: &Namespace, kind: Kind) -> Vec<&'a str> {
+    let names = lists.acl_holders(kind).into_iter().filter_map(|name| namespace.strip(name));
+    names.filter(|name| kind != Kind::All || name.is_empty()).collect()
+}
+
+/// Checks the owner and the texts of new rules, if their stored name is that of a tenant.
+fn check_rules_of_tenant(node: &Node, stored: &str, rules: &[AclRule]) -> Result<()> {
+    let Some((owner, name)) = tenant::split(stored) else { return Ok(()) };
+    check_tenant(node, owner).map_err(Refusal::bad_parameter)?;
+    if rules.iter().map(|rule| rule.topic.len()).fold(name.len(), usize::max) > TENANT_TEXT_BYTES_MAX {
+        return Err(Refusal::bad_parameter(format!("a name or topic may have {TENANT_TEXT_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+/// Refuses `added` rules if a tenant would then have too many. An empty list counts as one rule.
+fn check_capacity(
+    node: &Node,
+    namespace: &Namespace,
+    added: usize,
+    is_replaced: impl Fn(Kind, &str) -> bool,
+) -> Result<()> {
+    if namespace.is_platform() {
+        return Ok(());
+    }
+    let (lists, mut count) = (node.access_control().lists(), added);
+    for kind in [Kind::All, Kind::Username, Kind::ClientId] {
+        for name in holders(&lists, namespace, kind).into_iter().filter(|name| !is_replaced(kind, name)) {
+            count += lists.acl_entries_of_name(kind, &namespace.qualify(name)).count().max(1);
+        }
+    }
+    if count > TENANT_RULES_MAX {
+        return Err(Refusal::bad_parameter(format!("a tenant may have {TENANT_RULES_MAX} ACL rules")));
     }
     Ok(())
 }
@@ -56,6 +101,7 @@ fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]) ->
 /// Replaces all rules of some names. Nothing is written unless all lists are valid.
 pub async fn replace(
     node: &Arc<Node>,
+    namespace: Namespace,
     kind: Kind,
     lists: BTreeMap<String, Vec<AclRule>>,
     if_exists: IfExists,
@@ -63,14 +109,18 @@ pub async fn replace(
     let (_turn, reader) = (TURN.lock().await, node.clone());
     let writes = run_blocking(move || {
         let (settings, mut writes) = (reader.settings(), Vec::new());
+        let added = lists.values().map(|rules| rules.len().max(1)).sum();
+        check_capacity(&reader, &namespace, added, |of, name| of == kind && lists.contains_key(name))?;
         for (name, rules) in lists {
             check_list(&settings, kind, &name, &rules)?;
+            let stored = namespace.qualify(&name);
+            check_rules_of_tenant(&reader, &stored, &rules)?;
             let known = reader.access_control().lists();
-            if if_exists == IfExists::Refuse && known.acl_rules(kind, &name).is_some() {
+            if if_exists == IfExists::Refuse && known.acl_rules(kind, &stored).is_some() {
                 let message = format!("the {} {name} has rules already", kind.as_str());
                 return Err(Refusal::new(Code::BadParameter, "existed", message));
             }
-            writes.extend(known.replacement_of_acl(kind, &name, rules, Clock::epoch().0));
+            writes.extend(known.replacement_of_acl(kind, &stored, rules, Clock::epoch().0));
         }
         Ok(writes)
     });
@@ -78,8 +128,15 @@ pub async fn replace(
 }
 
 /// Puts a rule before all others of a name.
-pub async fn add_in_front(node: &Node, kind: Kind, name: &str, rule: AclRule) -> Result<()> {
+pub async fn add_in_front(node: &Node, namespace: &Namespace, kind: Kind, name: &str, rule: AclRule) -> Result<()> {
     let _turn = TURN.lock().await;
+    let name = &namespace.qualify(name);
+    check_rules_of_tenant(node, name, std::slice::from_ref(&rule))?;
+    check_capacity(node, namespace, 1, |_, _| false)?;
+    // The shards, which all tenants share, search the rules of a name one by one.
+    if !namespace.is_platform() && node.access_control().lists().acl_entries_of_name(kind, name).count() >= RULES_MAX {
+        return Err(Refusal::bad_parameter(format!("a name of a tenant may have {RULES_MAX} ACL rules")));
+    }
     let created_at = node.access_control().lists().next_acl_time(kind, name, Clock::epoch().0);
     let records = rule.action.single_actions().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());

@@ -2,16 +2,33 @@
 
 use std::sync::Arc;
 
-use auth::{Ban, BanTarget, Kind, ban_file};
+use auth::{Ban, BanTarget, Kind, Lists, ban_file};
+use mqtt::tenant;
 use node::Node;
 use platform::Clock;
 use serde_json::json;
 
 use super::records;
+use crate::http::tenancy::check_tenant;
+use crate::rest::Namespace;
 use crate::rest::refusal::{Refusal, Result, run_blocking};
 
 /// Maximum number of bans with a regular expression. Each CONNECT is matched against all of them.
 const PATTERNS_MAX: usize = 1_000;
+
+/// Maximum number of the bans of a tenant, and of those among them with a regular expression.
+const TENANT_BANS_MAX: usize = 10_000;
+const TENANT_PATTERNS_MAX: usize = 20;
+/// Maximum size of the texts of a tenant's ban together, in bytes.
+const TENANT_BYTES_MAX: usize = 2_048;
+
+/// Locked between the count of the bans and the write that depends on it.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Returns the bans of a namespace that are in force, under their names there.
+pub fn list<'a>(lists: &'a Lists, namespace: &Namespace) -> Vec<(Kind, &'a str, &'a Ban)> {
+    lists.bans(now_secs()).into_iter().filter_map(|(kind, who, ban)| Some((kind, namespace.strip(who)?, ban))).collect()
+}
 
 /// Returns the seconds since 1970.
 pub fn now_secs() -> u64 {
@@ -26,11 +43,38 @@ pub fn find(node: &Node, kind: Kind, who: &str) -> Option<Ban> {
 /// Adds or replaces a ban, which ends the sessions of its clients on all nodes.
 pub async fn write(node: &Node, kind: Kind, who: &str, ban: &Ban) -> Result<()> {
     BanTarget::parse(kind, who).map_err(Refusal::bad_parameter)?;
-    let is_new_pattern = matches!(kind, Kind::ClientIdRe | Kind::UsernameRe) && find(node, kind, who).is_none();
-    if is_new_pattern && node.access_control().lists().count_ban_patterns() >= PATTERNS_MAX {
-        return Err(Refusal::bad_parameter(format!("at most {PATTERNS_MAX} bans may have a regular expression")));
-    }
+    let _turn = TURN.lock().await;
+    check_limits(node, kind, who, ban).map_err(Refusal::bad_parameter)?;
     records::write(node, vec![(Ban::key(kind, who), Some(json!(ban)))]).await
+}
+
+/// Checks a new ban against the limits of its tenant, or of the platform. Each counts only its own bans.
+fn check_limits(node: &Node, kind: Kind, who: &str, ban: &Ban) -> std::result::Result<(), String> {
+    let is_regex = |kind: Kind| matches!(kind, Kind::ClientIdRe | Kind::UsernameRe);
+    let too_many = |most: usize| Err(format!("at most {most} bans may have a regular expression"));
+    let Some(owner) = tenant::of(who) else {
+        let is_new_pattern = is_regex(kind) && find(node, kind, who).is_none();
+        let is_full = is_new_pattern && node.access_control().lists().count_ban_patterns() >= PATTERNS_MAX;
+        return if is_full { too_many(PATTERNS_MAX) } else { Ok(()) };
+    };
+    check_tenant(node, owner)?;
+    if who.len() + ban.by.len() + ban.reason.len() > TENANT_BYTES_MAX {
+        return Err(format!("who, by and reason may have {TENANT_BYTES_MAX} bytes together"));
+    }
+    if !ban.is_active(now_secs()) {
+        return Err("until must be in the future".to_owned());
+    }
+    let lists = node.access_control().lists();
+    // Bans that have ended count until they are removed.
+    let mut others = lists.bans(0);
+    others.retain(|(of, name, _)| tenant::of(name) == Some(owner) && (*of, *name) != (kind, who));
+    if is_regex(kind) && others.iter().filter(|(of, ..)| is_regex(*of)).count() >= TENANT_PATTERNS_MAX {
+        return too_many(TENANT_PATTERNS_MAX);
+    }
+    if others.len() >= TENANT_BANS_MAX {
+        return Err(format!("a tenant may have {TENANT_BANS_MAX} bans"));
+    }
+    Ok(())
 }
 
 /// Ends a ban. Returns `false` if there is none.
@@ -38,10 +82,10 @@ pub async fn delete(node: &Node, kind: Kind, who: &str) -> Result<bool> {
     records::remove(node, find(node, kind, who).is_some(), Ban::key(kind, who)).await
 }
 
-/// Ends all bans.
-pub async fn delete_all(node: &Arc<Node>) -> Result<()> {
-    let removal = |(kind, who, _): (Kind, &str, &Ban)| (Ban::key(kind, who), None);
-    let writes = node.access_control().lists().bans(0).into_iter().map(removal).collect();
+/// Ends all bans of a namespace.
+pub async fn delete_all(node: &Arc<Node>, namespace: &Namespace) -> Result<()> {
+    let removal = |(kind, who, _): (Kind, &str, &Ban)| namespace.strip(who).map(|_| (Ban::key(kind, who), None));
+    let writes = node.access_control().lists().bans(0).into_iter().filter_map(removal).collect();
     records::write_many(node, writes).await
 }
 

@@ -9,11 +9,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::rest::Namespace;
+
 /// The imports whose requests wait for their answers, the oldest first.
 static JOBS: Mutex<Vec<Arc<ImportJob>>> = Mutex::new(Vec::new());
 
 /// One import.
 pub struct ImportJob {
+    namespace: Namespace,
     id: Option<String>,
     phase: watch::Sender<Phase>,
     hashed: AtomicUsize,
@@ -49,15 +52,15 @@ pub struct ListedJob(pub(super) Arc<ImportJob>);
 
 impl ListedJob {
     /// Lists a new import. Its caller chooses the `id`.
-    pub fn new(id: Option<&str>) -> ListedJob {
-        let job = ImportJob::new(id);
+    pub fn new(namespace: &Namespace, id: Option<&str>) -> ListedJob {
+        let job = ImportJob::new(namespace, id);
         JOBS.lock().push(job.clone());
         ListedJob(job)
     }
 
     /// Returns a job that no request can find or cancel, for a bootstrap file.
     pub(super) fn hidden() -> ListedJob {
-        ListedJob(ImportJob::new(None))
+        ListedJob(ImportJob::new(&Namespace::PLATFORM, None))
     }
 }
 
@@ -69,14 +72,18 @@ impl Drop for ListedJob {
 }
 
 impl ImportJob {
-    fn new(id: Option<&str>) -> Arc<ImportJob> {
+    fn new(namespace: &Namespace, id: Option<&str>) -> Arc<ImportJob> {
         let (id, phase) = (id.map(str::to_owned), watch::Sender::new(Phase::Waiting));
-        Arc::new(ImportJob { id, phase, hashed: AtomicUsize::new(0) })
+        Arc::new(ImportJob { namespace: namespace.clone(), id, phase, hashed: AtomicUsize::new(0) })
     }
 
-    /// Returns the imports with this id, or all.
-    pub fn find(id: Option<&str>) -> Vec<Arc<ImportJob>> {
-        JOBS.lock().iter().filter(|job| id.is_none() || job.id.as_deref() == id).cloned().collect()
+    /// Returns the imports of a namespace with this id, or all.
+    pub fn find(namespace: &Namespace, id: Option<&str>) -> Vec<Arc<ImportJob>> {
+        JOBS.lock()
+            .iter()
+            .filter(|job| namespace.includes(job.namespace.tenant()) && (id.is_none() || job.id.as_deref() == id))
+            .cloned()
+            .collect()
     }
 
     pub fn progress(&self) -> ImportProgress {
@@ -137,15 +144,16 @@ mod tests {
     #[test]
     fn no_request_finds_the_import_of_a_bootstrap_file() {
         let hidden = ListedJob::hidden();
-        assert!(!ImportJob::find(None).iter().any(|job| Arc::ptr_eq(job, &hidden.0)));
+        assert!(!ImportJob::find(&Namespace::PLATFORM, None).iter().any(|job| Arc::ptr_eq(job, &hidden.0)));
     }
 
     #[test]
     fn an_import_is_either_cancelled_or_written() {
-        let [first, second] = ["first", "second"].map(|id| ListedJob::new(Some(id)));
-        assert!(ImportJob::find(Some("first")).iter().all(|job| job.cancel()));
+        let [first, second] = ["first", "second"].map(|id| ListedJob::new(&Namespace::PLATFORM, Some(id)));
+        assert!(ImportJob::find(&Namespace::new(Some("acme")), None).is_empty());
+        assert!(ImportJob::find(&Namespace::PLATFORM, Some("first")).iter().all(|job| job.cancel()));
         assert!(!first.0.begin_writing() && second.0.begin_writing() && !second.0.cancel());
         drop(second);
-        assert!(ImportJob::find(Some("second")).is_empty());
+        assert!(ImportJob::find(&Namespace::PLATFORM, Some("second")).is_empty());
     }
 }

@@ -8,4 +8,5 @@ pub mod import_jobs;
 pub mod records;
 pub mod shipped_acl;
 pub mod user_import;
+pub mod user_owners;
 pub mod users;

@@ -15,7 +15,8 @@ use tokio::sync::Mutex;
 
 use super::import_jobs::{ImportJob, ListedJob};
 use super::records;
-use super::users::{Record, UserStore};
+use super::user_owners::UserFields;
+use super::users::{self, Record, UserStore};
 use crate::rest::refusal::{Code, Refusal, Result, run_blocking};
 
 /// Maximum number of threads that hash passwords. Each needs 19 MB for argon2id.
@@ -23,6 +24,19 @@ const THREADS_MAX: usize = 8;
 
 /// Locked during an import, so that only one at a time takes memory and processors.
 static TURN: Mutex<()> = Mutex::const_new(());
+/// The same for the accounts of tenants, whose imports must not delay those of the platform.
+static TENANT_TURN: Mutex<()> = Mutex::const_new(());
+
+/// Maximum number of rows in a file from the account of a tenant.
+const TENANT_ROWS_MAX: usize = 10_000;
+
+/// A file that is ready to be written.
+struct Prepared {
+    /// Users, and the digests of their passwords.
+    records: Vec<Record>,
+    rows: Vec<Selected>,
+    report: ImportedUsers,
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct ImportOptions {
@@ -58,6 +72,10 @@ pub struct ImportedUsers {
 pub struct PlannedUser {
     pub user_id: String,
     pub is_superuser: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_platform: bool,
 }
 
 /// Imports a file. `file` is its name in messages.
@@ -69,14 +87,22 @@ pub async fn import(
     options: ImportOptions,
     job: ListedJob,
 ) -> Result<ImportedUsers> {
+    if store.is_tenant_account && ImportJob::find(&store.namespace, None).len() > 1 {
+        return Err(Refusal::new(Code::Unknown, "busy", "another import of this tenant is running"));
+    }
+    let queue = if store.is_tenant_account { &TENANT_TURN } else { &TURN };
     let _turn = tokio::select! {
-        turn = TURN.lock() => turn,
+        turn = queue.lock() => turn,
         () = job.0.cancelled() => return Err(cancelled()),
     };
-    let (records, report) = prepare(node, store, file, bytes, options, &job).await?;
+    let Prepared { records, rows, report } = prepare(node, store.clone(), file, bytes, options, &job).await?;
     if report.total == 0 {
         return Err(Refusal::bad_parameter(FileError::of_file("it has no user").in_file(file)));
     }
+    // Hashing takes minutes, in which another owner may have taken a name.
+    let (_writing, reader) = (users::TURN.lock().await, node.clone());
+    let checked = run_blocking(move || check_rows(&reader, &store, &rows)).await?;
+    checked.map_err(|error| Refusal::bad_parameter(error.in_file(file)))?;
     records::write_many(node, records.into_iter().map(|(key, value)| (key, Some(value))).collect()).await?;
     Ok(report)
 }
@@ -102,7 +128,8 @@ pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
         let bytes = run_blocking(move || user_file::load(&path)).await?;
         let Some(bytes) = bytes.map_err(|error| Refusal::bad_parameter(error.in_file(&file)))? else { return Ok(None) };
         let job = ListedJob::hidden();
-        let (records, report) = prepare(node, UserStore::of_source(source), &file, bytes, options, &job).await?;
+        let Prepared { records, report, .. } =
+            prepare(node, UserStore::of_source(source), &file, bytes, options, &job).await?;
         report.notes.iter().for_each(|note| tracing::warn!(file, note, "a remark about a bootstrap file"));
         let (digests, users) = records.into_iter().partition(|(key, _)| Lists::is_digest_key(key));
         let created = records::create(node, users).await;
@@ -116,7 +143,7 @@ pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
     }
 }
 
-/// Returns the records to write: users, and the digests of their passwords.
+/// Reads and checks a file, and hashes its passwords.
 async fn prepare(
     node: &Arc<Node>,
     store: UserStore,
@@ -124,7 +151,7 @@ async fn prepare(
     bytes: Vec<u8>,
     options: ImportOptions,
     listed: &ListedJob,
-) -> Result<(Vec<Record>, ImportedUsers)> {
+) -> Result<Prepared> {
     let (node, job) = (node.clone(), listed.0.clone());
     let prepared = run_blocking(move || {
         let format = Format {
@@ -134,26 +161,66 @@ async fn prepare(
             hash: options.hash.unwrap_or(store.hash),
         };
         let read = user_file::read(&bytes, format)?;
+        if store.is_tenant_account {
+            check_cost(&read.users)?;
+        }
         let mut report = ImportedUsers { total: read.users.len(), notes: read.notes, ..ImportedUsers::default() };
         if !options.overwrite && !options.is_dry_run {
             warn_of_kept_password(&read.users, |name| store.find(&node, name));
         }
         let rows = select_rows(read.users, |name| store.find(&node, name), options, &mut report);
+        check_rows(&node, &store, &rows)?;
         if options.column == SecretColumn::Absent {
             report.users = plan_users(rows);
-            return Ok((Vec::new(), report));
+            return Ok(Prepared { records: Vec::new(), rows: Vec::new(), report });
         }
-        let rows = if options.is_dry_run { &[] } else { &rows[..] };
+        let rows = if options.is_dry_run { Vec::new() } else { rows };
         let is_short = |(row, _): &Selected| matches!(&row.secret, RowSecret::Password(it) if it.len() < passwords::RANDOM_PASSWORD_BYTES_MIN);
         let hash =
             if options.has_random_passwords && !rows.iter().any(is_short) { UserHash::Sha256 } else { store.hash };
-        Ok((hash_rows(&node, &UserStore { hash, ..store }, rows, &job)?.into_iter().flatten().collect(), report))
+        let records = hash_rows(&node, &UserStore { hash, ..store }, &rows, &job)?.into_iter().flatten().collect();
+        Ok(Prepared { records, rows, report })
     });
     let prepared = prepared.await?;
     if !listed.0.begin_writing() {
         return Err(cancelled());
     }
     prepared.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
+}
+
+/// Refuses a tenant's file that is too long, or whose hashes would set the cost of logins. All tenants share the threads for those.
+fn check_cost(rows: &[UserRow]) -> std::result::Result<(), FileError> {
+    if rows.len() > TENANT_ROWS_MAX {
+        return Err(FileError::of_file(format!("it has more than {TENANT_ROWS_MAX} users; split it")));
+    }
+    let slow = rows.iter().find(|row| matches!(&row.secret, RowSecret::Hash(hash) if !passwords::is_fast(hash)));
+    slow.map_or(Ok(()), |row| Err(FileError::at(row.line, "only the platform can import slow hashes")))
+}
+
+/// Checks the tenant of each row, and that it replaces no login of another owner.
+fn check_rows(node: &Node, store: &UserStore, rows: &[Selected]) -> std::result::Result<(), FileError> {
+    let added = Vec::from_iter(rows.iter().filter(|(_, known)| known.is_none()).map(|(row, _)| row.name.as_str()));
+    store.check_additions(node, &added).map_err(|why| FileError::of_file(why.message))?;
+    for (row, known) in rows {
+        let user = without_password(node, store, row, known.as_ref())?;
+        if store.is_foreign_name(node, &row.name, user.tenant.as_deref()) {
+            return Err(FileError::at(row.line, "another login has this name"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the user of a row before it gets its new password.
+fn without_password(
+    node: &Node,
+    store: &UserStore,
+    row: &UserRow,
+    known: Option<&User>,
+) -> std::result::Result<User, FileError> {
+    let fields =
+        UserFields { is_superuser: Some(row.is_superuser), tenant: row.tenant.clone(), is_platform: row.is_platform };
+    let user = known.cloned().unwrap_or_else(|| User::new(String::new(), 0));
+    store.with_fields(node, user, &fields).map_err(|why| FileError::at(row.line, why.message))
 }
 
 /// Logs the first row whose user exists with another password. Slow hashes are not compared, as that would delay each start.
@@ -182,6 +249,8 @@ fn plan_users(mut rows: Vec<Selected>) -> Vec<PlannedUser> {
     let plan = |(row, known): Selected| PlannedUser {
         is_superuser: known.filter(|_| !row.has_superuser_cell).map_or(row.is_superuser, |user| user.is_superuser),
         user_id: row.name,
+        tenant: row.tenant,
+        is_platform: row.is_platform == Some(true),
     };
     rows.into_iter().map(plan).collect()
 }
@@ -198,7 +267,10 @@ fn select_rows(
         let (known, earlier) = (find(&row.name), selected.get(&row.name).map(|(earlier, _)| earlier.line));
         repetition = repetition.or(earlier.zip(Some(row.line)));
         let is_same = |user: &User| {
-            user.is_superuser == row.is_superuser && matches!(&row.secret, RowSecret::Hash(hash) if *hash == user.hash)
+            user.is_superuser == row.is_superuser
+                && (row.tenant.is_none() || row.tenant == user.tenant)
+                && row.is_platform.is_none_or(|wanted| wanted == user.is_platform)
+                && matches!(&row.secret, RowSecret::Hash(hash) if *hash == user.hash)
         };
         if known.is_none() && earlier.is_none() {
             report.added += 1;
@@ -228,8 +300,8 @@ fn hash_rows(
     job.begin_hashing(rows.iter().filter(|(row, _)| matches!(row.secret, RowSecret::Password(_))).count());
     let record = |(row, known): &Selected| {
         let failed = || FileError::at(row.line, "the password cannot be hashed");
-        let user =
-            (!job.is_cancelled()).then(|| to_user(row, known.as_ref(), store, now)).flatten().ok_or_else(failed)?;
+        let user = without_password(node, store, row, known.as_ref())?;
+        let user = (!job.is_cancelled()).then(|| with_password(row, user, store, now)).flatten().ok_or_else(failed)?;
         let mut records = vec![(store.key(&row.name), serde_json::to_vec(&user).map_err(|_| failed())?)];
         if let RowSecret::Password(password) = &row.secret {
             records.extend(store.digest(node, &row.name, &user, password));
@@ -252,9 +324,8 @@ fn hash_rows(
     })
 }
 
-fn to_user(row: &UserRow, known: Option<&User>, store: &UserStore, now: u64) -> Option<User> {
-    let has_scram = known.is_some_and(|user| user.scram.is_some());
-    let client_id = known.and_then(|user| user.client_id.clone());
+fn with_password(row: &UserRow, user: User, store: &UserStore, now: u64) -> Option<User> {
+    let has_scram = user.scram.is_some();
     let (hash, scram) = match &row.secret {
         RowSecret::Hash(hash) => (hash.clone(), None),
         RowSecret::Password(password) => (
@@ -265,5 +336,5 @@ fn to_user(row: &UserRow, known: Option<&User>, store: &UserStore, now: u64) -> 
             },
         ),
     };
-    Some(User { scram, client_id, is_superuser: row.is_superuser, ..User::new(hash, now) })
+    Some(User { hash, scram, created_at: now, ..user })
 }

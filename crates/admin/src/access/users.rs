@@ -12,13 +12,18 @@ use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::configured_passwords::{Line, LineState, SeenPasswords};
+use super::user_owners::UserFields;
 use super::{bans, records, user_import};
 use crate::rest::refusal::{Refusal, Result, run_blocking};
+use crate::rest::{Code, Namespace, Request};
 
 const PLUGIN: &str = "emqx_auth_mnesia";
 
 /// Locked between the check whether a user exists and the write that depends on it.
-static TURN: Mutex<()> = Mutex::const_new(());
+pub(super) static TURN: Mutex<()> = Mutex::const_new(());
+
+/// Locked while a password from the account of a tenant is hashed, which takes a core and 19 MB.
+pub static TENANT_HASHING: Mutex<()> = Mutex::const_new(());
 
 /// The secret of a user, as it is given in a request.
 #[derive(Clone, PartialEq, Eq)]
@@ -41,6 +46,10 @@ pub struct UserStore {
     pub hash: UserHash,
     /// The iterations of new SCRAM keys, if a source of the type `scram` has these users.
     pub scram_rounds: Option<u32>,
+    /// Users outside of it are not found.
+    pub namespace: Namespace,
+    /// True if the account of a tenant makes the changes.
+    pub is_tenant_account: bool,
 }
 
 impl UserStore {
@@ -50,6 +59,8 @@ impl UserStore {
             kind: Kind::of_users(source),
             hash: source.new_passwords,
             scram_rounds: source.scram.map(|it| it.rounds),
+            namespace: Namespace::PLATFORM,
+            is_tenant_account: false,
         }
     }
 
@@ -66,18 +77,25 @@ impl UserStore {
             kind,
             hash: best.map_or_else(of_plugin, |(_, it)| it.new_passwords),
             scram_rounds,
+            namespace: Namespace::PLATFORM,
+            is_tenant_account: false,
         }
     }
 
     /// Like [`UserStore::of_group`], for a request. Refuses a group that has neither a source nor users, as it is likely misspelt.
-    pub fn of_known_group(node: &Node, group: &str, kind: Kind) -> Result<UserStore> {
+    pub fn of_known_group(node: &Node, request: &Request, group: &str, kind: Kind) -> Result<UserStore> {
         let settings = node.settings();
-        let is_known = group.is_empty()
+        let (namespace, is_tenant_account) = (request.namespace.clone(), request.is_tenant_account);
+        // A tenant must not learn which groups exist.
+        let is_known = is_tenant_account
+            || group.is_empty()
             || settings.back_ends.built_in(SourcePurpose::Login).any(|(_, source)| source.group == group)
             || node.settings().zones.values().any(|zone| zone.user_group == group)
             || node.access_control().lists().user_groups().any(|known| known == group);
         let unknown = || Refusal::bad_parameter(format!("no source of authentication has the group {group}"));
-        is_known.then(|| UserStore::of_group(&settings, group, kind)).ok_or_else(unknown)
+        is_known
+            .then(|| UserStore { namespace, is_tenant_account, ..UserStore::of_group(&settings, group, kind) })
+            .ok_or_else(unknown)
     }
 
     pub fn key(&self, name: &str) -> Vec<u8> {
@@ -90,33 +108,39 @@ impl UserStore {
         node.access_control().verified_passwords().record_for(key, &user.hash, password)
     }
 
-    pub fn find(&self, node: &Node, name: &str) -> Option<User> {
-        node.access_control().lists().user_in(&self.group, self.kind, name).cloned()
+    pub fn includes(&self, user: &User) -> bool {
+        self.namespace.includes(user.tenant.as_deref())
     }
 
-    /// Adds a user. Returns `false` if the name is taken.
-    pub async fn add(&self, node: &Node, name: &str, secret: Secret, is_superuser: bool) -> Result<bool> {
+    pub fn find(&self, node: &Node, name: &str) -> Option<User> {
+        node.access_control().lists().user_in(&self.group, self.kind, name).filter(|user| self.includes(user)).cloned()
+    }
+
+    /// Adds a user, and returns it; `None` if the name is taken.
+    pub async fn add(&self, node: &Node, name: &str, secret: Secret, fields: &UserFields) -> Result<Option<User>> {
         if !is_valid_name(name) {
             return Err(Refusal::bad_parameter("a name of 1 to 65535 bytes without NUL is needed"));
         }
         if self.find(node, name).is_some() {
-            return Ok(false);
+            return Ok(None);
         }
-        let user = User { is_superuser, ..self.hash_secret(node, secret.clone()).await? };
+        let user = self.hash_secret(node, secret.clone()).await?;
         let _turn = TURN.lock().await;
-        if self.find(node, name).is_some() {
-            return Ok(false);
+        let user = self.with_fields(node, user, fields)?;
+        self.check_additions(node, &[name])?;
+        if self.find(node, name).is_some() || self.is_foreign_name(node, name, user.tenant.as_deref()) {
+            return Ok(None);
         }
-        self.write(node, name, &user, Some(&secret)).await.map(|()| true)
+        self.write(node, name, &user, Some(&secret)).await.map(|()| Some(user))
     }
 
-    /// Changes the secret of a user, or whether it is a superuser. Returns the changed user, or `None` if there is none.
+    /// Changes the secret of a user, or its other fields. Returns the changed user, or `None` if there is none.
     pub async fn update(
         &self,
         node: &Node,
         name: &str,
         secret: Option<Secret>,
-        is_superuser: Option<bool>,
+        fields: &UserFields,
     ) -> Result<Option<User>> {
         let Some(known) = self.find(node, name) else { return Ok(None) };
         let hashed = match secret.clone() {
@@ -128,8 +152,13 @@ impl UserStore {
         };
         let _turn = TURN.lock().await;
         let Some(known) = self.find(node, name) else { return Ok(None) };
-        let (is_superuser, client_id) = (is_superuser.unwrap_or(known.is_superuser), known.client_id.clone());
-        let user = User { is_superuser, client_id, ..hashed.unwrap_or(known) };
+        let mut user = self.with_fields(node, known.clone(), fields)?;
+        if user.tenant != known.tenant && self.is_foreign_name(node, name, user.tenant.as_deref()) {
+            return Err(Refusal::new(Code::BadParameter, "existed", format!("another login has the name {name}")));
+        }
+        if let Some(User { hash, scram, created_at, .. }) = hashed {
+            user = User { hash, scram, created_at, ..user };
+        }
         self.write(node, name, &user, secret.as_ref()).await.map(|()| Some(user))
     }
 
@@ -157,6 +186,7 @@ impl UserStore {
     async fn hash_secret(&self, node: &Node, secret: Secret) -> Result<User> {
         let (legacy, new) = (LegacyHash::from_settings(&node.settings()), self.hash);
         let scram_rounds = self.scram_rounds;
+        let _turn = if self.is_tenant_account { Some(TENANT_HASHING.lock().await) } else { None };
         // Hashing is slow by design, so another thread does it.
         let hashed = run_blocking(move || {
             if let (Secret::Password(password) | Secret::Scram(password), Some(rounds)) = (&secret, scram_rounds) {
@@ -266,7 +296,7 @@ async fn apply_user(node: &Node, store: &UserStore, configured: &BuiltInUser, se
     if line.matches(&known.hash).await {
         line.record(&known.hash).await;
     } else if line.replaces(state, &known.hash) {
-        if let Some(user) = store.update(node, name, Some(secret), None).await? {
+        if let Some(user) = store.update(node, name, Some(secret), &UserFields::default()).await? {
             line.record(&user.hash).await;
             tracing::info!(name, "a user has got the changed password of the configuration");
         }

@@ -21,8 +21,8 @@ const STEP_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(5);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/sessions/end" end, "Deletes the sessions without a connection that match the filters of the list of clients. It only counts them unless the field dry_run is false." (EndBody) -> Ended where FILTERS;
-    POST "/api/v4/nodes/{node}/sessions/end" end, "Does the same on one node." (EndBody) -> Ended where FILTERS;
+    POST "/api/v4/sessions/end" [Tenants] end, "Deletes the sessions without a connection that match the filters of the list of clients. It only counts them unless the field dry_run is false." (EndBody) -> Ended where FILTERS;
+    POST "/api/v4/nodes/{node}/sessions/end" [Tenants] end, "Does the same on one node." (EndBody) -> Ended where FILTERS;
 };
 
 query_table! {
@@ -60,7 +60,8 @@ impl Ended {
 async fn end(admin: &Admin, request: Request) -> Result<Answer> {
     check_selection(&request)?;
     let dry_run = request.body::<EndBody>()?.dry_run != Some(false);
-    let query = EndAbsent(ClientFilter::from_request(&request)?.unwrap_or_default(), dry_run);
+    let query =
+        EndAbsent(ClientFilter::from_request(&request)?.unwrap_or_default().within(&request.namespace), dry_run);
     let mut all = Ended { dry_run, ..Ended::default() };
     for (_, outcome) in query::query_scope_outcomes(admin, request.scope(), NODE_LIMIT, query).await? {
         outcome.into_iter().for_each(|ended| all.add(ended));
@@ -114,7 +115,7 @@ async fn delete_offline_in_shard(
 ) -> Option<()> {
     let mut next = Some(0);
     while let Some(from) = next {
-        let filter = filter.clone();
+        let (namespace, filter) = (&filter.namespace, filter.clone());
         let step = node.query_shard(shard, move |view| {
             let mut found = BTreeMap::<Arc<str>, _>::new();
             let next = view.visit_clients(from, |client| {
@@ -133,7 +134,7 @@ async fn delete_offline_in_shard(
         }
         for id in ids {
             let (messages, bytes) = found[&id];
-            all.add(Ended { sessions: 1, messages, bytes, examples: vec![id.to_string()], ..Ended::default() });
+            all.add(Ended { sessions: 1, messages, bytes, examples: vec![namespace.show(&id)], ..Ended::default() });
         }
     }
     Some(())

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use crate::access::accounts::{hash_password, now_secs, random_secret, validate_account_name, validate_password};
+use crate::access::users::TENANT_HASHING;
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::ObjectOrEmpty;
 use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, endpoint_table};
@@ -15,14 +16,14 @@ use crate::state::Admin;
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/apps" applications, "Lists the applications that may use the HTTP API." -> Vec<Application>;
     GET "/api/v4/apps/{appid}" application, "Returns one application." -> ObjectOrEmpty<Application>;
-    POST "/api/v4/apps" add_application, "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator)." (ApplicationJson) -> NewSecret;
+    POST "/api/v4/apps" add_application, "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator), tenant." (ApplicationJson) -> NewSecret;
     PUT "/api/v4/apps/{appid}" update_application, "Changes an application. Fields: name, desc, status, expired, role, secret." (ApplicationJson) -> Done;
     DELETE "/api/v4/apps/{appid}" delete_application, "Removes an application." -> Done;
     GET "/api/v4/users" users, "Lists the users of the dashboard." -> Vec<User>;
-    POST "/api/v4/users" add_user, "Adds a user of the dashboard. Fields: username, password, tags, role." (UserJson) -> Done;
+    POST "/api/v4/users" add_user, "Adds a user of the dashboard. Fields: username, password, tags, role, tenant." (UserJson) -> Done;
     PUT "/api/v4/users/{username}" update_user, "Changes a user of the dashboard. Fields: tags, role." (UserJson) -> Done;
     DELETE "/api/v4/users/{username}" delete_user, "Removes a user of the dashboard." -> Done;
-    PUT "/api/v4/change_pwd/{username}" change_password, "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd." (PasswordJson) -> Done;
+    PUT "/api/v4/change_pwd/{username}" [Tenants] change_password, "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd." (PasswordJson) -> Done;
 };
 
 /// `GET /apps`. Nobody can read its secret.
@@ -36,6 +37,8 @@ struct Application {
     #[schemars(extend("type" = ["integer", "string"]))]
     expired: Value,
     role: Role,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
 }
 
 impl Application {
@@ -47,6 +50,7 @@ impl Application {
             status: account.enabled,
             expired: account.expires_at.map_or_else(|| json!("undefined"), |end| json!(end)),
             role: account.role,
+            tenant: account.tenant.clone(),
         }
     }
 }
@@ -63,6 +67,8 @@ struct User {
     username: String,
     tags: String,
     role: Role,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -78,6 +84,8 @@ struct ApplicationJson {
     #[serde(default)]
     expired: Value,
     role: Option<Role>,
+    /// Confines the account to a tenant. A change without it keeps the tenant.
+    tenant: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -87,6 +95,8 @@ struct UserJson {
     #[serde(default)]
     tags: String,
     role: Option<Role>,
+    /// Confines the account to a tenant. A change without it keeps the tenant.
+    tenant: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -129,7 +139,9 @@ async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::emqx4_message("already_existed"));
     }
     let given = json.secret.filter(|secret| !secret.is_empty());
-    let secret = given.or_else(|| admin.accounts.default_application_secret()).unwrap_or_else(random_secret);
+    // The default secret also opens applications of the platform.
+    let default = admin.accounts.default_application_secret().filter(|_| json.tenant.is_none());
+    let secret = given.or(default).unwrap_or_else(random_secret);
     let account = Account {
         hash: hash_password(&secret).await?,
         role: json.role.unwrap_or(Role::Administrator),
@@ -138,6 +150,7 @@ async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
         enabled: json.status.unwrap_or(true),
         expires_at: parse_expiry(&json.expired)?,
         created_at: Some(now_secs()),
+        tenant: json.tenant,
     };
     admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::data(&NewSecret { secret })
@@ -161,6 +174,7 @@ async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
         enabled: json.status.unwrap_or(false),
         expires_at: parse_expiry(&json.expired)?,
         created_at: before.created_at,
+        tenant: json.tenant.or(before.tenant),
     };
     admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::ok()
@@ -173,7 +187,7 @@ async fn delete_application(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn users(admin: &Admin, _: Request) -> Result<Answer> {
     let all = admin.accounts.list(AccountKind::User);
-    let user = |(username, Account { description: tags, role, .. })| User { username, tags, role };
+    let user = |(username, Account { description: tags, role, tenant, .. })| User { username, tags, role, tenant };
     Answer::data(&all.into_iter().map(user).collect::<Vec<_>>())
 }
 
@@ -195,6 +209,7 @@ async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
         enabled: true,
         expires_at: None,
         created_at: Some(now_secs()),
+        tenant: json.tenant,
     };
     admin.accounts.write(AccountKind::User, name, Some(account)).await?;
     Answer::ok()
@@ -205,7 +220,12 @@ async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
         return Err(Refusal::emqx4_message("Username Not Found"));
     };
-    let account = Account { description: json.tags, role: json.role.unwrap_or(before.role), ..before };
+    let account = Account {
+        description: json.tags,
+        role: json.role.unwrap_or(before.role),
+        tenant: json.tenant.or(before.tenant),
+        ..before
+    };
     admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
     Answer::ok()
 }
@@ -224,7 +244,9 @@ async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, json) = (request.path_part("username"), request.body::<PasswordJson>()?);
-    let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
+    let _turn = if request.is_tenant_account { Some(TENANT_HASHING.lock().await) } else { None };
+    let is_reachable = |account: &Account| request.namespace.includes(account.tenant.as_deref());
+    let Some(before) = admin.accounts.find(AccountKind::User, &name).filter(is_reachable) else {
         return Err(Refusal::emqx4_message("Username Not Found"));
     };
     // Only requests on HTTP ports need the old password. The owner of the node, who uses the Unix socket, does not.
@@ -235,7 +257,6 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
         }
     }
     validate_password(&json.new_pwd)?;
-    let account = Account { hash: hash_password(&json.new_pwd).await?, ..before };
-    admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
+    admin.accounts.set_user_hash(&name, hash_password(&json.new_pwd).await?).await?;
     Answer::ok()
 }

@@ -13,8 +13,8 @@ use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
 use crate::rest::paging::ListRange;
 use crate::rest::schema::OneOrMore;
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-    request,
+    Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table, request,
 };
 use crate::state::Admin;
 
@@ -22,16 +22,16 @@ use crate::state::Admin;
 const CLASSIC_LIMIT: usize = 50;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/acl" rules, "Lists the ACL rules that were added by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRule> where FILTERS;
-    GET "/api/v4/acl/{kind}" rules, "Lists the ACL rules of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRule> where FILTERS;
-    GET "/api/v4/acl/{kind}/{name}" rules, "Lists the ACL rules of one client id or user." -> Listing<ListedRule> where FILTERS;
-    POST "/api/v4/acl" grant, "Adds an ACL rule. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<AclRule>) -> OneOrMore<GrantedRule>;
-    DELETE "/api/v4/acl/$all/topic/{topic}" revoke, "Removes an ACL rule of everybody." -> Done;
-    DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" revoke, "Removes an ACL rule of a client id or user." -> Done;
+    GET "/api/v4/acl" [Tenants] rules, "Lists the ACL rules that were added by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRule> where FILTERS;
+    GET "/api/v4/acl/{kind}" [Tenants] rules, "Lists the ACL rules of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRule> where FILTERS;
+    GET "/api/v4/acl/{kind}/{name}" [Tenants] rules, "Lists the ACL rules of one client id or user." -> Listing<ListedRule> where FILTERS;
+    POST "/api/v4/acl" [Tenants] grant, "Adds an ACL rule. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<AclRule>) -> OneOrMore<GrantedRule>;
+    DELETE "/api/v4/acl/$all/topic/{topic}" [Tenants] revoke, "Removes an ACL rule of everybody." -> Done;
+    DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" [Tenants] revoke, "Removes an ACL rule of a client id or user." -> Done;
     DELETE "/api/v4/acl-cache" clear_cache, "Clears the ACL caches on all nodes." -> Done;
     DELETE "/api/v4/nodes/{node}/acl-cache" clear_cache, "Clears the ACL caches on one node." -> Done;
-    GET "/api/v4/clients/{clientid}/acl_cache" cache, "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache." -> Vec<CachedDecision>;
-    DELETE "/api/v4/clients/{clientid}/acl_cache" clear_cache, "Clears the ACL cache of one client, on any node." -> Done;
+    GET "/api/v4/clients/{clientid}/acl_cache" [Tenants] cache, "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache." -> Vec<CachedDecision>;
+    DELETE "/api/v4/clients/{clientid}/acl_cache" [Tenants] clear_cache, "Clears the ACL cache of one client, on any node." -> Done;
 };
 
 query_table! {
@@ -200,8 +200,8 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let lists = node.access_control().lists();
     let mut all: Vec<(Kind, &str, &AclEntry)> = Vec::new();
     for of in [Kind::ClientId, Kind::Username, Kind::All].into_iter().filter(|of| kind.is_none_or(|kind| kind == *of)) {
-        for who in name.as_deref().map_or_else(|| lists.acl_holders(of), |name| vec![name]) {
-            all.extend(lists.acl_entries_of_name(of, who).map(|entry| (of, who, entry)));
+        for who in name.as_deref().map_or_else(|| acl::holders(&lists, &request.namespace, of), |name| vec![name]) {
+            all.extend(lists.acl_entries_of_name(of, &request.namespace.qualify(who)).map(|entry| (of, who, entry)));
         }
     }
     if !is_paged {
@@ -239,7 +239,7 @@ fn to_listed_rule(rule: AclRule) -> ListedRule {
 async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(items) = request.items()? else {
         let item: Value = request.body()?;
-        let outcome = add_one_rule(&admin.node, &item).await;
+        let outcome = add_one_rule(&admin.node, &request.namespace, &item).await;
         let granted = GrantedRule::new(&item, &outcome);
         return match outcome {
             Ok(()) if request.needs_emqx4_format() => Answer::data(&granted),
@@ -250,14 +250,14 @@ async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
     };
     let mut results = Vec::new();
     for item in items {
-        results.push(GrantedRule::new(&item, &add_one_rule(&admin.node, &item).await));
+        results.push(GrantedRule::new(&item, &add_one_rule(&admin.node, &request.namespace, &item).await));
     }
     // As in EMQ X 4.4, the results are in the reverse order of the request.
     results.reverse();
     Answer::data(&results)
 }
 
-async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
+async fn add_one_rule(node: &Node, namespace: &Namespace, item: &Value) -> Result<()> {
     if let Some((_, sentence)) = invalid_field(item) {
         return Err(Refusal::bad_parameter(sentence));
     }
@@ -271,25 +271,26 @@ async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
     }
     let (kind, name) = rule.subject();
     let (topic, allow, only) = (rule.topic.clone(), rule.access == "allow", rule.only.clone());
-    acl::add_in_front(node, kind, name, auth::AclRule { topic, action: rule.action, allow, only }).await
+    acl::add_in_front(node, namespace, kind, name, auth::AclRule { topic, action: rule.action, allow, only }).await
 }
 
 async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_subject_kind(&word))?;
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such right");
-    Answer::ok_if(acl::delete_topic(node, kind, &name, &topic).await?, unknown)
+    Answer::ok_if(acl::delete_topic(node, kind, &request.namespace.qualify(&name), &topic).await?, unknown)
 }
 
 async fn cache(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("clientid");
-    let found = query::find_client(admin, Scope::Cluster, ReadCache(id.clone()), Option::is_some).await?;
+    let found = query::find_client(admin, Scope::Cluster, ReadCache(request.client_id()), Option::is_some).await?;
     Answer::data(&found.ok_or_else(|| Refusal::no_client(&id))?)
 }
 
 async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.optional_path_part("clientid");
-    let is_cleared = query::change_client(admin, request.scope(), ClearCache(id.clone())).await?;
+    let is_cleared =
+        query::change_client(admin, request.scope(), ClearCache(id.as_ref().map(|_| request.client_id()))).await?;
     Answer::ok_if(is_cleared, Refusal::no_client(&id.unwrap_or_default()))
 }
 

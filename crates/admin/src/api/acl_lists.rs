@@ -9,12 +9,12 @@ use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoi
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/acl_lists/$all" one, "Returns the ACL rules of everybody, in their order." -> RuleList;
-    PUT "/api/v4/acl_lists/$all" replace, "Replaces all ACL rules of everybody in one step. Fields: rules." (RuleList) -> Done;
-    DELETE "/api/v4/acl_lists/$all" delete, "Removes all ACL rules of everybody." -> Done;
-    GET "/api/v4/acl_lists/{kind}/{name}" one, "Returns the ACL rules of a client id (clientid) or user (username), in their order." -> RuleList;
-    PUT "/api/v4/acl_lists/{kind}/{name}" replace, "Replaces all ACL rules of a client id or user in one step. Fields: rules." (RuleList) -> Done;
-    DELETE "/api/v4/acl_lists/{kind}/{name}" delete, "Removes all ACL rules of a client id or user." -> Done;
+    GET "/api/v4/acl_lists/$all" [Tenants] one, "Returns the ACL rules of everybody, in their order." -> RuleList;
+    PUT "/api/v4/acl_lists/$all" [Tenants] replace, "Replaces all ACL rules of everybody in one step. Fields: rules." (RuleList) -> Done;
+    DELETE "/api/v4/acl_lists/$all" [Tenants] delete, "Removes all ACL rules of everybody." -> Done;
+    GET "/api/v4/acl_lists/{kind}/{name}" [Tenants] one, "Returns the ACL rules of a client id (clientid) or user (username), in their order." -> RuleList;
+    PUT "/api/v4/acl_lists/{kind}/{name}" [Tenants] replace, "Replaces all ACL rules of a client id or user in one step. Fields: rules." (RuleList) -> Done;
+    DELETE "/api/v4/acl_lists/{kind}/{name}" [Tenants] delete, "Removes all ACL rules of a client id or user." -> Done;
 };
 
 /// ACL rules in their order. The first one that matches decides.
@@ -54,7 +54,8 @@ fn holder(request: &Request) -> Result<(Kind, String)> {
 
 async fn one(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = holder(&request)?;
-    let rules = admin.node.access_control().lists().acl_rules(kind, &name).unwrap_or_default();
+    let rules =
+        admin.node.access_control().lists().acl_rules(kind, &request.namespace.qualify(&name)).unwrap_or_default();
     let to_json = |AclRule { topic, action, allow, only }| RuleJson {
         topic,
         action,
@@ -73,12 +74,12 @@ async fn replace(admin: &Admin, request: Request) -> Result<Answer> {
     let to_rule =
         |RuleJson { topic, action, access, only }| AclRule { topic, action, allow: access == Access::Allow, only };
     let lists = [(name, rules.into_iter().map(to_rule).collect())];
-    acl::replace(&admin.node, kind, lists.into(), IfExists::Replace).await?;
+    acl::replace(&admin.node, request.namespace, kind, lists.into(), IfExists::Replace).await?;
     Answer::ok()
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = holder(&request)?;
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there are no such rules");
-    Answer::ok_if(acl::delete(&admin.node, kind, &name).await?, unknown)
+    Answer::ok_if(acl::delete(&admin.node, kind, &request.namespace.qualify(&name)).await?, unknown)
 }

@@ -23,6 +23,7 @@ query_table! {
 /// The account and the address that a request comes from.
 pub(crate) struct Author {
     pub account: String,
+    pub tenant: Option<String>,
     pub from: String,
 }
 
@@ -58,6 +59,7 @@ pub(crate) async fn write_audit_entry(
         at: Clock::epoch().0,
         node: admin.node.name().to_owned(),
         account: sanitize_text(&author.account),
+        tenant: author.tenant.as_deref().map(sanitize_text),
         from: sanitize_text(&author.from),
         method: method.to_string(),
         path: sanitize_text(path),

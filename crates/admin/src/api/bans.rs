@@ -11,9 +11,9 @@ use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Resul
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/banned" list, "Lists the bans." -> Listing<Banned>;
-    POST "/api/v4/banned" ban, "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason." (Banned) -> Banned;
-    DELETE "/api/v4/banned/{as}/{who}" unban, "Removes a ban." -> Done;
+    GET "/api/v4/banned" [Tenants] list, "Lists the bans." -> Listing<Banned>;
+    POST "/api/v4/banned" [Tenants] ban, "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason." (Banned) -> Banned;
+    DELETE "/api/v4/banned/{as}/{who}" [Tenants] unban, "Removes a ban." -> Done;
 };
 
 /// `GET /banned`. Instants are seconds since 1970.
@@ -51,7 +51,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
         at: Some(ban.at),
         until: ban.until,
     };
-    let listing = page.select_from(lists.bans(now_secs()).into_iter().map(banned));
+    let listing = page.select_from(bans::list(&lists, &request.namespace).into_iter().map(banned));
     drop(lists);
     Answer::list(&listing, page)
 }
@@ -81,12 +81,13 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         at: *ban.at.get_or_insert(now),
         until: ban.until,
     };
-    bans::write(&admin.node, kind, &ban.who, &record).await?;
+    bans::write(&admin.node, kind, &request.namespace.qualify(&ban.who), &record).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 
 async fn unban(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, who) = (parse_kind(&request.path_part("as"), &request)?, request.path_part("who"));
+    let who = request.namespace.qualify(&who);
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such ban");
     Answer::ok_if(bans::delete(&admin.node, kind, &who).await?, unknown)
 }

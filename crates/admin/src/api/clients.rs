@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
+    Answer, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table, silent,
 };
 use crate::state::Admin;
 use filter::{ClientFilter, FILTERS, TEXT_VERSION};
@@ -29,14 +30,14 @@ const NONE: &str = "undefined";
 const ID_BYTES_MAX: usize = 16 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc." -> Listing<Client> where FILTERS;
-    GET "/api/v4/clients/{clientid}" clients, "Finds a client on any node." -> Listing<Client>;
-    GET "/api/v4/clients/username/{username}" clients, "Lists the clients of one user name." -> Listing<Client>;
-    GET "/api/v4/nodes/{node}/clients" clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
-    GET "/api/v4/nodes/{node}/clients/{clientid}" clients, "Finds a client on one node." -> Listing<Client>;
-    GET "/api/v4/nodes/{node}/clients/username/{username}" clients, "Lists the clients of one user name on one node." -> Listing<Client>;
-    DELETE "/api/v4/clients/{clientid}" kick, "Disconnects a client and deletes its session, on any node." -> Done;
-    DELETE "/api/v4/nodes/{node}/clients/{clientid}" kick, "Disconnects a client and deletes its session, on one node." -> Done;
+    GET "/api/v4/clients" [Tenants] clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc." -> Listing<Client> where FILTERS;
+    GET "/api/v4/clients/{clientid}" [Tenants] clients, "Finds a client on any node." -> Listing<Client>;
+    GET "/api/v4/clients/username/{username}" [Tenants] clients, "Lists the clients of one user name." -> Listing<Client>;
+    GET "/api/v4/nodes/{node}/clients" [Tenants] clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
+    GET "/api/v4/nodes/{node}/clients/{clientid}" [Tenants] clients, "Finds a client on one node." -> Listing<Client>;
+    GET "/api/v4/nodes/{node}/clients/username/{username}" [Tenants] clients, "Lists the clients of one user name on one node." -> Listing<Client>;
+    DELETE "/api/v4/clients/{clientid}" [Tenants] kick, "Disconnects a client and deletes its session, on any node." -> Done;
+    DELETE "/api/v4/nodes/{node}/clients/{clientid}" [Tenants] kick, "Disconnects a client and deletes its session, on one node." -> Done;
 };
 
 query_table! {
@@ -54,6 +55,8 @@ query_table! {
 pub struct Client {
     pub node: String,
     pub clientid: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
     /// `undefined` if there is none, like the mount point.
     #[schemars(with = "String")]
     pub username: Option<String>,
@@ -99,11 +102,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Moves the version of a gateway's protocol back from the field in which it travels between nodes.
-    fn restore_version_text(&mut self) {
+    /// Converts the form that travels between nodes into that of an answer.
+    fn shown_in(mut self, namespace: &Namespace) -> Client {
         if let Some(text) = self.proto_ver_text.take() {
             self.proto_ver = ProtoVer::Text(text);
         }
+        Client { clientid: namespace.show(&self.clientid), mountpoint: namespace.show(&self.mountpoint), ..self }
     }
 }
 
@@ -177,26 +181,29 @@ pub struct ClientCounts {
 /// request to any single node finds it there.
 pub(super) async fn scope_of_client(admin: &Admin, scope: Scope, id: Option<String>) -> Scope {
     let Some(id) = id.filter(|_| scope != Scope::Cluster && admin.node.is_divided()) else { return scope };
-    let is_offline = find(admin, &id).await.is_ok_and(|client| !client.connected);
+    let is_offline = find(admin, &Namespace::PLATFORM, &id).await.is_ok_and(|client| !client.connected);
     if is_offline { Scope::Cluster } else { scope }
 }
 
 async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     let (scope, page) = (request.scope(), request.page()?);
     let (id, username) = (request.optional_path_part("clientid"), request.optional_path_part("username"));
-    let scope = scope_of_client(admin, scope, id.clone()).await;
+    let namespace = &request.namespace;
+    let stored_id = id.as_deref().map(|id| namespace.qualify(id));
+    let scope = scope_of_client(admin, scope, stored_id.clone()).await;
     let filter = if id.is_none() && username.is_none() { ClientFilter::from_request(&request)? } else { None };
-    let mut listing = match (&filter, SortOrder::from_request(&request)?) {
-        (_, Some(order)) => collect_sorted_page(admin, scope, page, filter.clone().unwrap_or_default(), order).await?,
-        (Some(filter), None) => {
-            paging::collect_page(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
+    let mut wanted = filter.clone().unwrap_or_default().within(namespace);
+    (wanted.clientid, wanted.username) = (id.or(wanted.clientid), username.clone().or(wanted.username));
+    let listing = match SortOrder::from_request(&request)? {
+        Some(order) => collect_sorted_page(admin, scope, page, wanted, order).await?,
+        None if stored_id.is_some() || (filter.is_none() && namespace.is_platform()) => {
+            paging::collect_page(admin, scope, page, |part| ListClients(stored_id.clone(), username.clone(), part))
+                .await?
         }
-        (None, None) => {
-            paging::collect_page(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part)).await?
-        }
+        None => paging::collect_page(admin, scope, page, |part| FilterClients(wanted.clone(), part)).await?,
     };
+    let mut listing = listing.map(|client| client.shown_in(namespace));
     for client in &mut listing.items {
-        client.restore_version_text();
         // Times are formatted in the time zone of the node that answers the request.
         client.created_at = local_time(client.created_at_ms);
         client.connected_at = local_time(client.connected_at_ms);
@@ -219,22 +226,20 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// Returns a page of the clients that pass a filter.
 pub async fn list(admin: &Admin, scope: Scope, page: Page, filter: ClientFilter) -> Result<Listing<Client>> {
-    let mut listing = if filter == ClientFilter::default() {
+    let listing = if filter == ClientFilter::default() {
         paging::collect_page(admin, scope, page, |part| ListClients(None, None, part)).await?
     } else {
         paging::collect_page(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
     };
-    listing.items.iter_mut().for_each(Client::restore_version_text);
-    Ok(listing)
+    Ok(listing.map(|client| client.shown_in(&filter.namespace)))
 }
 
 /// Finds a client on any node. While it moves, the node of its connection counts.
-pub async fn find(admin: &Admin, id: &str) -> Result<Client> {
-    let query = |part| ListClients(Some(id.to_owned()), None, part);
+pub async fn find(admin: &Admin, namespace: &Namespace, id: &str) -> Result<Client> {
+    let query = |part| ListClients(Some(namespace.qualify(id)), None, part);
     let found = paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: STEP }, query).await?;
-    let mut client = found.items.into_iter().max_by_key(|it| it.connected).ok_or_else(|| Refusal::no_client(id))?;
-    client.restore_version_text();
-    Ok(client)
+    let client = found.items.into_iter().max_by_key(|it| it.connected).ok_or_else(|| Refusal::no_client(id))?;
+    Ok(client.shown_in(namespace))
 }
 
 /// Collects a page of a sorted list. Each node first sends its sort keys, and then only the clients that are on the page.
@@ -295,7 +300,10 @@ async fn clients_by_id(admin: &Admin, node: &str, ids: &[String]) -> Result<Vec<
 
 async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("clientid");
-    Answer::ok_if(query::change_client(admin, request.scope(), Kick(id.clone())).await?, Refusal::no_client(&id))
+    Answer::ok_if(
+        query::change_client(admin, request.scope(), Kick(request.client_id())).await?,
+        Refusal::no_client(&id),
+    )
 }
 
 fn select_by_id_or_username(id: Option<String>, username: Option<String>) -> ClientSelector {
@@ -364,6 +372,7 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
     let [cn, dn] = names.map(|name| Some(name).filter(|name| !name.is_empty()));
     Client {
         node: node.to_owned(),
+        tenant: mqtt::tenant::of(&info.client_id).map(str::to_owned),
         clientid: info.client_id,
         username: info.username,
         proto_name: info.protocol.name().to_owned(),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use mqtt::tenant;
 use node::ObserverHandle;
 use observe::packet_trace::{Trace, TraceTarget};
 use platform::Clock;
@@ -18,18 +19,29 @@ use platform::log::Level;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::sync::{Mutex, Semaphore};
 
 use super::message_trace;
 use crate::access::records;
+use crate::http::tenancy::check_tenant;
 use crate::rest::archive::stream_archive;
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::Archive;
-use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Namespace, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
 use crate::state::Admin;
 use crate::traces::{ClusterTrace, TRACES};
 
 /// Maximum number of traces, including stopped ones.
 const TRACES_MAX: usize = 30;
+/// The same for each tenant, and the maximum number of unfinished traces of all tenants. Each of these needs a thread.
+const TENANT_TRACES_MAX: usize = 5;
+const UNFINISHED_OF_TENANTS_MAX: usize = 100;
+/// Limits of a tenant's trace: the time until its end, and the sizes of its name and subject.
+const TENANT_SECONDS_MAX: u64 = 24 * 3600;
+const TENANT_NAME_BYTES_MAX: usize = 128;
+const TENANT_SUBJECT_BYTES_MAX: usize = 1_024;
 /// Duration of a trace that has no `end_at`, in seconds.
 const SECONDS_DEFAULT: u64 = 600;
 /// Maximum number of bytes that are read from a trace file at a time.
@@ -37,15 +49,20 @@ const PART_BYTES_MAX: usize = 256 << 10;
 /// Interval of the check for traces that must start or stop.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
+/// Locked between the count of the traces and the write that depends on it.
+static TURN: Mutex<()> = Mutex::const_new(());
+/// Leaves some of the node's concurrent downloads to the platform.
+static TENANT_DOWNLOADS: Semaphore = Semaphore::const_new(2);
+
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/trace" list, "Lists the traces on all nodes, the latest start first." -> Vec<ClusterTraceJson>;
-    POST "/api/v4/trace" start, "Starts a trace on all nodes. Fields: name, type (clientid, topic, ip_address), a field of that name with the subject, start_at, end_at." (NewTrace) -> Done;
-    DELETE "/api/v4/trace" delete_all, "Deletes all traces and their files." -> Done;
-    DELETE "/api/v4/trace/{name}" delete, "Deletes a trace and its files." -> Done;
-    PUT "/api/v4/trace/{name}/stop" stop, "Stops a trace. Its files remain." -> Stopped;
-    GET "/api/v4/trace/{name}/detail" detail, "Returns size and time of the file on each node." -> Vec<FileDetail>;
-    GET "/api/v4/trace/{name}/download" download, "Returns a ZIP archive with the files of all nodes." -> Archive;
-    GET "/api/v4/trace/{name}/log" log, "Returns a part of the file of one node. Query: node, position, bytes." -> LogPart where ["node", "position", "bytes"];
+    GET "/api/v4/trace" [Tenants] list, "Lists the traces on all nodes, the latest start first." -> Vec<ClusterTraceJson>;
+    POST "/api/v4/trace" [Tenants] start, "Starts a trace on all nodes. Fields: name, type (clientid, topic, ip_address), a field of that name with the subject, start_at, end_at." (NewTrace) -> Done;
+    DELETE "/api/v4/trace" [Tenants] delete_all, "Deletes all traces and their files." -> Done;
+    DELETE "/api/v4/trace/{name}" [Tenants] delete, "Deletes a trace and its files." -> Done;
+    PUT "/api/v4/trace/{name}/stop" [Tenants] stop, "Stops a trace. Its files remain." -> Stopped;
+    GET "/api/v4/trace/{name}/detail" [Tenants] detail, "Returns size and time of the file on each node." -> Vec<FileDetail>;
+    GET "/api/v4/trace/{name}/download" [Tenants] download, "Returns a ZIP archive with the files of all nodes." -> Archive;
+    GET "/api/v4/trace/{name}/log" [Tenants] log, "Returns a part of the file of one node. Query: node, position, bytes." -> LogPart where ["node", "position", "bytes"];
 };
 
 query_table! {
@@ -169,17 +186,25 @@ fn incorrect_params(message: impl Into<String>) -> Refusal {
     trace_refusal("INCORRECT_PARAMS", message)
 }
 
-fn find_trace(admin: &Admin, name: &str) -> Result<ClusterTrace> {
-    let trace = cluster_traces(admin).remove(name);
+/// The traces of a namespace, by their names there.
+fn traces_in(admin: &Admin, namespace: &Namespace) -> BTreeMap<String, ClusterTrace> {
+    cluster_traces(admin).into_iter().filter_map(|(name, it)| Some((namespace.strip(&name)?.to_owned(), it))).collect()
+}
+
+/// Returns the trace that the path names, with its stored name.
+fn find_trace(admin: &Admin, request: &Request) -> Result<(String, ClusterTrace)> {
+    let name = request.path_part("name");
+    let trace = cluster_traces(admin).remove_entry(&request.namespace.qualify(&name));
     trace.ok_or_else(|| trace_refusal("NOT_FOUND", format!("{name} NOT FOUND")))
 }
 
-async fn list(admin: &Admin, _: Request) -> Result<Answer> {
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let (files, now) = (query::ask_scope(admin, Scope::Cluster, ListFiles).await?, now_secs());
-    let mut traces: Vec<_> = cluster_traces(admin).into_iter().collect();
+    let mut traces: Vec<_> = traces_in(admin, &request.namespace).into_iter().collect();
     traces.sort_by_key(|(_, trace)| std::cmp::Reverse(trace.start_at));
     let json = |(name, trace): (String, ClusterTrace)| {
-        let size = |files: &BTreeMap<String, TraceFile>| files.get(&name).map_or(0, |file| file.size);
+        let stored = request.namespace.qualify(&name);
+        let size = |files: &BTreeMap<String, TraceFile>| files.get(&stored).map_or(0, |file| file.size);
         ClusterTraceJson {
             log_size: files.iter().map(|(node, files)| (node.clone(), size(files))).collect(),
             start_at: rfc3339(trace.start_at),
@@ -195,7 +220,9 @@ async fn list(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, trace) = parse_new_trace(&request.body()?, now_secs())?;
-    let known = cluster_traces(admin);
+    let _turn = TURN.lock().await;
+    let mut known = traces_in(admin, &request.namespace);
+    known.retain(|name, _| !tenant::is_reserved(name));
     if known.contains_key(&name) {
         return Err(trace_refusal("ALREADY_EXISTED", format!("{name}Already Exists")));
     }
@@ -205,11 +232,31 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     if let Some((other, _)) = known.iter().find(|(_, other)| is_same(other)) {
         return Err(trace_refusal("DUPLICATE_CONDITION", format!("{other}Duplication Condition")));
     }
-    if known.len() >= TRACES_MAX {
-        return Err(incorrect_params(format!("there are {TRACES_MAX} traces: delete those that are not needed")));
+    let most = if request.namespace.is_platform() { TRACES_MAX } else { TENANT_TRACES_MAX };
+    if known.len() >= most {
+        return Err(incorrect_params(format!("there are {most} traces: delete those that are not needed")));
     }
-    write_traces(admin, vec![(name, Some(trace))]).await?;
+    if let Some(tenant) = request.tenant() {
+        check_tenant(&admin.node, tenant).map_err(incorrect_params)?;
+        check_trace_of_tenant(admin, &name, &trace).map_err(incorrect_params)?;
+    }
+    write_traces(admin, vec![(request.namespace.qualify(&name), Some(trace))]).await?;
     Answer::ok()
+}
+
+fn check_trace_of_tenant(admin: &Admin, name: &str, trace: &ClusterTrace) -> std::result::Result<(), String> {
+    let now = now_secs();
+    if name.len() > TENANT_NAME_BYTES_MAX || trace.subject.len() > TENANT_SUBJECT_BYTES_MAX {
+        return Err(format!("a name may have {TENANT_NAME_BYTES_MAX} bytes, and a subject {TENANT_SUBJECT_BYTES_MAX}"));
+    }
+    if trace.end_at > now + TENANT_SECONDS_MAX {
+        return Err(format!("the trace of a tenant must end within {} hours", TENANT_SECONDS_MAX / 3600));
+    }
+    let is_unfinished = |(name, it): &(String, ClusterTrace)| tenant::is_reserved(name) && it.status(now) != "stopped";
+    if cluster_traces(admin).into_iter().filter(is_unfinished).count() >= UNFINISHED_OF_TENANTS_MAX {
+        return Err("the cluster has no capacity for another trace: try again later".to_owned());
+    }
+    Ok(())
 }
 
 /// Reads the name and the fields of a new trace.
@@ -264,28 +311,26 @@ fn is_address_prefix(text: &str) -> bool {
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
-    find_trace(admin, &name)?;
+    let (name, _) = find_trace(admin, &request)?;
     write_traces(admin, vec![(name, None)]).await?;
     Answer::ok()
 }
 
-async fn delete_all(admin: &Admin, _: Request) -> Result<Answer> {
-    let all: Vec<_> = cluster_traces(admin).into_keys().map(|name| (name, None)).collect();
+async fn delete_all(admin: &Admin, request: Request) -> Result<Answer> {
+    let all: Vec<_> =
+        traces_in(admin, &request.namespace).into_keys().map(|name| (request.namespace.qualify(&name), None)).collect();
     write_traces(admin, all).await?;
     Answer::ok()
 }
 
 async fn stop(admin: &Admin, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
-    let trace = ClusterTrace { is_stopped: true, ..find_trace(admin, &name)? };
-    write_traces(admin, vec![(name.clone(), Some(trace))]).await?;
-    Answer::data(&Stopped { name, enable: false })
+    let (name, trace) = find_trace(admin, &request)?;
+    write_traces(admin, vec![(name, Some(ClusterTrace { is_stopped: true, ..trace }))]).await?;
+    Answer::data(&Stopped { name: request.path_part("name"), enable: false })
 }
 
 async fn detail(admin: &Admin, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
-    find_trace(admin, &name)?;
+    let (name, _) = find_trace(admin, &request)?;
     let files = query::ask_scope(admin, Scope::Cluster, ListFiles).await?;
     let row = |(node, mut files): (String, BTreeMap<String, TraceFile>)| {
         let TraceFile { size, mtime, .. } = files.remove(&name)?;
@@ -295,8 +340,7 @@ async fn detail(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn log(admin: &Admin, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
-    find_trace(admin, &name)?;
+    let (name, _) = find_trace(admin, &request)?;
     let number = |field: &str, default: u64| match request.query(field) {
         None => Ok(default),
         Some(text) => text.parse().map_err(|_| incorrect_params(format!("{field} must be a number, not {text}"))),
@@ -304,19 +348,22 @@ async fn log(admin: &Admin, request: Request) -> Result<Answer> {
     let (position, bytes) = (number("position", 0)?, number("bytes", 1000)?);
     let scope = request.scope_of_node(request.query("node"));
     let wanted = usize::try_from(bytes).unwrap_or(PART_BYTES_MAX).clamp(1, PART_BYTES_MAX);
-    let part = query::ask_one(admin, scope, ReadPart(name.clone(), position, wanted)).await;
+    let part = query::ask_one(admin, scope, ReadPart(name, position, wanted)).await;
+    let name = request.path_part("name");
     let part = part.map_err(|refused| trace_refusal("NOT_FOUND", refused.message))?;
     let part = part.ok_or_else(|| trace_refusal("NOT_FOUND", format!("{name} has no file on this node")))?;
     Answer::data(&LogPart { meta: LogPosition { position: part.next, bytes }, items: part.text })
 }
 
 async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
-    find_trace(admin, &name)?;
+    let (name, _) = find_trace(admin, &request)?;
     let files = query::ask_scope(admin, Scope::Cluster, ListFiles).await?;
-    let archive_name = format!("{name}.zip");
+    let archive_name = format!("{}.zip", flat_name(&request.path_part("name")));
+    let busy = || trace_refusal("BUSY", "other downloads are under way: try again later");
+    let permit = request.is_tenant_account.then(|| TENANT_DOWNLOADS.try_acquire()).transpose().map_err(|_| busy())?;
     let admin = admin.clone();
     let body = stream_archive(move |writer| {
+        let _permit = permit;
         for (owner, mut files) in files {
             let Some(TraceFile { file, size, mtime }) = files.remove(&name) else { continue };
             let mut position = 0;
@@ -334,7 +381,7 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
         }
         Ok(())
     });
-    let body = body.ok_or_else(|| trace_refusal("BUSY", "other downloads are under way: try again later"))?;
+    let body = body.ok_or_else(busy)?;
     Ok(Answer::Archive(archive_name, body))
 }
 
@@ -380,7 +427,11 @@ fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option
         kind => TraceTarget::parse(kind, &trace.subject),
     };
     let path = trace_dir(admin).join(file_name(name, trace));
-    let opened = subject.and_then(|subject| Trace::open(subject, Level::All, &path).map_err(|e| e.to_string()));
+    let open = |subject| match tenant::of(name) {
+        Some(tenant) => Trace::open_for_tenant(tenant, subject, &path),
+        None => Trace::open(subject, Level::All, &path),
+    };
+    let opened = subject.and_then(|subject| open(subject).map_err(|e| e.to_string()));
     match opened {
         Ok(trace) => Some(admin.node.add_observer(trace)),
         Err(why) => {
@@ -403,7 +454,12 @@ fn local_trace_files(admin: &Admin) -> BTreeMap<String, TraceFile> {
 /// Returns the file name of a trace, such as `trace_door_2024-03-05.log` for the trace `door`.
 fn file_name(name: &str, trace: &ClusterTrace) -> String {
     let start = rfc3339(trace.start_at);
-    format!("trace_{name}_{}.log", start.split('T').next().unwrap_or_default())
+    format!("trace_{}_{}.log", flat_name(name), start.split('T').next().unwrap_or_default())
+}
+
+/// Returns a stored name without its slashes. The result is unique, as no name of a trace has a dot.
+fn flat_name(stored: &str) -> String {
+    tenant::split(stored).map_or_else(|| stored.to_owned(), |(tenant, name)| format!("{tenant}.{name}"))
 }
 
 /// Deletes files of traces that do not exist any more.

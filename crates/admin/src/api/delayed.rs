@@ -6,18 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    Answer, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table,
 };
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/delayed" list, "Lists the delayed messages of all running nodes, on each node the next one first." -> Listing<DelayedMessage>;
-    DELETE "/api/v4/delayed/{id}" delete, "Deletes a delayed message before it is published." -> Done;
+    GET "/api/v4/delayed" [Tenants] list, "Lists the delayed messages of all running nodes, on each node the next one first." -> Listing<DelayedMessage>;
+    DELETE "/api/v4/delayed/{id}" [Tenants] delete, "Deletes a delayed message before it is published." -> Done;
 };
 
 query_table! {
-    "Delayed" ListDelayed(part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, part).await;
-    "DeleteDelayed" DeleteDelayed(key: String) -> bool = |admin| delete_local_delayed(&admin.node, &key).await;
+    "Delayed" ListDelayed(part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, &Namespace::PLATFORM, part).await;
+    "DelayedOfTenant1" ListWithin(namespace: Namespace, part: ListRange) -> ListSlice<DelayedMessage> = |admin| local_delayed(&admin.node, &namespace, part).await;
+    "DeleteDelayed" DeleteDelayed(key: String) -> bool = |admin| delete_local_delayed(&admin.node, &Namespace::PLATFORM, &key).await;
+    "DeleteDelayedOfTenant1" DeleteWithin(namespace: Namespace, key: String) -> bool = |admin| delete_local_delayed(&admin.node, &namespace, &key).await;
 }
 
 /// `GET /delayed`.
@@ -41,40 +44,52 @@ pub struct DelayedMessage {
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    Answer::cluster_list(&collect(admin, page).await?, page)
+    Answer::cluster_list(&collect(admin, &request.namespace, page).await?, page)
 }
 
 /// Returns a page of the delayed messages of all running nodes.
-pub async fn collect(admin: &Admin, page: Page) -> Result<Listing<DelayedMessage>> {
-    paging::collect_page(admin, Scope::Cluster, page, ListDelayed).await
+pub async fn collect(admin: &Admin, namespace: &Namespace, page: Page) -> Result<Listing<DelayedMessage>> {
+    if namespace.is_platform() {
+        paging::collect_page(admin, Scope::Cluster, page, ListDelayed).await
+    } else {
+        paging::collect_page(admin, Scope::Cluster, page, |part| ListWithin(namespace.clone(), part)).await
+    }
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
     let unknown = Refusal::not_found(format!("there is no delayed message {id}"));
     let Some((key, node)) = id.split_once('@') else { return Err(unknown) };
-    let is_deleted = query::change_client(admin, Scope::Node(node.into()), DeleteDelayed(key.into())).await?;
+    let is_deleted = if request.namespace.is_platform() {
+        query::change_client(admin, Scope::Node(node.into()), DeleteDelayed(key.into())).await?
+    } else {
+        query::change_client(admin, Scope::Node(node.into()), DeleteWithin(request.namespace, key.into())).await?
+    };
     Answer::ok_if(is_deleted, unknown)
 }
 
-async fn local_delayed(node: &Node, part: ListRange) -> ListSlice<DelayedMessage> {
-    let count = usize::try_from(node.delayed_count()).unwrap_or(usize::MAX);
+async fn local_delayed(node: &Node, namespace: &Namespace, part: ListRange) -> ListSlice<DelayedMessage> {
+    let (found, count) = match namespace.tenant() {
+        Some(tenant) => node.page_of_delayed(tenant.to_owned(), part.skip, part.limit).await,
+        None => (node.list_delayed(part.skip, part.limit).await, node.delayed_count() as usize),
+    };
     let message = |(key, message): (u128, mqtt::Message)| {
         let view = message.view();
         DelayedMessage {
             id: format!("{key:032x}@{}", node.name()),
-            topic: view.topic.to_owned(),
+            topic: namespace.show(view.topic),
             qos: view.qos as u8,
             size: view.payload.len(),
-            publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
+            publisher: namespace.show(&String::from_utf8_lossy(view.publisher_id())),
             at: node::delayed::due_time(key).0,
             received_at: view.created.0,
         }
     };
-    ListSlice::new(node.list_delayed(part.skip, part.limit).await.into_iter().map(message).collect(), count, part)
+    ListSlice::new(found.into_iter().map(message).collect(), count, part)
 }
 
-async fn delete_local_delayed(node: &Node, key: &str) -> bool {
+async fn delete_local_delayed(node: &Node, namespace: &Namespace, key: &str) -> bool {
     let Ok(key) = u128::from_str_radix(key, 16) else { return false };
-    node.delete_delayed(key).await
+    let is_reachable = node.find_delayed(key).await.is_some_and(|it| namespace.strip(it.view().topic).is_some());
+    (is_reachable || namespace.is_platform()) && node.delete_delayed(key).await
 }

@@ -11,7 +11,7 @@ use broker::{ConnInfo, Pressure};
 use config::Zone;
 use mqtt::packet::Connect;
 use mqtt::session::check_publish;
-use mqtt::{Properties, QoS, Reason, Version};
+use mqtt::{Properties, QoS, Reason, Version, tenant};
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -112,6 +112,10 @@ impl ClientAttempt {
 /// Explains the decision of the node that has the client's session. Without a session, this node decides.
 async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut attempt, mut scope) = (ClientAttempt::from_request(&request)?, Scope::ThisNode);
+    if let Some(owner) = built_in_user(&admin.node, &attempt).and_then(|user| user.tenant) {
+        let id = attempt.clientid.unwrap_or_else(|| broker::assigned_client_id(0));
+        attempt.clientid = Some(if tenant::is_reserved(&id) { id } else { tenant::qualify(&owner, &id) });
+    }
     if let Some(id) = &attempt.clientid {
         let query = |part| ListClients(Some(id.clone()), None, part);
         let mut found = paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
@@ -128,12 +132,13 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
 /// Explains the decision of this node, whose `acl.conf` may differ from those of others.
 async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanation {
     let zone = find_zone(node, attempt.zone.as_deref());
-    let steps = match attempt.action {
+    let mut steps = match attempt.action {
         AttemptedAction::Connect => explain_connect(node, attempt, &zone),
         AttemptedAction::Publish => explain_publish(node, attempt, &zone).await,
         AttemptedAction::Subscribe => explain_subscribe(node, attempt, &zone).await,
         AttemptedAction::Receive => explain_receive(node, attempt, &zone).await,
     };
+    steps.splice(..0, tenant_step(node, attempt).await);
     // The first step that denies the attempt is decisive.
     let refusal = steps.iter().position(|step| step.verdict == Some(Verdict::Deny));
     let decisive = refusal.or_else(|| steps.iter().rposition(|step| step.verdict.is_some()));
@@ -152,6 +157,25 @@ async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanati
         reason: decisive.map_or_else(String::new, |at| steps[at].text.clone()),
         steps: steps.iter().take(refusal.map_or(steps.len(), |at| at + 1)).map(json).collect(),
     }
+}
+
+fn built_in_user(node: &Node, attempt: &ClientAttempt) -> Option<auth::User> {
+    node.access_control().lists().user(auth::Kind::Username, attempt.username.as_deref()?).cloned()
+}
+
+/// Returns the refusal that comes before the ACL: the client's tenant is not active, or the topic belongs to a tenant.
+async fn tenant_step(node: &Node, attempt: &ClientAttempt) -> Option<DecisionStep> {
+    let id = attempt.clientid.as_deref().unwrap_or_default();
+    if let Some(owner) = tenant::of(id) {
+        let is_active = node.access_control().lists().is_active_tenant(owner);
+        return (!is_active).then(|| deny_step(DecisionSource::Login, "Its tenant is suspended or does not exist."));
+    }
+    tenant::reserved_target(&attempt.topic)?;
+    let is_platform = match node.client_login(id).await {
+        (Some(grant), _) => grant.is_platform,
+        (None, _) => built_in_user(node, attempt).is_some_and(|user| user.is_platform),
+    };
+    (!is_platform).then(|| deny_step(DecisionSource::Login, "Only a platform client may use the topics of tenants."))
 }
 
 /// Returns the zone with this name, or else the zone of the first listener.

@@ -13,7 +13,7 @@ use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, quer
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/clients/{clientid}/history" history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> ClusterWideAnswer<ClientEventJson>;
+    GET "/api/v4/clients/{clientid}/history" [Tenants] history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> ClusterWideAnswer<ClientEventJson>;
 };
 
 query_table! {
@@ -34,7 +34,10 @@ pub struct ClientEventJson {
 }
 
 async fn history(admin: &Admin, request: Request) -> Result<Answer> {
-    let mut events = query::ask_cluster(admin, ReadHistory(request.path_part("clientid"))).await?.concat();
+    let mut events = query::ask_cluster(admin, ReadHistory(request.client_id())).await?.concat();
+    // Earlier events are those of a deleted tenant with the same name.
+    let tenant = request.tenant().and_then(|name| crate::tenants::find(&admin.node, name));
+    events.retain(|event| tenant.as_ref().is_none_or(|tenant| event.at >= tenant.created_at));
     // Reverse before the stable sort, so that events of the same millisecond are also listed latest first.
     events.reverse();
     events.sort_by_key(|event| std::cmp::Reverse(event.at));
@@ -85,6 +88,7 @@ fn disconnect_reason_text(cause: ConnectionEndCause) -> String {
         ConnectionEndCause::Evacuated => "An evacuation or a rebalance sent the client to another node.",
         ConnectionEndCause::Stopping => "The node stopped, or joined or left a cluster.",
         ConnectionEndCause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
+        ConnectionEndCause::Refused(Reason::AdministrativeAction) => "The tenant of the client was suspended.",
         ConnectionEndCause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
         ConnectionEndCause::Refused(_) | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
             return format!("The broker ended the connection: {}.", cause.name());

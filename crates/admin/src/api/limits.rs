@@ -15,7 +15,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     DELETE "/api/v4/clients/{clientid}/ratelimit" free_rate, "Gives a client the rate limits of its listener again." -> Done;
     POST "/api/v4/clients/{clientid}/quota" limit_quota, "Limits the messages of a connected client that the node passes on. Fields: conn_messages_routing (100,1s)." (QuotaJson) -> Done;
     DELETE "/api/v4/clients/{clientid}/quota" free_quota, "Gives a client the quota of its listener again." -> Done;
-    PUT "/api/v4/clients/{clientid}/keepalive" set_keepalive, "Changes the keep-alive of a connected client. Fields: interval (seconds; 0 is no limit)." (KeepAliveJson) -> Done;
+    PUT "/api/v4/clients/{clientid}/keepalive" [Tenants] set_keepalive, "Changes the keep-alive of a connected client. Fields: interval (seconds; 0 is no limit)." (KeepAliveJson) -> Done;
 };
 
 query_table! {
@@ -89,7 +89,7 @@ async fn set_keepalive(admin: &Admin, request: Request) -> Result<Answer> {
 async fn change_limits(admin: &Admin, request: Request, limits: ClientLimits) -> Result<Answer> {
     parse_client_limits(&limits).map_err(Refusal::bad_parameter)?;
     let id = request.path_part("clientid");
-    let is_changed = query::change_client(admin, Scope::Cluster, LimitClient(id.clone(), limits)).await?;
+    let is_changed = query::change_client(admin, Scope::Cluster, LimitClient(request.client_id(), limits)).await?;
     Answer::ok_if(is_changed, Refusal::no_client(&id))
 }
 

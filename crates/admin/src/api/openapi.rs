@@ -9,6 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::topics::{EndpointGroup, TOPICS, endpoints};
 use crate::http::paths::{OPEN, is_path_available};
+use crate::rest::endpoint::Audience;
+use crate::rest::namespace::TENANT_PARAMETER;
 use crate::rest::schema::{WithoutEnvelope, envelope_schema};
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
 use crate::state::Admin;
@@ -61,7 +63,8 @@ async fn document(_: &Admin, request: Request) -> Result<Answer> {
 /// Describes the login operations of the dashboard. Its port handles them directly, so they are in no table of endpoints.
 fn login_operations() -> Value {
     let text = json!({"type": "string"});
-    let user = json!({"data": {"type": ["object", "null"], "properties": {"username": text, "role": text}}});
+    let user =
+        json!({"data": {"type": ["object", "null"], "properties": {"username": text, "role": text, "tenant": text}}});
     let mut all = json!({});
     for (method, description, fields) in [
         ("post", "Checks the password of a user, and sets the cookie of a session.", user.clone()),
@@ -145,11 +148,16 @@ fn operation_json(tag: &str, row: &Endpoint, answers: &mut SchemaGenerator, bodi
     };
     let queries = [(pages, json!({"type": "integer", "minimum": 0})), (row.types.query, json!({"type": "string"}))];
     parameters.extend(queries.into_iter().flat_map(of_query));
+    let is_for_tenants = row.audience == Audience::Tenants;
+    if is_for_tenants {
+        parameters.push(json!({"name": TENANT_PARAMETER, "in": "query", "schema": {"type": "string"}}));
+    }
     let response = json!({"description": "The answer.", "content": (row.types.content)(answers)});
     let mut operation = json!({
         "tags": [tag],
         "description": row.description,
         "parameters": parameters,
+        "x-open-to-tenants": is_for_tenants,
         "responses": {"200": response},
     });
     if let Some(id) = operation_id(row) {

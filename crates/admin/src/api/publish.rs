@@ -10,17 +10,21 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::http::tenancy::check_tenant;
 use crate::rest::request::present;
 use crate::rest::schema::OptionalData;
-use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::rest::{Answer, Code, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 /// Maximum length of a string in an MQTT packet, in bytes.
 pub const TEXT_BYTES_MAX: usize = 65_535;
 
+/// Maximum size of the messages of one request inside a tenant, in bytes. A list of topics multiplies the size of the body.
+const TENANT_BYTES_MAX: usize = 16 << 20;
+
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OptionalData<MessageIds>;
-    POST "/api/v4/mqtt/publish_batch" publish_batch, "Publishes the messages of a list." (Vec<PublishJson>) -> Vec<PublishResult>;
+    POST "/api/v4/mqtt/publish" [Tenants] publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OptionalData<MessageIds>;
+    POST "/api/v4/mqtt/publish_batch" [Tenants] publish_batch, "Publishes the messages of a list." (Vec<PublishJson>) -> Vec<PublishResult>;
 };
 
 /// The fields of a request, with the types and defaults of 4.4.
@@ -188,12 +192,46 @@ pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
     all
 }
 
+/// Refuses a request inside a tenant whose messages would exceed [`TENANT_BYTES_MAX`].
+fn check_size(request: &Request) -> Result<()> {
+    if request.namespace.is_platform() {
+        return Ok(());
+    }
+    let bytes = |item: &Value| {
+        let topics = item["topic"].as_str().or(item["topics"].as_str()).unwrap_or_default();
+        topics.split(',').count() * (item.to_string().len() - topics.len() + mqtt::tenant::NAME_BYTES_MAX)
+    };
+    let body: Value = request.body()?;
+    if body.as_array().map_or_else(|| bytes(&body), |items| items.iter().map(bytes).sum()) > TENANT_BYTES_MAX {
+        return Err(Refusal::bad_parameter(format!("the messages exceed {} MB together", TENANT_BYTES_MAX >> 20)));
+    }
+    Ok(())
+}
+
+/// Gives messages the stored form of their topics and publishers.
+pub fn qualify_all(namespace: &Namespace, messages: Vec<Message>) -> Result<Vec<Message>> {
+    if namespace.is_platform() {
+        return Ok(messages);
+    }
+    let qualify = |message: Message| {
+        let view = message.view();
+        let topic = namespace.qualify(view.topic);
+        let publisher = namespace.qualify(&String::from_utf8_lossy(view.publisher_id()));
+        if topic.len().max(publisher.len()) > TEXT_BYTES_MAX {
+            return Err(Refusal::new(Code::BadTopic, "bad_topic", "the topic or the client id is too long"));
+        }
+        Ok(MessageRef { topic: &topic, publisher: publisher.as_bytes(), ..view }.to_message())
+    };
+    messages.into_iter().map(qualify).collect()
+}
+
 async fn publish(admin: &Admin, request: Request) -> Result<Answer> {
+    check_size(&request)?;
     let body: PublishJson = request.body()?;
     let (wants_ids, is_list) = (body.wants_ids.is_some(), body.topics.is_some());
-    let messages = body.into_messages()?;
+    let messages = qualify_all(&request.namespace, body.into_messages()?)?;
     let ids = std::iter::repeat_with(message_id).take(messages.len());
-    publish_all(admin, messages).await?;
+    publish_all(admin, &request.namespace, messages).await?;
     if !wants_ids {
         return Answer::ok();
     }
@@ -217,11 +255,12 @@ struct PublishResult {
 
 /// Publishes the valid messages of a list, and returns a result code for each message.
 async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
+    check_size(&request)?;
     let (mut messages, mut results) = (Vec::new(), Vec::new());
     for body in request.body::<Vec<Value>>()? {
         let topic = body.get("topic").or(body.get("topics")).cloned().unwrap_or("".into());
         let parsed = serde_json::from_value::<PublishJson>(body).map_err(|_| bad_params());
-        match parsed.and_then(PublishJson::into_messages) {
+        match parsed.and_then(|body| qualify_all(&request.namespace, body.into_messages()?)) {
             Ok(valid) => {
                 messages.extend(valid);
                 results.push(PublishResult { topic, code: 0, message: None });
@@ -231,16 +270,24 @@ async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
             }
         }
     }
-    publish_all(admin, messages).await?;
+    publish_all(admin, &request.namespace, messages).await?;
     Answer::data(&results)
 }
 
 /// Publishes messages without an ACL check. Error `busy` if the node has no capacity for them now.
-pub async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
+pub async fn publish_all(admin: &Admin, namespace: &Namespace, messages: Vec<Message>) -> Result<()> {
     let node = &admin.node;
     if node.phase() == node::LifecyclePhase::Starting || node.is_joining() {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";
         return Err(Refusal::new(Code::Unknown, "not_joined", text));
+    }
+    if let Some(tenant) = namespace.tenant() {
+        // The deletion of the tenant may have begun while the body was read.
+        check_tenant(node, tenant).map_err(Refusal::bad_parameter)?;
+        node.admit_tenant_messages(tenant, &messages).map_err(|limit| {
+            let text = format!("the tenant is at its limit {}, and nothing is published", limit.name());
+            Refusal::new(Code::Unknown, "quota_exceeded", text)
+        })?;
     }
     let publisher = messages.first().map(|first| String::from_utf8_lossy(first.view().publisher).into_owned());
     let count = messages.len() as u64;

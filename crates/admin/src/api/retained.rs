@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::publish::properties_json;
-use crate::rest::{Answer, Code, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table};
+use crate::rest::{Answer, Code, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 /// Number of topics that are scanned under one lock. Publishers of retained messages wait meanwhile.
 const STEP: usize = 1_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/retainer" retainer, "Returns the number of retained messages." -> RetainerInfo;
-    GET "/api/v4/retainer/topics" topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic", "topic"];
-    GET "/api/v4/retainer/messages/{topic}" message, "Returns a retained message, with its payload as base64." -> RetainedMessage;
-    DELETE "/api/v4/retainer" delete, "Deletes all retained messages." -> Deleted;
-    DELETE "/api/v4/retainer/topics/{topic}" delete, "Deletes the retained messages that match a topic filter." -> Deleted;
+    GET "/api/v4/retainer" [Tenants] retainer, "Returns the number of retained messages." -> RetainerInfo;
+    GET "/api/v4/retainer/topics" [Tenants] topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic", "topic"];
+    GET "/api/v4/retainer/messages/{topic}" [Tenants] message, "Returns a retained message, with its payload as base64." -> RetainedMessage;
+    DELETE "/api/v4/retainer" [Tenants] delete, "Deletes all retained messages." -> Deleted;
+    DELETE "/api/v4/retainer/topics/{topic}" [Tenants] delete, "Deletes the retained messages that match a topic filter." -> Deleted;
 };
 
 /// `GET /retainer`.
@@ -54,20 +54,30 @@ pub struct Deleted {
     pub cleaned: u64,
 }
 
-async fn retainer(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&RetainerInfo { retained: admin.node.retained().len() as u64 })
+async fn retainer(admin: &Admin, request: Request) -> Result<Answer> {
+    let all = list_topics(&admin.node, &request.namespace, None, Page { page: 1, limit: 0 }).await?;
+    Answer::data(&RetainerInfo { retained: all.count as u64 })
 }
 
 async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let filter = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty()));
-    let listing = list_topics(&admin.node, filter, page).await?;
+    let listing = list_topics(&admin.node, &request.namespace, filter, page).await?;
     if filter.is_some() { Answer::filtered_list(&listing, page) } else { Answer::list(&listing, page) }
 }
 
 /// Returns a page of the retained topics. With a filter, the count only tells whether there is another page.
-pub async fn list_topics(node: &Node, filter: Option<&str>, page: Page) -> Result<Listing<String>> {
+pub async fn list_topics(
+    node: &Node,
+    namespace: &Namespace,
+    filter: Option<&str>,
+    page: Page,
+) -> Result<Listing<String>> {
+    let shown = |found: Vec<String>| page.select_from(found.into_iter()).map(|topic| namespace.show(&topic));
     let Some(filter) = filter else {
+        if !namespace.is_platform() {
+            return Ok(shown(matching_topics(node, namespace, "#", usize::MAX).await));
+        }
         let items = topics_from(node, page.skip(), page.limit).await;
         let count = node.retained().len();
         return Ok(Listing { items, count });
@@ -76,21 +86,21 @@ pub async fn list_topics(node: &Node, filter: Option<&str>, page: Page) -> Resul
         return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
     }
     // Fetch one extra topic, to learn whether there is another page.
-    let found = matching_topics(node, filter, page.skip().saturating_add(page.limit + 1)).await;
-    Ok(page.select_from(found.into_iter()))
+    let found = matching_topics(node, namespace, filter, page.skip().saturating_add(page.limit + 1)).await;
+    Ok(shown(found))
 }
 
 async fn message(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = request.path_part("topic");
     let missing = || Refusal::not_found(format!("there is no retained message for {topic}"));
-    let (message, expires_at) = admin.node.retained().find(&topic).ok_or_else(missing)?;
+    let (message, expires_at) = admin.node.retained().find(&request.namespace.qualify(&topic)).ok_or_else(missing)?;
     let view = message.view();
     Answer::data(&RetainedMessage {
-        topic: view.topic.to_owned(),
+        topic,
         qos: view.qos as u8,
         payload: base64::engine::general_purpose::STANDARD.encode(view.payload),
         size: view.payload.len(),
-        publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
+        publisher: request.namespace.show(&String::from_utf8_lossy(view.publisher_id())),
         at: view.created.0,
         expires_at,
         properties: properties_json(view.properties),
@@ -100,11 +110,12 @@ async fn message(admin: &Admin, request: Request) -> Result<Answer> {
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let node = &admin.node;
     let topics = match request.optional_path_part("topic") {
-        None => topics_from(node, 0, usize::MAX).await,
+        None if request.namespace.is_platform() => topics_from(node, 0, usize::MAX).await,
+        None => matching_topics(node, &request.namespace, "#", usize::MAX).await,
         Some(filter) if !mqtt::topic::valid_filter(&filter, None) => {
             return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
         }
-        Some(filter) => matching_topics(node, &filter, usize::MAX).await,
+        Some(filter) => matching_topics(node, &request.namespace, &filter, usize::MAX).await,
     };
     Answer::data(&Deleted { cleaned: node.delete_retained(topics).await })
 }
@@ -123,12 +134,15 @@ async fn topics_from(node: &Node, skip: usize, limit: usize) -> Vec<String> {
     }
 }
 
-/// Returns the first `limit` topics that match a filter.
-async fn matching_topics(node: &Node, filter: &str, limit: usize) -> Vec<String> {
-    let mut search = RetainedSearch { filter, after: None, messages_left: STEP, looks_left: STEP };
+/// Returns the first `limit` topics of a namespace that match a filter, in their stored form.
+async fn matching_topics(node: &Node, namespace: &Namespace, filter: &str, limit: usize) -> Vec<String> {
+    let filter = namespace.qualify(filter);
+    let mut search = RetainedSearch { filter: &filter, after: None, messages_left: STEP, looks_left: STEP };
     let (mut topics, mut found): (Vec<String>, _) = (Vec::new(), Vec::new());
     loop {
         let is_more = node.retained().matches(&mut search, Clock::epoch(), &mut found);
+        // `#` also matches its parent level, which is outside the tenant.
+        found.retain(|message| namespace.strip(message.view().topic).is_some());
         topics.extend(found.drain(..).map(|message| message.view().topic.to_owned()));
         if !is_more || topics.len() >= limit {
             topics.truncate(limit);

@@ -20,7 +20,7 @@ const STEP: usize = 16;
 const ANSWER_MEMBERS_MAX: usize = 10_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/shared" shared, "Lists the shared subscriptions of the cluster with their members, at most 1,000 on each node." -> Listing<SharedGroup>;
+    GET "/api/v4/shared" [Tenants] shared, "Lists the shared subscriptions of the cluster with their members, at most 1,000 on each node." -> Listing<SharedGroup>;
 };
 
 query_table! {
@@ -59,8 +59,9 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
         keys.extend(of_replica.into_iter().flatten().flatten());
     }
     let split = |key: &Arc<str>| {
-        broker::routing::routes::split_shared_filter(key)
-            .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))
+        broker::routing::routes::split_shared_filter(key).and_then(|(group, filter)| {
+            Some((group.to_owned(), request.namespace.strip(filter)?.to_owned(), key.to_string()))
+        })
     };
     // The set removes duplicates, because several nodes may have members of the same group.
     let all: BTreeSet<(String, String, String)> = keys.iter().filter_map(split).collect();
@@ -75,8 +76,11 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
         .collect();
     for (node, members) in query::ask_scope(admin, Scope::Cluster, ListMembers(wanted)).await? {
         for (group, members) in groups.iter_mut().zip(members) {
-            let member = |(clientid, connected)| GroupMember { clientid, node: node.clone(), connected };
-            group.members.extend(members.into_iter().map(member));
+            // A client of the platform may be a member of a group of a tenant.
+            let member = |(id, connected): Member| {
+                Some(GroupMember { clientid: request.namespace.strip(&id)?.to_owned(), node: node.clone(), connected })
+            };
+            group.members.extend(members.into_iter().filter_map(member));
         }
     }
     Answer::cluster_list(&Listing { items: groups, count }, page)

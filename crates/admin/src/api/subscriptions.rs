@@ -13,27 +13,29 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::clients;
 use super::routes::{RouteSelection, replicated_routes};
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
+use crate::rest::namespace::unmounted_filter;
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-    silent,
+    Answer, Code, Done, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table, silent,
 };
 use crate::state::Admin;
 use filter::{FILTERS, SubscriptionFilter};
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/subscriptions" subscriptions, "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches, or a filter that matches its text)." -> Listing<Subscription> where FILTERS;
-    GET "/api/v4/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client." -> Listing<Subscription>;
-    GET "/api/v4/nodes/{node}/subscriptions" subscriptions, "Lists the subscriptions of one node, with the same filters." -> Listing<Subscription> where FILTERS;
-    GET "/api/v4/nodes/{node}/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client on one node." -> Listing<Subscription>;
-    POST "/api/v4/mqtt/subscribe" change(SubscriptionChange::Subscribe), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
-    POST "/api/v4/mqtt/unsubscribe" change(SubscriptionChange::Unsubscribe), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
-    POST "/api/v4/mqtt/subscribe_batch" change_batch(SubscriptionChange::Subscribe), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-    POST "/api/v4/mqtt/unsubscribe_batch" change_batch(SubscriptionChange::Unsubscribe), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-    GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route> where ["topic", "node"];
-    GET "/api/v4/routes/{topic}" routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
+    GET "/api/v4/subscriptions" [Tenants] subscriptions, "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches, or a filter that matches its text)." -> Listing<Subscription> where FILTERS;
+    GET "/api/v4/subscriptions/{clientid}" [Tenants] subscriptions, "Lists the subscriptions of one client." -> Listing<Subscription>;
+    GET "/api/v4/nodes/{node}/subscriptions" [Tenants] subscriptions, "Lists the subscriptions of one node, with the same filters." -> Listing<Subscription> where FILTERS;
+    GET "/api/v4/nodes/{node}/subscriptions/{clientid}" [Tenants] subscriptions, "Lists the subscriptions of one client on one node." -> Listing<Subscription>;
+    POST "/api/v4/mqtt/subscribe" [Tenants] change(SubscriptionChange::Subscribe), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
+    POST "/api/v4/mqtt/unsubscribe" [Tenants] change(SubscriptionChange::Unsubscribe), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
+    POST "/api/v4/mqtt/subscribe_batch" [Tenants] change_batch(SubscriptionChange::Subscribe), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+    POST "/api/v4/mqtt/unsubscribe_batch" [Tenants] change_batch(SubscriptionChange::Unsubscribe), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+    GET "/api/v4/routes" [Tenants] routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route> where ["topic", "node"];
+    GET "/api/v4/routes/{topic}" [Tenants] routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
 };
 
 query_table! {
@@ -69,6 +71,13 @@ pub struct WantedOptions {
 }
 
 impl Subscription {
+    /// Returns the subscription under the names of a namespace; `None` if it is outside.
+    fn shown_in(self, namespace: &Namespace) -> Option<Subscription> {
+        let clientid = namespace.strip(&self.clientid)?.to_owned();
+        let topic = namespace.strip_filter(&self.topic)?.into_owned();
+        Some(Subscription { clientid, topic, ..self })
+    }
+
     /// Splits the topic into the name of the shared group, if there is one, and the topic filter.
     pub fn group_and_filter(&self) -> (Option<&str>, &str) {
         let shared = self.topic.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
@@ -140,15 +149,13 @@ async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let query = SubscriptionFilter::from_request(&request)?;
     let is_counted = !request.needs_emqx4_format() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
-    let mut listing = match (request.optional_path_part("clientid"), query) {
-        (None, Some(filter)) => {
-            paging::collect_page(admin, request.scope(), page, |part| FilterSubscriptions(filter.clone(), part)).await?
-        }
-        (id, _) => {
-            let scope = super::clients::scope_of_client(admin, request.scope(), id.clone()).await;
-            paging::collect_page(admin, scope, page, |part| ListSubscriptions(id.clone(), part)).await?
-        }
+    let (id, namespace) = (request.optional_path_part("clientid"), request.namespace.clone());
+    let scope = clients::scope_of_client(admin, request.scope(), id.as_deref().map(|id| namespace.qualify(id))).await;
+    let filter = match id {
+        None => query.unwrap_or_default(),
+        clientid => SubscriptionFilter { clientid, ..SubscriptionFilter::default() },
     };
+    let mut listing = list(admin, scope, page, SubscriptionFilter { namespace, ..filter }).await?;
     if request.needs_emqx4_format() {
         listing.items.iter_mut().for_each(|one| one.topic = one.emqx4_topic().into_owned());
     }
@@ -169,15 +176,48 @@ pub async fn list(
     }
 }
 
+/// Returns the stored id of a client, and a filter as that client would write it. For the client of a tenant, `filter` may also
+/// be in the form of the list of subscriptions, which includes the mount point.
+async fn resolve(admin: &Admin, namespace: &Namespace, id: &str, filter: &str) -> (String, String) {
+    let stored_id = namespace.qualify(id);
+    if mqtt::tenant::is_reserved(&stored_id)
+        && let Ok(client) = clients::find(admin, namespace, id).await
+        && let Some(unmounted) = unmounted_filter(filter, &client.mountpoint)
+    {
+        return (stored_id, unmounted);
+    }
+    (stored_id, filter.to_owned())
+}
+
 /// Subscribes a client on any node.
-pub async fn subscribe(admin: &Admin, id: &str, filter: &str, options: WantedOptions) -> Result<()> {
-    let query = SubscribeWith(id.to_owned(), filter.to_owned(), options);
+pub async fn subscribe(
+    admin: &Admin,
+    namespace: &Namespace,
+    id: &str,
+    filter: &str,
+    options: WantedOptions,
+) -> Result<()> {
+    let (client, filter) = resolve(admin, namespace, id, filter).await;
+    check_capacity(admin, namespace, id).await?;
+    let query = SubscribeWith(client, filter, options);
     if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
 }
 
+/// Refuses a further subscription inside a tenant if the client has reached the limit of its zone. Only the platform overrides that.
+async fn check_capacity(admin: &Admin, namespace: &Namespace, id: &str) -> Result<()> {
+    if !namespace.is_platform()
+        && let Ok(clients::Client { counts, .. }) = clients::find(admin, namespace, id).await
+        && (1..=counts.subscriptions_cnt).contains(&counts.max_subscriptions)
+    {
+        return Err(Refusal::bad_parameter(format!("{id} may have {} subscriptions", counts.max_subscriptions)));
+    }
+    Ok(())
+}
+
 /// Unsubscribes a client on any node.
-pub async fn unsubscribe(admin: &Admin, id: &str, filter: &str) -> Result<()> {
-    let query = Unsubscribe(id.to_owned(), filter.to_owned());
+pub async fn unsubscribe(admin: &Admin, namespace: &Namespace, id: &str, filter: &str) -> Result<()> {
+    let (client, filter) = resolve(admin, namespace, id, filter).await;
+    let query = Unsubscribe(client, filter);
     if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
 }
 
@@ -196,9 +236,10 @@ async fn change_subscription(
         return Err(Refusal::bad_parameter("bad clientid: must be string"));
     };
     for filter in body.filters(change, request)? {
-        let (client, filter) = (id.clone(), filter.to_owned());
+        let (client, filter) = resolve(admin, &request.namespace, id, filter).await;
         let has_client = match change {
             SubscriptionChange::Subscribe => {
+                check_capacity(admin, &request.namespace, id).await?;
                 query::change_client(admin, Scope::Cluster, Subscribe(client, filter, body.qos()?)).await?
             }
             SubscriptionChange::Unsubscribe => {
@@ -246,18 +287,20 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
     let plain: fn(&str) -> &str =
         |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
-    Answer::list(&list_routes(admin, page, topic, wanted_node, plain).await?, page)
+    Answer::list(&list_routes(admin, &request.namespace, page, topic, wanted_node, plain).await?, page)
 }
 
 /// Returns a page of the routes, of all or of one topic and node. `shown` gives the topic under which a filter is listed.
 pub async fn list_routes(
     admin: &Admin,
+    namespace: &Namespace,
     page: Page,
     topic: Option<String>,
     wanted_node: Option<String>,
     shown: fn(&str) -> &str,
 ) -> Result<Listing<Route>> {
     let node = &admin.node;
+    let (topic, namespace) = (topic.map(|topic| namespace.qualify_filter(&topic)), namespace.clone());
     // The routes of members that are down are hidden, so the answer reports these members as missing.
     silent::record_missing_nodes(node.cluster_status().await.stopped_nodes);
     let all = node.routes().await;
@@ -266,13 +309,14 @@ pub async fn list_routes(
     // There may be millions of routes, so another thread sorts them.
     let listing = tokio::task::spawn_blocking(move || {
         let replicated: BTreeSet<_> = replicated.collect();
-        let mut routes: Vec<(&str, &str, &str)> = all
+        let mut routes: Vec<(Cow<'_, str>, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
             .chain(replicated.iter().map(|(filter, node)| (&**filter, &**node)))
             .map(|(filter, node)| (shown(filter), node, filter))
             .filter(|(filter, ..)| topic.as_ref().is_none_or(|wanted| wanted == filter))
             .filter(|(_, node, _)| wanted_node.as_ref().is_none_or(|wanted| wanted == node))
+            .filter_map(|(topic, node, filter)| Some((namespace.strip_filter(topic)?, node, filter)))
             .collect();
         routes.sort_unstable();
         routes.dedup();
@@ -295,12 +339,16 @@ async fn local_subscriptions(node: &Node, id: Option<String>, part: ListRange) -
 /// Filters the subscriptions of this node, one batch of clients at a time, so that no shard is blocked for long.
 async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: ListRange) -> ListSlice<Subscription> {
     let all = ListRange { skip: 0, limit: usize::MAX, bytes: usize::MAX };
-    let chosen = query.clientid.clone().map_or(ClientSelector::All, ClientSelector::ClientId);
+    let namespace = query.namespace.clone();
+    let chosen = match &query.clientid {
+        Some(id) => ClientSelector::ClientId(namespace.qualify(id)),
+        None => ClientSelector::Matching(Arc::new(move |client| namespace.strip(client.identity.client_id).is_some())),
+    };
     let all = select_clients(node, chosen, ListItemKind::Subscriptions, all).await;
     let (mut found, mut count) = (Vec::new(), 0);
     for ids in all.ids.chunks(STEP) {
         for subscription in subscriptions_of(node, ids.into()).await {
-            if query.matches(&subscription) {
+            if let Some(subscription) = subscription.shown_in(&query.namespace).filter(|it| query.matches(it)) {
                 if count >= part.skip && found.len() < part.limit {
                     found.push(subscription);
                 }
@@ -342,8 +390,17 @@ async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {
     if node.unsubscribe_client(&id, &filter).await {
         return true;
     }
-    // As in 4.4 it is no error if the client lacks the subscription.
     let first = ListRange { skip: 0, limit: 1, bytes: usize::MAX };
-    let found = select_clients(node, ClientSelector::ClientId(id), ListItemKind::Clients, first).await;
-    found.count > 0 && subscriptions_of(node, found.ids).await.iter().all(|one| one.topic != filter)
+    let found = select_clients(node, ClientSelector::ClientId(id.clone()), ListItemKind::Clients, first).await;
+    let is_listed = |one: &Subscription| one.topic == filter || one.emqx4_topic() == filter;
+    if !subscriptions_of(node, found.ids.clone()).await.iter().any(is_listed) {
+        // As in 4.4 it is no error if the client lacks the subscription.
+        return found.count > 0;
+    }
+    // The list shows a filter with the mount point of its client.
+    let details = node.client_details(found.ids).await;
+    let Some(own) = details.first().and_then(|(info, ..)| unmounted_filter(&filter, &info.mountpoint)) else {
+        return false;
+    };
+    node.unsubscribe_client(&id, &own).await
 }

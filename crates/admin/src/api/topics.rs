@@ -47,7 +47,10 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("sources", super::sources::ENDPOINTS, &[]),
     EndpointGroup("security", super::security::ENDPOINTS, super::security::QUERIES),
     EndpointGroup("explain", explain::ENDPOINTS, explain::QUERIES),
+    EndpointGroup("tenants", super::tenants::ENDPOINTS, super::tenants::QUERIES),
+    EndpointGroup("tenant_deletion", &[], super::tenants::deletion::RESPONDERS),
     EndpointGroup("accounts", accounts::ENDPOINTS, &[]),
+    EndpointGroup("tenant_usage", super::tenant_usage::ENDPOINTS, super::tenant_usage::QUERIES),
     EndpointGroup("measured", measured::ENDPOINTS, measured::QUERIES),
     EndpointGroup("rules", rules::ENDPOINTS, rules::QUERIES),
     EndpointGroup("buffers", buffers::ENDPOINTS, buffers::QUERIES),
@@ -123,6 +126,7 @@ mod tests {
             r#""LoadTicks1""#,
             r#"{"LoadTimeline1":"e@h"}"#,
             r#""Drops""#,
+            r#"{"TenantUsage1":{"run":7,"change":1}}"#,
             r#""BackEnds""#,
             r#""Links""#,
             r#"{"History":"c"}"#,
@@ -134,8 +138,14 @@ mod tests {
             r#""Certificates""#,
             r#""Security""#,
             r#""LoginKey1""#,
+            r#"{"ApplyTenant1":["acme","suspended"]}"#,
+            r#"{"TenantData1":"acme"}"#,
+            r#"{"DeletingTenants1":["acme"]}"#,
+            r#"{"SweepTenants1":["acme"]}"#,
             &format!(r#"{{"Delayed":{part}}}"#),
             r#"{"DeleteDelayed":"7"}"#,
+            &format!(r#"{{"DelayedOfTenant1":["acme",{part}]}}"#),
+            r#"{"DeleteDelayedOfTenant1":["acme","7"]}"#,
             r#"{"SharedMembers":["$share/g/t"]}"#,
             r#"{"ReplicatedRoutes":[{"topic":"t","only_shared":false},["a","e@h"]]}"#,
             &json!({"DashboardSession": [vec![7; 32], null]}).to_string(),
@@ -189,6 +199,7 @@ mod tests {
 
     #[test]
     fn the_reference_page_lists_all_endpoints() {
+        let mark = |audience| if audience == crate::rest::endpoint::Audience::Tenants { "open" } else { "" };
         let mut page = String::from(
             "# The paths of the REST API\n\n\
              Generated from the tables in `crates/admin/src/api/`. `make docs` updates this page.\n\n\
@@ -198,21 +209,32 @@ mod tests {
              The API is served on the Unix socket `ctl.sock` in the data directory, only to the owner of the node. If the file system \
              has no sockets, `ctl.sock` is a file that names the directory with the socket.\n\
              [The HTTP API](../guide/http-api.md) has the same paths on ports, with a login and the answers of EMQ X 4.4.\n\n\
-             | method | path | description |\n|---|---|---|\n",
+             The accounts of [tenants](../guide/http-api.md#accounts-of-tenants) can use only the routes that are marked as open to them.\n\n\
+             | method | path | tenants | description |\n|---|---|---|---|\n",
         );
         for row in endpoints() {
             assert!(row.description.ends_with('.'), "{}", row.description);
-            page.push_str(&format!("| {} | `{}` | {} |\n", row.method, row.path, row.description));
+            page.push_str(&format!(
+                "| {} | `{}` | {} | {} |\n",
+                row.method,
+                row.path,
+                mark(row.audience),
+                row.description
+            ));
         }
         page.push_str(
             "\n## The API of EMQX 5\n\n\
              The dashboard's port serves these routes if [`dashboard.api_v5`](../guide/http-api.md#the-api-of-emqx-5) is on.\n\n\
-             | method | path | for | description |\n|---|---|---|---|\n",
+             | method | path | tenants | for | description |\n|---|---|---|---|---|\n",
         );
         for row in crate::v5::routes::routes() {
             assert!(row.description.ends_with('.'), "{}", row.description);
             let (method, path, callers) = (&row.method, row.path.replace('*', ""), row.access.callers());
-            page.push_str(&format!("| {method} | `/api/v5/{path}` | {callers} | {} |\n", row.description));
+            page.push_str(&format!(
+                "| {method} | `/api/v5/{path}` | {} | {callers} | {} |\n",
+                mark(row.audience),
+                row.description
+            ));
         }
         check_reference_page("rest-api.md", &page);
     }

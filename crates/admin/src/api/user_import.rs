@@ -12,15 +12,16 @@ use serde::{Deserialize, Serialize};
 use crate::access::import_jobs::{ImportJob, ImportProgress, ListedJob};
 use crate::access::user_import::{self, ImportOptions, ImportedUsers};
 use crate::access::users::UserStore;
+use crate::http::tenancy::check_tenant;
 use crate::rest::refusal::run_blocking;
-use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::rest::{Answer, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/auth_groups" groups, "Lists the groups of built-in users, once for each kind of name that they have." -> Vec<UserGroup>;
-    POST "/api/v4/auth_import" import, "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, type, hash, overwrite, dry_run." (UserFile) -> ImportedUsers where ["id"];
-    GET "/api/v4/auth_import" progress, "Lists the running imports of users on this node, with the time left. Filter: the id in the query of the import." -> Vec<ImportProgress> where ["id"];
-    DELETE "/api/v4/auth_import" cancel, "Cancels the imports of users on this node that have written nothing yet. Filter: id." -> CancelledImports where ["id"];
+    GET "/api/v4/auth_groups" [Tenants] groups, "Lists the groups of built-in users, once for each kind of name that they have." -> Vec<UserGroup>;
+    POST "/api/v4/auth_import" [Tenants] import, "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, tenant, type, hash, overwrite, dry_run." (UserFile) -> ImportedUsers where ["id"];
+    GET "/api/v4/auth_import" [Tenants] progress, "Lists the running imports of users on this node, with the time left. Filter: the id in the query of the import." -> Vec<ImportProgress> where ["id"];
+    DELETE "/api/v4/auth_import" [Tenants] cancel, "Cancels the imports of users on this node that have written nothing yet. Filter: id." -> CancelledImports where ["id"];
 };
 
 /// `GET /auth_groups`.
@@ -50,6 +51,8 @@ struct UserFile {
     kind: Option<String>,
     #[serde(default)]
     group: String,
+    /// The tenant of all these users. Without it, the columns `tenant` and `is_platform` decide.
+    tenant: Option<String>,
     /// `plain` for the column `password`, `hash` for `password_hash` and `salt`. By default each row may have either.
     #[serde(rename = "type")]
     column: Option<String>,
@@ -89,7 +92,7 @@ pub fn parse_column(word: Option<&str>) -> Result<SecretColumn> {
     }
 }
 
-async fn groups(admin: &Admin, _: Request) -> Result<Answer> {
+async fn groups(admin: &Admin, request: Request) -> Result<Answer> {
     let (settings, lists) = (admin.node.settings(), admin.node.access_control().lists());
     let both = [Kind::Username, Kind::ClientId];
     let sources = settings.back_ends.built_in(SourcePurpose::Login);
@@ -102,23 +105,29 @@ async fn groups(admin: &Admin, _: Request) -> Result<Answer> {
         group: group.to_owned(),
         user_id_type: kind.as_str(),
         new_passwords: UserStore::of_group(&settings, group, kind).hash.to_string(),
-        users: lists.users_in(group, kind).count(),
+        users: lists.users_in(group, kind).filter(|(_, it)| request.namespace.includes(it.tenant.as_deref())).count(),
     };
-    Answer::data(&known.into_iter().map(describe).collect::<Vec<_>>())
+    let is_shown = |it: &UserGroup| {
+        !request.is_tenant_account || it.users > 0 || (it.group.is_empty() && it.user_id_type == "username")
+    };
+    Answer::data(&known.into_iter().map(describe).filter(is_shown).collect::<Vec<_>>())
 }
 
 async fn progress(_: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(&Vec::from_iter(ImportJob::find(request.query("id")).iter().map(|job| job.progress())))
+    Answer::data(&Vec::from_iter(
+        ImportJob::find(&request.namespace, request.query("id")).iter().map(|job| job.progress()),
+    ))
 }
 
 async fn cancel(_: &Admin, request: Request) -> Result<Answer> {
-    let cancelled = ImportJob::find(request.query("id")).iter().filter(|job| job.cancel()).count();
+    let cancelled = ImportJob::find(&request.namespace, request.query("id")).iter().filter(|job| job.cancel()).count();
     Answer::data(&CancelledImports { cancelled })
 }
 
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
-    let job = ListedJob::new(request.query("id"));
-    let file: UserFile = run_blocking(move || request.body()).await??;
+    let job = ListedJob::new(&request.namespace, request.query("id"));
+    let copy = request.clone();
+    let file: UserFile = run_blocking(move || copy.body()).await??;
     let kind = match file.kind.as_deref() {
         Some("username") => Kind::Username,
         Some("clientid") => Kind::ClientId,
@@ -129,7 +138,14 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
             source.map_or(Kind::Username, |(_, source)| Kind::of_users(source))
         }
     };
-    let store = UserStore::of_known_group(&admin.node, &file.group, kind)?;
+    let mut store = UserStore::of_known_group(&admin.node, &request, &file.group, kind)?;
+    if let Some(tenant) = file.tenant.as_deref() {
+        if !request.namespace.includes(Some(tenant)) {
+            return Err(Refusal::bad_parameter("the users cannot belong to another tenant"));
+        }
+        check_tenant(&admin.node, tenant).map_err(Refusal::bad_parameter)?;
+        store.namespace = Namespace::new(Some(tenant));
+    }
     let hash = file.hash.as_deref().map(HashScheme::parse).transpose().map_err(Refusal::bad_parameter)?;
     let options = ImportOptions {
         column: if file.names_only { SecretColumn::Absent } else { parse_column(file.column.as_deref())? },

@@ -10,22 +10,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::access::user_owners::UserFields;
 use crate::access::users::{Secret, UserStore};
 use crate::rest::schema::{ObjectOrEmpty, OneOrMore, OptionalData};
 use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, request};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/auth_clientid" list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid, group." -> Listing<UserJson> where ["clientid", "_like_clientid", "group"];
-    GET "/api/v4/auth_clientid/{name}" one(Kind::ClientId), "Returns one client id that has a password." -> ObjectOrEmpty<UserJson> where ["group"];
-    POST "/api/v4/auth_clientid" add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
-    PUT "/api/v4/auth_clientid/{name}" update(Kind::ClientId), "Changes the password of a client id. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
-    DELETE "/api/v4/auth_clientid/{name}" delete(Kind::ClientId), "Removes the password of a client id." -> Done where ["group"];
-    GET "/api/v4/auth_username" list(Kind::Username), "Lists the users. Filters: username, _like_username, group." -> Listing<UserJson> where ["username", "_like_username", "group"];
-    GET "/api/v4/auth_username/{name}" one(Kind::Username), "Returns one user." -> ObjectOrEmpty<UserJson> where ["group"];
-    POST "/api/v4/auth_username" add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
-    PUT "/api/v4/auth_username/{name}" update(Kind::Username), "Changes the password of a user. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
-    DELETE "/api/v4/auth_username/{name}" delete(Kind::Username), "Removes a user." -> Done where ["group"];
+    GET "/api/v4/auth_clientid" [Tenants] list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid, group." -> Listing<UserJson> where ["clientid", "_like_clientid", "group"];
+    GET "/api/v4/auth_clientid/{name}" [Tenants] one(Kind::ClientId), "Returns one client id that has a password." -> ObjectOrEmpty<UserJson> where ["group"];
+    POST "/api/v4/auth_clientid" [Tenants] add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser, tenant, is_platform; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
+    PUT "/api/v4/auth_clientid/{name}" [Tenants] update(Kind::ClientId), "Changes the password of a client id. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
+    DELETE "/api/v4/auth_clientid/{name}" [Tenants] delete(Kind::ClientId), "Removes the password of a client id." -> Done where ["group"];
+    GET "/api/v4/auth_username" [Tenants] list(Kind::Username), "Lists the users. Filters: username, _like_username, group." -> Listing<UserJson> where ["username", "_like_username", "group"];
+    GET "/api/v4/auth_username/{name}" [Tenants] one(Kind::Username), "Returns one user." -> ObjectOrEmpty<UserJson> where ["group"];
+    POST "/api/v4/auth_username" [Tenants] add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser, tenant, is_platform; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
+    PUT "/api/v4/auth_username/{name}" [Tenants] update(Kind::Username), "Changes the password of a user. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
+    DELETE "/api/v4/auth_username/{name}" [Tenants] delete(Kind::Username), "Removes a user." -> Done where ["group"];
 };
 
 /// `GET /auth_username`, `GET /auth_clientid`.
@@ -45,6 +46,11 @@ pub struct UserJson {
     /// The only client id with which the user may log in.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub bound_clientid: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// Only listed if it is true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_platform: bool,
 }
 
 impl UserJson {
@@ -52,7 +58,16 @@ impl UserJson {
         let (created_at, is_superuser, bound_clientid) = (user.created_at, user.is_superuser, user.client_id.clone());
         let name = |of| (kind == of).then(|| name.to_owned());
         let (username, clientid) = (name(Kind::Username), name(Kind::ClientId));
-        UserJson { username, clientid, created_at_ms: created_at, created_at, is_superuser, bound_clientid }
+        UserJson {
+            username,
+            clientid,
+            created_at_ms: created_at,
+            created_at,
+            is_superuser,
+            bound_clientid,
+            tenant: user.tenant.clone(),
+            is_platform: user.is_platform,
+        }
     }
 }
 
@@ -84,6 +99,10 @@ struct SecretJson {
     /// The ACL does not apply to a superuser. A change of this alone needs no password, and a new password keeps it.
     #[schemars(with = "Option<bool>")]
     is_superuser: Option<Value>,
+    /// The tenant of the user's clients. A change without it keeps the tenant.
+    tenant: Option<String>,
+    /// The clients may use the topics of all tenants. Only a user without a tenant can have this.
+    is_platform: Option<bool>,
 }
 
 impl SecretJson {
@@ -92,6 +111,10 @@ impl SecretJson {
         let value = self.is_superuser.as_ref()?;
         let is_false = *value == 0 || value.as_str().is_some_and(|it| it == "0" || it.eq_ignore_ascii_case("false"));
         value.as_bool().or(is_false.then_some(false))
+    }
+
+    fn fields(&self) -> UserFields {
+        UserFields { is_superuser: self.is_superuser(), tenant: self.tenant.clone(), is_platform: self.is_platform }
     }
 
     /// Returns the store with the hash that this password needs.
@@ -128,7 +151,7 @@ fn valid_name(name: &str) -> Result<&str> {
 
 /// Returns the users of the group that the query string names.
 fn store_of(admin: &Admin, kind: Kind, request: &Request) -> Result<UserStore> {
-    UserStore::of_known_group(&admin.node, request.query("group").unwrap_or_default(), kind)
+    UserStore::of_known_group(&admin.node, request, request.query("group").unwrap_or_default(), kind)
 }
 
 async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
@@ -136,12 +159,13 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let (name, part) = (request.query(kind.as_str()), request.query(&format!("_like_{}", kind.as_str())));
     let lists = admin.node.access_control().lists();
     // As in 4.4, the filter for the exact name overrides the `_like_` filter.
-    let users: Vec<(&str, &User)> = match name {
+    let mut users: Vec<(&str, &User)> = match name {
         Some(name) => Vec::from_iter(lists.user_in(&store.group, kind, name).map(|user| (name, user))),
         None => {
             lists.users_in(&store.group, kind).filter(|(name, _)| name.contains(part.unwrap_or_default())).collect()
         }
     };
+    users.retain(|(_, user)| store.includes(user));
     let listing = page.select_from(users.into_iter()).map(|(name, user)| UserJson::new(kind, name, user));
     if request.needs_emqx4_format() && name.or(part).is_some() {
         Answer::filtered_list(&listing, page)
@@ -161,13 +185,13 @@ async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
 async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let store = store_of(admin, kind, &request)?;
     let Some(items) = request.items()? else {
-        add_one(admin, &store, request.body()?).await?;
+        add_one(admin, &request, &store, request.body()?).await?;
         return Answer::ok();
     };
     let mut results = Map::new();
     for item in items {
         let name = name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
-        let result = match add_one(admin, &store, item).await {
+        let result = match add_one(admin, &request, &store, item).await {
             Ok(()) => "ok".to_owned(),
             Err(refusal) if request.needs_emqx4_format() => format!("{{error,{}}}", refusal.error),
             Err(refusal) => refusal.error,
@@ -177,25 +201,27 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     Answer::data(&results)
 }
 
-async fn add_one(admin: &Admin, store: &UserStore, item: Value) -> Result<()> {
+async fn add_one(admin: &Admin, request: &Request, store: &UserStore, item: Value) -> Result<()> {
     let user: NewUser = request::parse_item(item)?;
     let name = valid_name(name_field(store.kind, &user.username, &user.clientid).as_str().unwrap_or_default());
     let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
-    let is_superuser = user.secret.is_superuser().unwrap_or(false);
+    let mut fields = user.secret.fields();
+    // The query is not merged into the items of a list, whose users would then belong to the platform.
+    fields.tenant = fields.tenant.or_else(|| request.query("tenant").map(str::to_owned));
     let store = user.secret.choose_hash(store.clone());
-    let is_added = store.add(&admin.node, name, user.secret.secret()?, is_superuser).await?;
+    let is_added = store.add(&admin.node, name, user.secret.secret()?, &fields).await?.is_some();
     let taken = format!("there is a {} {name} already", store.kind.as_str());
     if is_added { Ok(()) } else { Err(Refusal::new(Code::BadParameter, "existed", taken)) }
 }
 
 async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let change: SecretJson = request.body()?;
-    let is_superuser = change.is_superuser();
-    let keeps_secret = is_superuser.is_some() && change.password.is_none() && change.password_hash.is_none();
+    let fields = change.fields();
+    let keeps_secret = fields != UserFields::default() && change.password.is_none() && change.password_hash.is_none();
     let (store, name) = (change.choose_hash(store_of(admin, kind, &request)?), request.path_part("name"));
     let secret = if keeps_secret { None } else { Some(change.secret()?) };
     let unknown = Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str()));
-    Answer::ok_if(store.update(&admin.node, &name, secret, is_superuser).await?.is_some(), unknown)
+    Answer::ok_if(store.update(&admin.node, &name, secret, &fields).await?.is_some(), unknown)
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {

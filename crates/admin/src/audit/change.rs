@@ -19,7 +19,7 @@ const FIELDS: &str = "as who clientid username ip_address app_id name node filen
                       wait_health_check wait_takeover conn_evict_rate sess_evict_rate redirect_to migrate_to nodes \
                       abs_conn_threshold rel_conn_threshold abs_sess_threshold rel_sess_threshold \
                       conn_bytes_in conn_messages_in conn_messages_routing id test user_id is_superuser group \
-                      overwrite enable expired_at purpose position";
+                      overwrite enable expired_at purpose position tenant is_platform";
 
 /// `GET /audit`: a request that was to change something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -30,6 +30,9 @@ pub struct Change {
     pub node: String,
     /// The account on a port, the user of the host on the Unix socket.
     pub account: String,
+    /// The tenant of the account, or the one inside which the platform has acted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
     /// Address of the client, or `socket`.
     pub from: String,
     pub method: String,

@@ -64,7 +64,10 @@ impl Audit {
             let mut latest = self.latest.lock();
             latest.push_back(change);
             if latest.len() > CHANGES_MAX {
-                latest.pop_front();
+                // Tenants can displace only half of the platform's entries.
+                let is_crowded = latest.iter().filter(|it| it.tenant.is_some()).count() > CHANGES_MAX / 2;
+                let oldest = latest.iter().position(|it| !is_crowded || it.tenant.is_some());
+                latest.remove(oldest.unwrap_or(0));
             }
         }
         let Some(file) = &self.file else { return };
@@ -165,6 +168,7 @@ mod tests {
             at,
             node: "emqx@h".into(),
             account: "night".into(),
+            tenant: None,
             from: "10.0.0.1:5".into(),
             method: "DELETE".into(),
             path: "/api/v4/clients/c1".into(),
@@ -210,5 +214,9 @@ mod tests {
         }
         let latest = audit.latest();
         assert_eq!((latest.len(), latest[0].at, latest[999].at), (1_000, 1_004, 5));
+        for at in 0..1_005 {
+            audit.record(Change { tenant: Some("acme".into()), ..change(at) }).await;
+        }
+        assert_eq!(audit.latest().iter().filter(|it| it.tenant.is_none()).count(), 500);
     }
 }

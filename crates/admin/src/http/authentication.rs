@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
-use auth::{AccountKind, Role, passwords};
+use auth::{Account, AccountKind, Role, passwords};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Extension, Request, State};
@@ -26,11 +26,11 @@ use super::paths::{METRICS, OPEN};
 use super::public_password::{KNOWN_PASSWORD, is_from_private_network, is_local};
 use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
 use super::roles::{needed_role, reaches_accounts};
-use super::{cookie, cross_site};
+use super::{cookie, cross_site, tenancy};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
 use crate::exposures;
-use crate::rest::request::{AccountName, ApiKeyMarker, HttpPortMarker};
+use crate::rest::request::{AccountName, AccountTenant, ApiKeyMarker, HttpPortMarker};
 use crate::state::Admin;
 
 /// Authenticates the requests to a port.
@@ -73,9 +73,23 @@ pub(crate) struct Principal {
     pub name: String,
     pub role: Role,
     pub kind: AccountKind,
+    pub tenant: Option<String>,
 }
 
 impl Principal {
+    fn new(kind: AccountKind, name: &str, account: Account) -> Principal {
+        Principal { name: name.to_owned(), role: account.role, kind, tenant: account.tenant }
+    }
+
+    /// The answer to a login. Only the account of a tenant has the field `tenant`.
+    fn to_json(&self) -> serde_json::Value {
+        let mut json = json!({"username": self.name, "role": self.role});
+        if let Some(tenant) = &self.tenant {
+            json["tenant"] = json!(tenant);
+        }
+        json
+    }
+
     /// The answer to a request that needs a higher role.
     pub fn refusal_text(&self) -> String {
         format!("The account {} has the role {:?}, which may not do this.", self.name, self.role)
@@ -104,11 +118,7 @@ impl Authenticator {
         headers: &HeaderMap,
     ) -> Result<Principal, AuthFailure> {
         let (is_local, peer) = (is_local(peer, headers), peer.address.ip());
-        let account = self
-            .admin
-            .accounts
-            .find(kind, name)
-            .filter(|account| account.may_log_in(platform::Clock::epoch().0 / 1_000));
+        let account = self.admin.accounts.find_admitted(kind, name);
         let hash = account.as_ref().map(|account| account.hash.clone()).unwrap_or_default();
         let attempt = LoginAttempt::new(&self.secret, peer, name, password, &hash);
         if !self.guard.lock().is_verified(&attempt) {
@@ -135,7 +145,7 @@ impl Authenticator {
             return Err(AuthFailure::KnownPassword(default_password_advice(kind, name)));
         }
         let account = account.ok_or(AuthFailure::Unknown)?;
-        Ok(Principal { name: name.to_owned(), role: account.role, kind })
+        Ok(Principal::new(kind, name, account))
     }
 
     /// Checks the login that starts a session of a user. Only here can the default password count beyond the host: a page of
@@ -150,9 +160,9 @@ impl Authenticator {
         let trusts_networks = self.admin.node.settings().management.public_password_in_private_networks;
         match self.login(kind, (name, password), peer, headers).await {
             Err(AuthFailure::KnownPassword(_)) if trusts_networks && is_from_private_network(peer, headers) => {
-                let account = self.admin.accounts.find(kind, name).ok_or(AuthFailure::Unknown)?;
+                let account = self.admin.accounts.find_admitted(kind, name).ok_or(AuthFailure::Unknown)?;
                 exposures::report_public_password(&self.admin, name, peer.address.ip());
-                Ok(Principal { name: name.to_owned(), role: account.role, kind })
+                Ok(Principal::new(kind, name, account))
             }
             outcome => outcome,
         }
@@ -166,8 +176,7 @@ impl Authenticator {
     /// Returns the user of a cookie's key or of a token.
     pub async fn principal_from_session(&self, key: &str) -> Option<Principal> {
         let (name, kind) = (dashboard_sessions::session_user(&self.admin, key).await?, AccountKind::User);
-        let account = self.admin.accounts.find(kind, &name)?;
-        account.may_log_in(platform::Clock::epoch().0 / 1_000).then_some(Principal { name, role: account.role, kind })
+        Some(Principal::new(kind, &name, self.admin.accounts.find_admitted(kind, &name)?))
     }
 
     /// Returns the account that makes a request.
@@ -238,7 +247,7 @@ pub(super) async fn authorize_request(
     if cross_site::may_be_forged(&method, request.headers()) {
         return with_security_headers((StatusCode::FORBIDDEN, cross_site::ADVICE).into_response());
     }
-    let is_protected = METRICS.contains(&path.as_str()) && authenticator.admin.node.settings().management.metrics_login;
+    let is_protected = METRICS.contains(&path.as_str()) && tenancy::metrics_need_login(&authenticator.admin.node);
     if (OPEN.contains(&path.as_str()) && !is_protected) || is_page(&path) {
         if !authenticator.check_rate_limit(&path, peer.address.ip()) {
             return with_security_headers(too_many_requests("Too many requests from this address.", 1));
@@ -257,6 +266,7 @@ pub(super) async fn authorize_request(
         }
     };
     let from = client_address_text(peer, request.headers());
+    let tenant = tenancy::audited_tenant(principal.tenant.as_deref(), request.uri());
     let is_api_key = principal.kind != authenticator.kind;
     let response = if principal.role < needed_role(&method, &path, &principal.name) {
         (StatusCode::FORBIDDEN, principal.refusal_text()).into_response()
@@ -267,13 +277,16 @@ pub(super) async fn authorize_request(
             request.extensions_mut().insert(ApiKeyMarker);
         }
         request.extensions_mut().insert(AccountName(principal.name.clone()));
+        if let Some(own) = &principal.tenant {
+            request.extensions_mut().insert(AccountTenant(own.clone()));
+        }
         request.extensions_mut().insert(principal.role);
         next.run(request).await
     };
     if !audit::is_audited_change(&method, &path) {
         return with_security_headers(response);
     }
-    let author = Author { account: principal.name, from };
+    let author = Author { account: principal.name, tenant, from };
     with_security_headers(audit::write_audit_entry(&authenticator.admin, author, &method, &path, response).await)
 }
 
@@ -294,7 +307,7 @@ pub(super) struct LoginJson {
 /// `GET /api/v4/auth`: the account of a browser that has logged in.
 pub(super) async fn current_login(State(authenticator): State<Arc<Authenticator>>, headers: HeaderMap) -> Response {
     let principal = authenticator.principal_from_cookie(&headers).await;
-    let data = principal.map(|principal| json!({"username": principal.name, "role": principal.role}));
+    let data = principal.map(|principal| principal.to_json());
     Json(json!({"code": 0, "data": data})).into_response()
 }
 
@@ -327,7 +340,7 @@ pub(super) async fn check_login(
             let key = cookie::new_key();
             dashboard_sessions::start(&authenticator.admin, &key, &principal.name).await;
             let cookie = cookie::set_cookie_value(&key, &headers, peer.is_encrypted);
-            let data = json!({"username": principal.name, "role": principal.role});
+            let data = principal.to_json();
             ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0, "data": data}))).into_response()
         }
         Err(AuthFailure::Unknown) => Json(json!({"message": "Username/Password error"})).into_response(),

@@ -19,3 +19,4 @@ pub mod router;
 mod selection;
 pub mod sessions;
 pub mod socket;
+pub mod tenancy;

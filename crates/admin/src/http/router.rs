@@ -13,6 +13,7 @@ use axum::routing::{MethodFilter, get, on, post};
 use super::authentication::{self, Authenticator};
 use super::paths::is_path_available;
 use super::socket::HostUser;
+use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection};
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
@@ -20,8 +21,8 @@ use crate::audit::change::Details;
 use crate::concealing;
 use crate::rest::Answer;
 use crate::rest::endpoint::Endpoint;
-use crate::rest::refusal::{Code, http_error};
-use crate::rest::request::{self, AccountName, Request};
+use crate::rest::refusal::{Code, Refusal, http_error};
+use crate::rest::request::{self, AccountName, AccountTenant, Request};
 use crate::rest::silent;
 use crate::state::Admin;
 use crate::v5::serve::{serve_port, serve_socket};
@@ -73,11 +74,12 @@ async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: Http
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
     request.extensions_mut().insert(AccountName(account.clone()));
+    let tenant = tenancy::audited_tenant(None, request.uri());
     let answer = next.run(request).await;
     if !audit::is_audited_change(&method, &path) {
         return answer;
     }
-    let author = audit::Author { account, from: "socket".to_owned() };
+    let author = audit::Author { account, tenant, from: "socket".to_owned() };
     audit::write_audit_entry(&admin, author, &method, &path, answer).await
 }
 
@@ -100,8 +102,17 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
     router.with_state(admin.clone())
 }
 
-async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> Response {
+async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) -> Response {
     let is_classic = request::needs_emqx4_format(&http);
+    let own = http.extensions().get::<AccountTenant>().map(|AccountTenant(name)| name.clone());
+    match tenancy::admit(&admin.node, own.as_deref(), http.uri(), endpoint.audience) {
+        Ok(namespace) => drop(http.extensions_mut().insert(namespace)),
+        Err(Denial { status, message }) if is_classic => return (status, message).into_response(),
+        Err(Denial { message, .. }) => return Refusal::bad_parameter(message).into_response(),
+    }
+    if own.is_some() {
+        DefaultBodyLimit::max(TENANT_BODY_BYTES_MAX).apply(&mut http);
+    }
     // In 4.4, deleting a missing object succeeds, except for the ACL cache, rate limit or quota of an unknown client.
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
     let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
@@ -113,7 +124,8 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
         Ok(request) => request,
     };
     let details = if is_change { request.body().ok().and_then(Details::from_request_body) } else { None };
-    let stored = security::stored_change(endpoint, &request);
+    // The warning names listeners and settings of the platform.
+    let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
     let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
     let mut response = match outcome.map(|answer| security::warn_if_unused(&admin, stored, answer)) {

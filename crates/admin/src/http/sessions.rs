@@ -1,5 +1,6 @@
 //! Sessions of the dashboard, and tokens. Each node has copies in its memory and merges those of the other nodes into them (ADR 0030).
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,8 @@ const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 const AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Interval at which a node exchanges its copy of an active session with the other nodes.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(30);
-/// Maximum number of sessions, including logged-out ones. At the limit the least recently used session is removed.
+/// Maximum number of sessions, including logged-out ones. At the limit an expired session is removed, or else the least
+/// recently used one of the user with the most. So the logins of one tenant end no sessions of others.
 const SESSIONS_MAX: usize = 1_024;
 /// Maximum number of tokens. They count apart, because a script that logs in for each call must not end the sessions of people.
 const TOKENS_MAX: usize = 16_384;
@@ -62,6 +64,12 @@ struct Session {
     ends_at: Instant,
     exchange_at: Instant,
     is_token: bool,
+}
+
+impl Session {
+    fn user(&self) -> Option<&str> {
+        self.owner.as_ref().map(|owner| owner.name.as_str())
+    }
 }
 
 impl Sessions {
@@ -115,7 +123,10 @@ impl Sessions {
         }
         let of_kind = || self.sessions.iter().filter(|(_, session)| session.is_token == is_token);
         if self.sessions.len() >= count_max && of_kind().count() >= count_max {
-            let oldest = of_kind().min_by_key(|(_, session)| session.idle_at).map(|(id, _)| *id);
+            let mut counts = HashMap::<_, usize>::new();
+            of_kind().for_each(|(_, session)| *counts.entry(session.user()).or_default() += 1);
+            let oldest = of_kind().min_by_key(|(_, it)| (now < it.idle_at, Reverse(counts[&it.user()]), it.idle_at));
+            let oldest = oldest.map(|(id, _)| *id);
             oldest.map(|oldest| self.sessions.remove(&oldest));
         }
         let exchange_at = now + EXCHANGE_EVERY;
@@ -189,6 +200,14 @@ mod tests {
         let (mut sessions, start) = started();
         (0..TOKENS_MAX + 2).for_each(|n| sessions.start_token(digest(&[&n.to_string()]), joe(), AGE_MAX, start));
         assert_eq!((sessions.sessions.len(), sessions.find(&ID, start)), (TOKENS_MAX + 1, Some(joe())));
+    }
+
+    #[test]
+    fn many_logins_of_one_user_end_no_session_of_another() {
+        let (mut sessions, start) = started();
+        let (later, ann) = (start + Duration::from_secs(1), SessionOwner { name: "ann".into(), ..joe() });
+        (0..SESSIONS_MAX + 2).for_each(|number| sessions.start(digest(&[&number.to_string()]), ann.clone(), later));
+        assert_eq!((sessions.sessions.len(), sessions.find(&ID, later)), (SESSIONS_MAX, Some(joe())));
     }
 
     #[test]

@@ -21,15 +21,27 @@ pub struct Endpoint {
     pub description: &'static str,
     pub handler: fn(&Arc<Admin>, Request) -> BoxFuture<'_, Result<Answer>>,
     pub types: EndpointTypes,
+    pub audience: Audience,
+}
+
+/// The accounts that may use a route of either API, if they have its role (ADR 0135).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Audience {
+    /// Only accounts without a tenant. This is the default.
+    Platform,
+    /// Also the accounts of tenants. The handler must keep to the tenant of the request.
+    Tenants,
 }
 
 /// A list of endpoints. Each row is `METHOD "path" handler(argument), "description" (Body) -> Answer where ["field"];`. The types are
 /// for the OpenAPI document, the fields are those of the query string. Argument, body and fields are optional.
+/// `[Tenants]` after the path opens the endpoint to the accounts of tenants.
 macro_rules! endpoint_table {
-    ($($method:ident $path:literal $handler:ident $(($argument:expr))?, $description:literal $(($body:ty))? -> $answer:ty $(where $query:expr)?;)*) => {
+    ($($method:ident $path:literal $([$audience:ident])? $handler:ident $(($argument:expr))?, $description:literal $(($body:ty))? -> $answer:ty $(where $query:expr)?;)*) => {
         &[$($crate::rest::endpoint::Endpoint {
             method: axum::http::Method::$method,
             path: $path,
+            audience: [$($crate::rest::endpoint::Audience::$audience,)? $crate::rest::endpoint::Audience::Platform][0],
             description: $description,
             handler: |admin, request| Box::pin($handler(admin, $($argument,)? request)),
             types: $crate::rest::schema::EndpointTypes::with_answer::<$answer>()$(.with_body::<$body>())?$(.with_query(&$query))?,

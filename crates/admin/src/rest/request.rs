@@ -12,6 +12,7 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::namespace::{Namespace, TENANT_PARAMETER};
 use super::page::Page;
 use super::refusal::{Code, Refusal, Result, http_error};
 
@@ -20,6 +21,9 @@ const SELF: &str = "self";
 
 /// Time limit for receiving a request's body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum number of users or rules in one request from the account of a tenant. Each costs a count of the existing ones.
+const TENANT_ITEMS_MAX: usize = 1_000;
 
 /// Query parameters that are not filters: those for paging, and the cache-busting names that HTTP libraries add.
 const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timestamp", "nocache"];
@@ -47,6 +51,10 @@ pub(crate) struct ApiKeyMarker;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AccountName(pub String);
 
+/// Marks a request by the account of this tenant.
+#[derive(Debug, Clone)]
+pub(crate) struct AccountTenant(pub String);
+
 /// True if the answer must have the exact form of EMQ X 4.4.
 pub(crate) fn needs_emqx4_format(http: &HttpRequest) -> bool {
     http.extensions().get::<HttpPortMarker>().is_some()
@@ -72,6 +80,10 @@ pub(crate) struct Request {
     pub is_administrator: bool,
     /// See [`is_kubelet`].
     pub is_probe: bool,
+    /// The names that the request can reach.
+    pub namespace: Namespace,
+    /// False for an account of the platform, even if it acts inside a tenant.
+    pub is_tenant_account: bool,
 }
 
 /// True for a probe of Kubernetes. Its request does not tell whether a failure kills the container.
@@ -93,6 +105,8 @@ impl Request {
             is_api_key: kind == AccountKind::Application,
             is_administrator: false,
             is_probe: false,
+            namespace: Namespace::PLATFORM,
+            is_tenant_account: false,
         }
     }
 
@@ -103,6 +117,8 @@ impl Request {
         let is_api_key = http.extensions().get::<ApiKeyMarker>().is_some();
         let is_administrator = port.is_none() || http.extensions().get() == Some(&auth::Role::Administrator);
         let is_probe = is_kubelet(http.headers());
+        let namespace = http.extensions().get::<Namespace>().cloned().unwrap_or_default();
+        let is_tenant_account = http.extensions().get::<AccountTenant>().is_some();
         let (mut parts, body) = http.into_parts();
         let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
@@ -116,7 +132,8 @@ impl Request {
                 // On the HTTP ports filters may also be in the body, as in 4.4. If a name occurs twice, its first value
                 // wins.
                 let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
-                let query = query.into_iter().chain(in_body).rev().collect();
+                let query =
+                    query.into_iter().filter(|(name, _)| name != TENANT_PARAMETER).chain(in_body).rev().collect();
                 return Ok(Request {
                     own_name,
                     row_limit,
@@ -128,6 +145,8 @@ impl Request {
                     is_api_key,
                     is_administrator,
                     is_probe,
+                    namespace,
+                    is_tenant_account,
                 });
             }
             Ok(Err(error)) => (error.status(), error.body_text()),
@@ -139,6 +158,16 @@ impl Request {
     /// True on the HTTP ports, where clients expect the answers of EMQ X 4.4. Answers on the Unix socket have more fields.
     pub fn needs_emqx4_format(&self) -> bool {
         self.port.is_some()
+    }
+
+    /// The tenant inside which the request acts: that of its account, or the one that the platform names by `_tenant`.
+    pub fn tenant(&self) -> Option<&str> {
+        self.namespace.tenant()
+    }
+
+    /// The stored form of the client id in the path.
+    pub fn client_id(&self) -> String {
+        self.namespace.qualify(&self.path_part("clientid"))
     }
 
     /// Returns the node that the path names, or else the whole cluster.
@@ -260,6 +289,9 @@ impl Request {
     /// Returns the items if the body is a JSON array, and otherwise `None`.
     pub fn items(&self) -> Result<Option<Vec<Value>>> {
         Ok(match self.body()? {
+            Value::Array(items) if self.is_tenant_account && items.len() > TENANT_ITEMS_MAX => {
+                return Err(Refusal::bad_parameter(format!("a list may have {TENANT_ITEMS_MAX} items")));
+            }
             Value::Array(items) => Some(items),
             _ => None,
         })

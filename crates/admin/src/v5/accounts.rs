@@ -7,16 +7,17 @@ use serde_json::{Value, json};
 
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
+use crate::access::users::TENANT_HASHING;
 use crate::rest::refusal::run_blocking;
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "users" Accounts list, "Lists the users of the dashboard.";
-    POST "users" Accounts add, "Adds a user of the dashboard. Fields: username, password, description, role.";
+    POST "users" Accounts add, "Adds a user of the dashboard. Fields: username, password, description, role, tenant.";
     PUT "users/{username}" Accounts update, "Changes a user of the dashboard. Fields: description, role.";
     DELETE "users/{username}" Accounts delete, "Removes a user of the dashboard, but not the default user or the caller.";
-    POST "users/{username}/change_pwd" User change_password, "Changes a password, which ends the user's tokens. Fields: old_pwd, new_pwd.";
-    PUT "users/{username}/change_pwd" User change_password, "The same, with the method of version 5.0.";
+    POST "users/{username}/change_pwd" [Tenants] User change_password, "Changes a password, which ends the user's tokens. Fields: old_pwd, new_pwd.";
+    PUT "users/{username}/change_pwd" [Tenants] User change_password, "The same, with the method of version 5.0.";
 };
 
 const KIND: AccountKind = AccountKind::User;
@@ -29,6 +30,7 @@ struct NewUser {
     #[serde(default)]
     description: String,
     role: Option<Role>,
+    tenant: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -37,6 +39,7 @@ struct UserChange {
     #[serde(default)]
     description: String,
     role: Option<Role>,
+    tenant: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -55,13 +58,22 @@ pub(super) fn with_role(mut json: Value, role: Role) -> Value {
     json
 }
 
-fn user_json(name: &str, account: &Account) -> Value {
-    with_role(json!({"username": name, "description": account.description}), account.role)
+/// Adds the tenant of an object that has one.
+pub(super) fn with_tenant(mut json: Value, tenant: Option<&str>) -> Value {
+    if let Some(tenant) = tenant {
+        json["tenant"] = tenant.into();
+    }
+    json
 }
 
-fn find(admin: &Admin, name: &str) -> Result<Account> {
+fn user_json(name: &str, account: &Account) -> Value {
+    let json = with_role(json!({"username": name, "description": account.description}), account.role);
+    with_tenant(json, account.tenant.as_deref())
+}
+
+fn find(admin: &Admin, request: &Request, name: &str) -> Result<Account> {
     let missing = || Error::new(StatusCode::NOT_FOUND, "USER_NOT_FOUND", "username_not_found");
-    admin.accounts.find(KIND, name).ok_or_else(missing)
+    admin.accounts.find(KIND, name).filter(|it| request.namespace.includes(it.tenant.as_deref())).ok_or_else(missing)
 }
 
 async fn hash_new_password(password: &str) -> Result<String> {
@@ -77,7 +89,7 @@ async fn list(admin: &Admin, _: Request) -> Result<Reply> {
 }
 
 async fn add(admin: &Admin, request: Request) -> Result<Reply> {
-    let NewUser { username, password, description, role } = request.body()?;
+    let NewUser { username, password, description, role, tenant } = request.body()?;
     validate_account_name(&username)?;
     let hash = hash_new_password(&password).await?;
     if admin.accounts.find(KIND, &username).is_some() {
@@ -91,15 +103,17 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
         enabled: true,
         expires_at: None,
         created_at: Some(now_secs()),
+        tenant,
     };
     admin.accounts.write(KIND, &username, Some(account.clone())).await?;
     Reply::ok(&user_json(&username, &account))
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Reply> {
-    let (name, UserChange { description, role }) = (request.path_part("username"), request.body()?);
-    let before = find(admin, &name)?;
-    let account = Account { description, role: role.unwrap_or(before.role), ..before };
+    let (name, UserChange { description, role, tenant }) = (request.path_part("username"), request.body()?);
+    let before = find(admin, &request, &name)?;
+    let account =
+        Account { description, role: role.unwrap_or(before.role), tenant: tenant.or(before.tenant), ..before };
     admin.accounts.write(KIND, &name, Some(account.clone())).await?;
     Reply::ok(&user_json(&name, &account))
 }
@@ -113,7 +127,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
     if name == request.caller.name && request.port.is_some() {
         return Err(Error::new(StatusCode::BAD_REQUEST, "NOT_ALLOWED", "Cannot delete self"));
     }
-    find(admin, &name)?;
+    find(admin, &request, &name)?;
     admin.accounts.write(KIND, &name, None).await?;
     Reply::no_content()
 }
@@ -123,14 +137,14 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Reply> {
     if name != request.caller.name && request.caller.role < Role::Administrator {
         return Err(Error::forbidden(request.caller.refusal_text()));
     }
+    let _turn = if request.caller.tenant.is_some() { Some(TENANT_HASHING.lock().await) } else { None };
     let PasswordChange { old_pwd, new_pwd } = request.body()?;
-    let before = find(admin, &name)?;
+    let before = find(admin, &request, &name)?;
     // The owner of the node, who uses the Unix socket, needs no old password.
     let hash = before.hash.clone();
     if request.port.is_some() && !run_blocking(move || passwords::verify(&hash, old_pwd.as_bytes())).await? {
         return Err(Error::new(StatusCode::BAD_REQUEST, "ERROR_PWD_NOT_MATCH", "Old password not match"));
     }
-    let account = Account { hash: hash_new_password(&new_pwd).await?, ..before };
-    admin.accounts.write(KIND, &name, Some(account)).await?;
+    admin.accounts.set_user_hash(&name, hash_new_password(&new_pwd).await?).await?;
     Reply::no_content()
 }

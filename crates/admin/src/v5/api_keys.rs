@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::accounts::with_role;
+use super::accounts::{with_role, with_tenant};
 use super::time::{end_text, parse_seconds, rfc3339};
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::access::accounts::{derived_id, hash_password, now_secs, random_secret, validate_account_name};
@@ -13,7 +13,7 @@ use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     GET "api_key" Accounts list, "Lists the API keys.";
-    POST "api_key" Accounts add, "Adds an API key and returns its secret. Fields: name, desc, enable, expired_at, role.";
+    POST "api_key" Accounts add, "Adds an API key and returns its secret. Fields: name, desc, enable, expired_at, role, tenant.";
     GET "api_key/{name}" Accounts show, "Returns one API key.";
     PUT "api_key/{name}" Accounts update, "Changes an API key. Without expired_at it does not expire.";
     DELETE "api_key/{name}" Accounts delete, "Removes an API key.";
@@ -30,6 +30,7 @@ struct KeyBody {
     #[serde(default)]
     expired_at: Value,
     role: Option<Role>,
+    tenant: Option<String>,
     /// Programs send this field of an answer back.
     #[serde(rename = "expired")]
     _expired: Option<IgnoredAny>,
@@ -53,7 +54,7 @@ impl ApiKey {
             "expired_at": end_text(account.expires_at),
             "expired": account.expires_at.is_some_and(|end| end <= now_secs()),
         });
-        with_role(json, account.role)
+        with_tenant(with_role(json, account.role), account.tenant.as_deref())
     }
 }
 
@@ -95,6 +96,7 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
         enabled: body.enable.unwrap_or(true),
         expires_at: parse_seconds("expired_at", &body.expired_at)?,
         created_at: Some(now_secs()),
+        tenant: body.tenant,
     };
     if all_keys(admin).iter().any(|other| other.account.name == name || other.key == name || other.key == key) {
         return Err(Error::bad_request("name_already_exists"));
@@ -112,6 +114,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Reply> {
     account.expires_at = parse_seconds("expired_at", &body.expired_at)?;
     account.enabled = body.enable.unwrap_or(account.enabled);
     account.role = body.role.unwrap_or(account.role);
+    account.tenant = body.tenant.or(account.tenant.take());
     if let Some(description) = body.desc {
         account.description = description;
     }

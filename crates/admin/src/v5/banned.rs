@@ -11,10 +11,10 @@ use crate::access::bans::{self, now_secs};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    GET "banned" Viewer list, "Lists the bans. One filter of: clientid, username, peerhost, and like_ before these or peerhost_net.";
-    POST "banned" Operator add, "Bans a client id, user name, address, network or regular expression.";
-    DELETE "banned" Operator delete_all, "Ends all bans.";
-    DELETE "banned/{as}/{*who}" Operator delete, "Ends a ban.";
+    GET "banned" [Tenants] Viewer list, "Lists the bans. One filter of: clientid, username, peerhost, and like_ before these or peerhost_net.";
+    POST "banned" [Tenants] Operator add, "Bans a client id, user name, address, network or regular expression.";
+    DELETE "banned" [Tenants] Operator delete_all, "Ends all bans.";
+    DELETE "banned/{as}/{*who}" [Tenants] Operator delete, "Ends a ban.";
 };
 
 /// The filters, with the kinds of bans that they select. The value of a `like_` filter is a regular expression.
@@ -55,7 +55,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     let mut filters = FILTERS.into_iter().filter_map(|(name, kinds)| Some((name, kinds, request.query(name)?)));
     let (filter, None) = (filters.next(), filters.next()) else { return Err(Error::bad_request("too_many_filters")) };
     let lists = admin.node.access_control().lists();
-    let mut all = lists.bans(now_secs());
+    let mut all = bans::list(&lists, &request.namespace);
     let Some((name, kinds, value)) = filter else {
         // Without a filter, version 5 lists networks and patterns first, and does not say whether a page follows.
         all.sort_by_key(|(kind, ..)| !kind.is_pattern());
@@ -88,23 +88,24 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
     if !ban.is_active(now) || ban.at.max(ban.until.unwrap_or(0)) > TIME_MAX {
         return Err(Error::bad_request("until must be in the future, and times are seconds, not milliseconds"));
     }
-    if let Some(known) = bans::find(&admin.node, kind, &who) {
+    let stored = request.namespace.qualify(&who);
+    if let Some(known) = bans::find(&admin.node, kind, &stored) {
         return Err(Error::already_exists(ban_json((kind, &who, &known)).to_string()));
     }
-    bans::write(&admin.node, kind, &who, &ban).await?;
+    bans::write(&admin.node, kind, &stored, &ban).await?;
     Reply::ok(&ban_json((kind, &who, &ban)))
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
     let kind = BanTarget::parse_kind(&request.path_part("as")).map_err(Error::bad_request)?;
     let who = request.path_part("who");
-    if !bans::delete(&admin.node, kind, &who).await? {
+    if !bans::delete(&admin.node, kind, &request.namespace.qualify(&who)).await? {
         return Err(Error::not_found(format!("{}: {who} not found", kind.as_str())));
     }
     Reply::no_content()
 }
 
-async fn delete_all(admin: &Admin, _: Request) -> Result<Reply> {
-    bans::delete_all(&admin.node).await?;
+async fn delete_all(admin: &Admin, request: Request) -> Result<Reply> {
+    bans::delete_all(&admin.node, &request.namespace).await?;
     Reply::no_content()
 }

@@ -12,19 +12,19 @@ use crate::access::acl::{self, IfExists};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    GET "authorization/sources/built_in_database/rules/users" Viewer list(Kind::Username), "Lists the users with their ACL rules. Filter: like_username.";
-    POST "authorization/sources/built_in_database/rules/users" Administrator add(Kind::Username), "Adds the ACL rules of users that have none.";
-    GET "authorization/sources/built_in_database/rules/users/{name}" Viewer one(Kind::Username), "Returns the ACL rules of a user.";
-    PUT "authorization/sources/built_in_database/rules/users/{name}" Administrator replace(Kind::Username), "Replaces the ACL rules of a user.";
-    DELETE "authorization/sources/built_in_database/rules/users/{name}" Administrator delete(Kind::Username), "Removes the ACL rules of a user.";
-    GET "authorization/sources/built_in_database/rules/clients" Viewer list(Kind::ClientId), "Lists the client ids with their ACL rules. Filter: like_clientid.";
-    POST "authorization/sources/built_in_database/rules/clients" Administrator add(Kind::ClientId), "Adds the ACL rules of client ids that have none.";
-    GET "authorization/sources/built_in_database/rules/clients/{name}" Viewer one(Kind::ClientId), "Returns the ACL rules of a client id.";
-    PUT "authorization/sources/built_in_database/rules/clients/{name}" Administrator replace(Kind::ClientId), "Replaces the ACL rules of a client id.";
-    DELETE "authorization/sources/built_in_database/rules/clients/{name}" Administrator delete(Kind::ClientId), "Removes the ACL rules of a client id.";
-    GET "authorization/sources/built_in_database/rules/all" Viewer one(Kind::All), "Returns the ACL rules of all clients.";
-    POST "authorization/sources/built_in_database/rules/all" Administrator replace(Kind::All), "Replaces the ACL rules of all clients.";
-    DELETE "authorization/sources/built_in_database/rules/all" Administrator delete(Kind::All), "Removes the ACL rules of all clients.";
+    GET "authorization/sources/built_in_database/rules/users" [Tenants] Viewer list(Kind::Username), "Lists the users with their ACL rules. Filter: like_username.";
+    POST "authorization/sources/built_in_database/rules/users" [Tenants] Administrator add(Kind::Username), "Adds the ACL rules of users that have none.";
+    GET "authorization/sources/built_in_database/rules/users/{name}" [Tenants] Viewer one(Kind::Username), "Returns the ACL rules of a user.";
+    PUT "authorization/sources/built_in_database/rules/users/{name}" [Tenants] Administrator replace(Kind::Username), "Replaces the ACL rules of a user.";
+    DELETE "authorization/sources/built_in_database/rules/users/{name}" [Tenants] Administrator delete(Kind::Username), "Removes the ACL rules of a user.";
+    GET "authorization/sources/built_in_database/rules/clients" [Tenants] Viewer list(Kind::ClientId), "Lists the client ids with their ACL rules. Filter: like_clientid.";
+    POST "authorization/sources/built_in_database/rules/clients" [Tenants] Administrator add(Kind::ClientId), "Adds the ACL rules of client ids that have none.";
+    GET "authorization/sources/built_in_database/rules/clients/{name}" [Tenants] Viewer one(Kind::ClientId), "Returns the ACL rules of a client id.";
+    PUT "authorization/sources/built_in_database/rules/clients/{name}" [Tenants] Administrator replace(Kind::ClientId), "Replaces the ACL rules of a client id.";
+    DELETE "authorization/sources/built_in_database/rules/clients/{name}" [Tenants] Administrator delete(Kind::ClientId), "Removes the ACL rules of a client id.";
+    GET "authorization/sources/built_in_database/rules/all" [Tenants] Viewer one(Kind::All), "Returns the ACL rules of all clients.";
+    POST "authorization/sources/built_in_database/rules/all" [Tenants] Administrator replace(Kind::All), "Replaces the ACL rules of all clients.";
+    DELETE "authorization/sources/built_in_database/rules/all" [Tenants] Administrator delete(Kind::All), "Removes the ACL rules of all clients.";
     DELETE "authorization/sources/built_in_database/rules" Administrator delete_all, "Removes all ACL rules. The source must be disabled.";
 };
 
@@ -110,10 +110,11 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
     let (page, part) = (request.page()?, request.query(&format!("like_{}", kind.as_str())));
     let lists = admin.node.access_control().lists();
-    let mut names = lists.acl_holders(kind);
+    let mut names = acl::holders(&lists, &request.namespace, kind);
     names.retain(|name| part.is_none_or(|part| name.contains(part)));
     let listing = page.select_from(names.into_iter().rev());
-    let listing = listing.map(|name| list_json(kind, name, lists.acl_rules(kind, name).unwrap_or_default()));
+    let listing = listing
+        .map(|name| list_json(kind, name, lists.acl_rules(kind, &request.namespace.qualify(name)).unwrap_or_default()));
     if part.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }
 }
 
@@ -121,14 +122,14 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
     let lists: Vec<ListJson> = request.body()?;
     let lists = lists.into_iter().map(|list| list.parse(kind)).collect::<Result<BTreeMap<_, _>>>()?;
-    acl::replace(&admin.node, kind, lists, IfExists::Refuse).await?;
+    acl::replace(&admin.node, request.namespace, kind, lists, IfExists::Refuse).await?;
     Reply::no_content()
 }
 
 async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
     let name = request.path_part("name");
-    let rules = admin.node.access_control().lists().acl_rules(kind, &name);
+    let rules = admin.node.access_control().lists().acl_rules(kind, &request.namespace.qualify(&name));
     let rules = rules.or_else(|| (kind == Kind::All).then(Vec::new)).ok_or_else(|| Error::not_found("Not Found"))?;
     Reply::ok(&list_json(kind, &name, rules))
 }
@@ -139,13 +140,13 @@ async fn replace(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     if name != request.path_part("name") {
         return Err(Error::bad_request(format!("the {} in the body is not that of the path", kind.as_str())));
     }
-    acl::replace(&admin.node, kind, [(name, rules)].into(), IfExists::Replace).await?;
+    acl::replace(&admin.node, request.namespace, kind, [(name, rules)].into(), IfExists::Replace).await?;
     Reply::no_content()
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
-    match (acl::delete(&admin.node, kind, &request.path_part("name")).await?, kind) {
+    match (acl::delete(&admin.node, kind, &request.namespace.qualify(&request.path_part("name"))).await?, kind) {
         (false, Kind::Username) => Err(Error::not_found("Username Not Found")),
         (false, Kind::ClientId) => Err(Error::not_found("ClientID Not Found")),
         _ => Reply::no_content(),

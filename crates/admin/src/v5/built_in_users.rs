@@ -6,33 +6,35 @@ use emqx5::access::Chain;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::accounts::with_tenant;
 use super::authentication::with_id;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::access::import_jobs::ListedJob;
 use crate::access::user_import::{self, ImportOptions};
+use crate::access::user_owners::UserFields;
 use crate::access::users::{Secret, UserStore};
 use crate::api::user_import::parse_column;
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    GET "authentication/{id}/users" Viewer list, "Lists the built-in users. Filters: like_user_id, is_superuser.";
-    POST "authentication/{id}/users" Administrator add, "Adds a built-in user.";
-    GET "authentication/{id}/users/{user_id}" Viewer one, "Returns a built-in user.";
-    PUT "authentication/{id}/users/{user_id}" Administrator update, "Changes a built-in user.";
-    DELETE "authentication/{id}/users/{user_id}" Administrator delete, "Removes a built-in user.";
-    POST "authentication/{id}/import_users" Administrator import, "Imports users from a JSON list, or from an uploaded CSV or JSON file.";
-    GET "listeners/{listener}/authentication/{id}/users" Viewer list, "Lists the users of a listener.";
-    POST "listeners/{listener}/authentication/{id}/users" Administrator add, "Adds a user of a listener.";
-    GET "listeners/{listener}/authentication/{id}/users/{user_id}" Viewer one, "Returns a user of a listener.";
-    PUT "listeners/{listener}/authentication/{id}/users/{user_id}" Administrator update, "Changes a user of a listener.";
-    DELETE "listeners/{listener}/authentication/{id}/users/{user_id}" Administrator delete, "Removes a user of a listener.";
-    POST "listeners/{listener}/authentication/{id}/import_users" Administrator import, "Imports users of a listener.";
-    GET "gateways/{gateway}/authentication/users" Viewer list, "Lists the users of a gateway.";
-    POST "gateways/{gateway}/authentication/users" Administrator add, "Adds a user of a gateway.";
-    GET "gateways/{gateway}/authentication/users/{user_id}" Viewer one, "Returns a user of a gateway.";
-    PUT "gateways/{gateway}/authentication/users/{user_id}" Administrator update, "Changes a user of a gateway.";
-    DELETE "gateways/{gateway}/authentication/users/{user_id}" Administrator delete, "Removes a user of a gateway.";
-    POST "gateways/{gateway}/authentication/import_users" Administrator import, "Imports users of a gateway.";
+    GET "authentication/{id}/users" [Tenants] Viewer list, "Lists the built-in users. Filters: like_user_id, is_superuser.";
+    POST "authentication/{id}/users" [Tenants] Administrator add, "Adds a built-in user.";
+    GET "authentication/{id}/users/{user_id}" [Tenants] Viewer one, "Returns a built-in user.";
+    PUT "authentication/{id}/users/{user_id}" [Tenants] Administrator update, "Changes a built-in user.";
+    DELETE "authentication/{id}/users/{user_id}" [Tenants] Administrator delete, "Removes a built-in user.";
+    POST "authentication/{id}/import_users" [Tenants] Administrator import, "Imports users from a JSON list, or from an uploaded CSV or JSON file.";
+    GET "listeners/{listener}/authentication/{id}/users" [Tenants] Viewer list, "Lists the users of a listener.";
+    POST "listeners/{listener}/authentication/{id}/users" [Tenants] Administrator add, "Adds a user of a listener.";
+    GET "listeners/{listener}/authentication/{id}/users/{user_id}" [Tenants] Viewer one, "Returns a user of a listener.";
+    PUT "listeners/{listener}/authentication/{id}/users/{user_id}" [Tenants] Administrator update, "Changes a user of a listener.";
+    DELETE "listeners/{listener}/authentication/{id}/users/{user_id}" [Tenants] Administrator delete, "Removes a user of a listener.";
+    POST "listeners/{listener}/authentication/{id}/import_users" [Tenants] Administrator import, "Imports users of a listener.";
+    GET "gateways/{gateway}/authentication/users" [Tenants] Viewer list, "Lists the users of a gateway.";
+    POST "gateways/{gateway}/authentication/users" [Tenants] Administrator add, "Adds a user of a gateway.";
+    GET "gateways/{gateway}/authentication/users/{user_id}" [Tenants] Viewer one, "Returns a user of a gateway.";
+    PUT "gateways/{gateway}/authentication/users/{user_id}" [Tenants] Administrator update, "Changes a user of a gateway.";
+    DELETE "gateways/{gateway}/authentication/users/{user_id}" [Tenants] Administrator delete, "Removes a user of a gateway.";
+    POST "gateways/{gateway}/authentication/import_users" [Tenants] Administrator import, "Imports users of a gateway.";
 };
 
 /// The id of the authenticator whose users the routes of a gateway mean.
@@ -44,6 +46,8 @@ struct NewUser {
     user_id: String,
     password: String,
     is_superuser: Option<bool>,
+    tenant: Option<String>,
+    is_platform: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -51,6 +55,8 @@ struct NewUser {
 struct ChangedUser {
     password: String,
     is_superuser: Option<bool>,
+    tenant: Option<String>,
+    is_platform: Option<bool>,
 }
 
 /// Returns the users of the authenticator that the path names.
@@ -61,14 +67,20 @@ fn store_of(admin: &Admin, request: &Request) -> Result<UserStore> {
     let settings = admin.node.settings();
     let id = request.optional_path_part("id");
     let source = with_id(&Chain::named(&chain).sources(&settings), id.as_deref().unwrap_or(BUILT_IN));
-    source.and_then(|source| source.built_in.as_ref()).map(UserStore::of_source).ok_or_else(|| {
+    let (namespace, is_tenant_account) = (request.namespace.clone(), request.caller.tenant.is_some());
+    let store = |source| UserStore { namespace, is_tenant_account, ..UserStore::of_source(source) };
+    source.and_then(|source| source.built_in.as_ref()).map(store).ok_or_else(|| {
         let scope = listener.or(gateway).unwrap_or_else(|| "global".to_owned());
         Error::not_found(format!("Authenticator not found in the '{scope}' scope"))
     })
 }
 
-fn user_json(name: &str, is_superuser: bool) -> Value {
-    json!({"user_id": name, "is_superuser": is_superuser})
+fn user_json(name: &str, user: &User) -> Value {
+    let mut json = json!({"user_id": name, "is_superuser": user.is_superuser});
+    if user.is_platform {
+        json["is_platform"] = true.into();
+    }
+    with_tenant(json, user.tenant.as_deref())
 }
 
 fn no_such_user() -> Error {
@@ -79,35 +91,38 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     let (store, page) = (store_of(admin, &request)?, request.page()?);
     let (part, is_superuser) = (request.query("like_user_id"), request.query_as::<bool>("is_superuser")?);
     let matches = |(name, user): &(&str, &User)| {
-        part.is_none_or(|part| name.contains(part)) && is_superuser.is_none_or(|wanted| wanted == user.is_superuser)
+        store.includes(user)
+            && part.is_none_or(|part| name.contains(part))
+            && is_superuser.is_none_or(|wanted| wanted == user.is_superuser)
     };
     let lists = admin.node.access_control().lists();
     // Version 5 lists the last name first.
     let users: Vec<_> = lists.users_in(&store.group, store.kind).rev().filter(matches).collect();
-    let listing = page.select_from(users.into_iter()).map(|(name, user)| user_json(name, user.is_superuser));
+    let listing = page.select_from(users.into_iter()).map(|(name, user)| user_json(name, user));
     if part.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }
 }
 
 async fn add(admin: &Admin, request: Request) -> Result<Reply> {
-    let NewUser { user_id, password, is_superuser } = request.body()?;
-    let (store, is_superuser) = (store_of(admin, &request)?, is_superuser.unwrap_or(false));
-    if !store.add(&admin.node, &user_id, Secret::Password(password), is_superuser).await? {
+    let NewUser { user_id, password, is_superuser, tenant, is_platform } = request.body()?;
+    let (store, fields) = (store_of(admin, &request)?, UserFields { is_superuser, tenant, is_platform });
+    let Some(user) = store.add(&admin.node, &user_id, Secret::Password(password), &fields).await? else {
         return Err(Error::conflict("User already exists"));
-    }
-    Reply::created(&user_json(&user_id, is_superuser))
+    };
+    Reply::created(&user_json(&user_id, &user))
 }
 
 async fn one(admin: &Admin, request: Request) -> Result<Reply> {
     let name = request.path_part("user_id");
     let user = store_of(admin, &request)?.find(&admin.node, &name).ok_or_else(no_such_user)?;
-    Reply::ok(&user_json(&name, user.is_superuser))
+    Reply::ok(&user_json(&name, &user))
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Reply> {
-    let ChangedUser { password, is_superuser } = request.body()?;
+    let ChangedUser { password, is_superuser, tenant, is_platform } = request.body()?;
     let (store, name) = (store_of(admin, &request)?, request.path_part("user_id"));
-    let user = store.update(&admin.node, &name, Some(Secret::Password(password)), is_superuser).await?;
-    Reply::ok(&user_json(&name, user.ok_or_else(no_such_user)?.is_superuser))
+    let fields = UserFields { is_superuser, tenant, is_platform };
+    let user = store.update(&admin.node, &name, Some(Secret::Password(password)), &fields).await?;
+    Reply::ok(&user_json(&name, &user.ok_or_else(no_such_user)?))
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
@@ -131,7 +146,8 @@ async fn import(admin: &Admin, request: Request) -> Result<Reply> {
         is_dry_run: false,
         has_random_passwords: false,
     };
-    let done = user_import::import(&admin.node, store, &name, bytes, options, ListedJob::new(None)).await?;
+    let job = ListedJob::new(&request.namespace, None);
+    let done = user_import::import(&admin.node, store, &name, bytes, options, job).await?;
     done.notes.iter().for_each(|note| tracing::warn!(file = name, note, "a remark about imported users"));
     let mut answer = json!({
         "total": done.total, "success": done.added, "override": done.overwritten, "skipped": done.kept, "failed": 0,

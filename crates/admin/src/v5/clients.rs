@@ -16,13 +16,13 @@ use crate::api::clients::{self, Client};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    GET "clients" Viewer list, "Lists the clients. Filters: node, clientid and username (both may repeat), ip_address, conn_state, clean_start, proto_ver, like_clientid, like_username, and gte_ or lte_ with created_at or connected_at. `fields` selects fields.";
-    GET "clients/{clientid}" Viewer show, "Returns a client.";
-    DELETE "clients/{clientid}" Operator kick, "Disconnects a client and deletes its session.";
-    POST "clients/kickout/bulk" Operator kick_all, "Does the same for a list of client ids. Unknown ones are no error.";
-    PUT "clients/{clientid}/keepalive" Operator set_keepalive, "Changes the keep-alive of a connected client. Field: interval.";
-    GET "clients/{clientid}/authorization/cache" Viewer acl_cache, "Lists the cached decisions about a client.";
-    DELETE "clients/{clientid}/authorization/cache" Operator clear_acl_cache, "Clears the ACL cache of a client.";
+    GET "clients" [Tenants] Viewer list, "Lists the clients. Filters: node, clientid and username (both may repeat), ip_address, conn_state, clean_start, proto_ver, like_clientid, like_username, and gte_ or lte_ with created_at or connected_at. `fields` selects fields.";
+    GET "clients/{clientid}" [Tenants] Viewer show, "Returns a client.";
+    DELETE "clients/{clientid}" [Tenants] Operator kick, "Disconnects a client and deletes its session.";
+    POST "clients/kickout/bulk" [Tenants] Operator kick_all, "Does the same for a list of client ids. Unknown ones are no error.";
+    PUT "clients/{clientid}/keepalive" [Tenants] Operator set_keepalive, "Changes the keep-alive of a connected client. Field: interval.";
+    GET "clients/{clientid}/authorization/cache" [Tenants] Viewer acl_cache, "Lists the cached decisions about a client.";
+    DELETE "clients/{clientid}/authorization/cache" [Tenants] Operator clear_acl_cache, "Clears the ACL cache of a client.";
     DELETE "authorization/cache" Operator clear_acl_cache, "Clears the ACL caches on all nodes.";
 };
 
@@ -90,7 +90,7 @@ fn client_json(client: &Client, settings: &Settings) -> Map<String, Value> {
             json.entry(name).or_insert(count);
         }
     }
-    for (field, name) in [("cn", &client.cn), ("dn", &client.dn)] {
+    for (field, name) in [("cn", &client.cn), ("dn", &client.dn), ("tenant", &client.tenant)] {
         json.extend(name.as_deref().map(|name| (field.to_owned(), name.into())));
     }
     json.extend(client.disconnected_at_ms.map(|at| ("disconnected_at".to_owned(), rfc3339_ms(at).into())));
@@ -101,7 +101,7 @@ fn read_filter(request: &Request) -> Result<ClientFilter> {
     let text = |name: &str| request.query(name).map(str::to_owned);
     let time = |name: String| request.query(&name).map(|text| parse_ms(&name, text)).transpose();
     let range = |name: &str| -> Result<Range> { Ok((time(format!("gte_{name}"))?, time(format!("lte_{name}"))?)) };
-    let mut filter = ClientFilter::default();
+    let mut filter = ClientFilter::default().within(&request.namespace);
     (filter.clientids, filter.usernames) = (request.query_values("clientid"), request.query_values("username"));
     (filter.like_clientid, filter.like_username) = (text("like_clientid"), text("like_username"));
     (filter.ip_address, filter.conn_state) = (text("ip_address"), text("conn_state"));
@@ -131,7 +131,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Reply> {
-    let client = clients::find(admin, &request.path_part("clientid")).await?;
+    let client = clients::find(admin, &request.namespace, &request.path_part("clientid")).await?;
     Reply::ok(&client_json(&client, &admin.node.settings()))
 }
 

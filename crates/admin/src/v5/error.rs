@@ -62,6 +62,7 @@ impl From<Refusal> for Error {
             (Code::RpcFailed, _) | (_, "nodedown" | "no_quorum" | "busy" | "not_joined" | "not_on_disk") => {
                 Error::new(StatusCode::SERVICE_UNAVAILABLE, "SERVICE_UNAVAILABLE", message)
             }
+            (_, "quota_exceeded") => Error::new(StatusCode::TOO_MANY_REQUESTS, "TOO_MANY_REQUESTS", message),
             (_, "failed" | "read_failed") => Error::internal(message),
             _ => Error::bad_request(message),
         }

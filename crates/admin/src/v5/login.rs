@@ -10,6 +10,7 @@ use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::accounts::with_tenant;
 use super::nodes::API_VERSION;
 use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::api::dashboard_sessions;
@@ -20,7 +21,7 @@ use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
     POST "login" Open login, "Returns a token for a user of the dashboard. Fields: username, password.";
-    POST "logout" User logout, "Ends the token of the request on all nodes. Field: username.";
+    POST "logout" [Tenants] User logout, "Ends the token of the request on all nodes. Field: username.";
 };
 
 /// The code of the error for a request without credentials.
@@ -81,7 +82,8 @@ async fn login(admin: &Admin, request: Request) -> Result<Reply> {
     let lifetime = admin.node.settings().management.token_lifetime;
     let token = new_token(Clock::epoch().0.saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)));
     dashboard_sessions::start_token(admin, &token, &user.name, lifetime).await;
-    Reply::ok(&json!({"token": token, "version": API_VERSION, "license": {"edition": "ce"}}))
+    let json = json!({"token": token, "version": API_VERSION, "license": {"edition": "ce"}});
+    Reply::ok(&with_tenant(json, user.tenant.as_deref()))
 }
 
 async fn logout(admin: &Admin, request: Request) -> Result<Reply> {

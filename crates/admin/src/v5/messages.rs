@@ -13,50 +13,54 @@ use super::{Error, Reply, Request, Result, Route, route_table};
 use crate::access::accounts::derived_id;
 use crate::api::delayed::{self, DelayedMessage};
 use crate::api::retained::list_topics;
-use crate::rest::Listing;
+use crate::rest::{Listing, Namespace};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    GET "mqtt/retainer/messages" Viewer retained, "Lists the retained messages, without payloads. Filter: topic, which may have wildcards.";
-    DELETE "mqtt/retainer/messages" Operator delete_all_retained, "Deletes all retained messages.";
-    GET "mqtt/retainer/message/{*topic}" Viewer one_retained, "Returns a retained message, with its payload as base64.";
-    DELETE "mqtt/retainer/message/{*topic}" Operator delete_retained, "Deletes the retained messages that match a topic filter.";
-    GET "mqtt/delayed/messages" Viewer delayed, "Lists the delayed messages, without payloads.";
-    DELETE "mqtt/delayed/messages/{node}/{msgid}" Operator delete_delayed, "Deletes a delayed message.";
+    GET "mqtt/retainer/messages" [Tenants] Viewer retained, "Lists the retained messages, without payloads. Filter: topic, which may have wildcards.";
+    DELETE "mqtt/retainer/messages" [Tenants] Operator delete_all_retained, "Deletes all retained messages.";
+    GET "mqtt/retainer/message/{*topic}" [Tenants] Viewer one_retained, "Returns a retained message, with its payload as base64.";
+    DELETE "mqtt/retainer/message/{*topic}" [Tenants] Operator delete_retained, "Deletes the retained messages that match a topic filter.";
+    GET "mqtt/delayed/messages" [Tenants] Viewer delayed, "Lists the delayed messages, without payloads.";
+    DELETE "mqtt/delayed/messages/{node}/{msgid}" [Tenants] Operator delete_delayed, "Deletes a delayed message.";
 };
 
 fn no_such_message() -> Error {
     Error::not_found("Viewed message doesn't exist")
 }
 
-fn find_retained(admin: &Admin, topic: &str) -> Option<Message> {
-    admin.node.retained().find(topic).map(|(message, _)| message)
+fn find_retained(admin: &Admin, namespace: &Namespace, topic: &str) -> Option<Message> {
+    admin.node.retained().find(&namespace.qualify(topic)).map(|(message, _)| message)
 }
 
-fn retained_json(message: &Message) -> Value {
+fn retained_json(namespace: &Namespace, message: &Message) -> Value {
     let view = message.view();
     json!({
         // A message has no id. This one is the same on all nodes, and changes with the message.
         "msgid": format!("{:016X}{}", view.created.0.saturating_mul(1_000), derived_id(view.topic).to_uppercase()),
-        "topic": view.topic,
+        "topic": namespace.show(view.topic),
         "qos": view.qos as u8,
         "publish_at": rfc3339_ms(view.created.0),
-        "from_clientid": String::from_utf8_lossy(view.publisher_id()),
+        "from_clientid": namespace.show(&String::from_utf8_lossy(view.publisher_id())),
         "from_username": "",
     })
 }
 
 async fn retained(admin: &Admin, request: Request) -> Result<Reply> {
     let (page, filter) = (request.page()?, request.query("topic"));
-    let topics = list_topics(&admin.node, filter, page).await?;
-    let items = topics.items.iter().filter_map(|topic| find_retained(admin, topic)).map(|it| retained_json(&it));
+    let topics = list_topics(&admin.node, &request.namespace, filter, page).await?;
+    let items = topics
+        .items
+        .iter()
+        .filter_map(|topic| find_retained(admin, &request.namespace, topic))
+        .map(|it| retained_json(&request.namespace, &it));
     let listing = Listing { items: items.collect(), count: topics.count };
     if filter.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }
 }
 
 async fn one_retained(admin: &Admin, request: Request) -> Result<Reply> {
-    let message = find_retained(admin, &request.path_part("topic")).ok_or_else(no_such_message)?;
-    let mut json = retained_json(&message);
+    let message = find_retained(admin, &request.namespace, &request.path_part("topic")).ok_or_else(no_such_message)?;
+    let mut json = retained_json(&request.namespace, &message);
     json["payload"] = base64::engine::general_purpose::STANDARD.encode(message.payload()).into();
     Reply::ok(&json)
 }
@@ -90,7 +94,7 @@ fn delayed_json(message: DelayedMessage) -> Value {
 
 async fn delayed(admin: &Admin, request: Request) -> Result<Reply> {
     let page = request.page()?;
-    Reply::page(&delayed::collect(admin, page).await?.map(delayed_json), page)
+    Reply::page(&delayed::collect(admin, &request.namespace, page).await?.map(delayed_json), page)
 }
 
 async fn delete_delayed(admin: &Arc<Admin>, request: Request) -> Result<Reply> {

@@ -9,12 +9,12 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use super::{Error, Reply, Request, Result, Route, route_table};
-use crate::api::publish::{TEXT_BYTES_MAX, encode_properties, message_id, publish_all};
+use crate::api::publish::{TEXT_BYTES_MAX, encode_properties, message_id, publish_all, qualify_all};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    POST "publish" Operator publish, "Publishes a message: 200, or 202 without a subscriber. Fields: topic, payload, payload_encoding (plain, base64), qos, retain, properties.";
-    POST "publish/bulk" Operator publish_list, "Publishes the messages of a list, or none if one is invalid.";
+    POST "publish" [Tenants] Operator publish, "Publishes a message: 200, or 202 without a subscriber. Fields: topic, payload, payload_encoding (plain, base64), qos, retain, properties.";
+    POST "publish/bulk" [Tenants] Operator publish_list, "Publishes the messages of a list, or none if one is invalid.";
 };
 
 /// The client id of these messages.
@@ -113,9 +113,14 @@ fn packet_bytes_max(admin: &Admin) -> usize {
 }
 
 /// Publishes all messages or none. Returns the status, and the result of each message.
-async fn publish_with_results(admin: &Admin, messages: Vec<Message>) -> Result<(StatusCode, Vec<Value>)> {
+async fn publish_with_results(
+    admin: &Admin,
+    request: &Request,
+    messages: Vec<Message>,
+) -> Result<(StatusCode, Vec<Value>)> {
+    let messages = qualify_all(&request.namespace, messages)?;
     let are_wanted = admin.publisher.have_subscribers(messages.clone()).await;
-    publish_all(admin, messages).await?;
+    publish_all(admin, &request.namespace, messages).await?;
     let result = |is_wanted: &bool| match is_wanted {
         true => json!({"id": message_id()}),
         false => reason_json(0x10, "no_matching_subscribers"),
@@ -129,7 +134,7 @@ async fn publish(admin: &Admin, request: Request) -> Result<Reply> {
         Ok(message) => message,
         Err(invalid) => return invalid.into_reply(),
     };
-    let (status, results) = publish_with_results(admin, vec![message]).await?;
+    let (status, results) = publish_with_results(admin, &request, vec![message]).await?;
     Reply::json(status, &results.first())
 }
 
@@ -142,6 +147,6 @@ async fn publish_list(admin: &Admin, request: Request) -> Result<Reply> {
         Ok(messages) => messages,
         Err(invalid) => return Invalid::into_reply(invalid),
     };
-    let (status, results) = publish_with_results(admin, messages).await?;
+    let (status, results) = publish_with_results(admin, &request, messages).await?;
     Reply::json(status, &results)
 }

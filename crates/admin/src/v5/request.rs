@@ -16,7 +16,7 @@ use super::multipart::{self, Upload};
 use crate::api::settings::changes::Requester;
 use crate::http::authentication::{Authenticator, Principal};
 use crate::http::connections::Peer;
-use crate::rest::{Page, Scope};
+use crate::rest::{Namespace, Page, Scope};
 
 /// Items of a page if the request names no limit.
 const DEFAULT_LIMIT: usize = 100;
@@ -29,6 +29,8 @@ pub(crate) struct Request {
     pub(super) body: Bytes,
     /// The account that sent the request. It has no name on an open route.
     pub caller: Principal,
+    /// The names that the request can reach.
+    pub namespace: Namespace,
     /// The port that has received the request, and its peer. `None` on the Unix socket.
     pub(super) port: Option<(Arc<Authenticator>, Peer)>,
 }
@@ -36,8 +38,8 @@ pub(crate) struct Request {
 impl Request {
     /// Returns a request without query and body, by the same caller.
     pub(super) fn with_path(&self, path: HashMap<&'static str, String>) -> Request {
-        let (caller, port) = (self.caller.clone(), self.port.clone());
-        Request { path, query: Vec::new(), headers: HeaderMap::new(), body: Bytes::new(), caller, port }
+        let (caller, namespace, port) = (self.caller.clone(), self.namespace.clone(), self.port.clone());
+        Request { path, query: Vec::new(), headers: HeaderMap::new(), body: Bytes::new(), caller, namespace, port }
     }
 
     /// A decoded parameter of the path. Empty if this path does not have it.

@@ -9,7 +9,7 @@ use axum::http::Method;
 use super::error::Result;
 use super::reply::Reply;
 use super::request::Request;
-use crate::rest::endpoint::BoxFuture;
+use crate::rest::endpoint::{Audience, BoxFuture};
 use crate::state::Admin;
 
 /// A method and a path of `/api/v5`.
@@ -18,6 +18,7 @@ pub(crate) struct Route {
     /// The path below `/api/v5/`. `{name}` stands for one segment, and `{*name}` for all further ones.
     pub path: &'static str,
     pub access: Access,
+    pub audience: Audience,
     /// Full sentences for the reference page.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test writes that page"))]
     pub description: &'static str,
@@ -29,7 +30,7 @@ pub(crate) struct Route {
 pub(crate) enum Access {
     /// Everybody.
     Open,
-    /// Everybody, unless `dashboard.metrics_login` is on.
+    /// Everybody, unless `dashboard.metrics_login` is on or a tenant has an account.
     Metrics,
     Viewer,
     Operator,
@@ -68,11 +69,13 @@ impl Access {
 }
 
 /// A list of routes. Each row is `METHOD "path" Access handler(argument), "description";`. The argument is optional.
+/// `[Tenants]` after the path opens the route to the accounts of tenants.
 macro_rules! route_table {
-    ($($method:ident $path:literal $access:ident $handler:ident $(($argument:expr))?, $description:literal;)*) => {
+    ($($method:ident $path:literal $([$audience:ident])? $access:ident $handler:ident $(($argument:expr))?, $description:literal;)*) => {
         &[$($crate::v5::route::Route {
             method: axum::http::Method::$method,
             path: $path,
+            audience: [$($crate::rest::endpoint::Audience::$audience,)? $crate::rest::endpoint::Audience::Platform][0],
             access: $crate::v5::route::Access::$access,
             description: $description,
             handler: |admin, request| Box::pin($handler(admin, $($argument,)? request)),

@@ -24,6 +24,7 @@ use crate::http::connections::Peer;
 use crate::http::cross_site;
 use crate::http::pages::is_page;
 use crate::http::paths::OPEN;
+use crate::http::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use crate::rest::request::AccountName;
 use crate::state::Admin;
 
@@ -53,7 +54,7 @@ pub(crate) async fn serve_port(
 pub(crate) async fn serve_socket(State(admin): State<Arc<Admin>>, http: HttpRequest, next: Next) -> Response {
     let Some(below) = http.uri().path().strip_prefix(PREFIX) else { return next.run(http).await };
     let AccountName(name) = http.extensions().get().cloned().unwrap_or_default();
-    let owner = Principal { name, role: Role::Administrator, kind: AccountKind::User };
+    let owner = Principal { name, role: Role::Administrator, kind: AccountKind::User, tenant: None };
     match find_route(http.method(), below) {
         Ok(found) => respond(&admin, found, owner, None, http).await,
         Err(status) => Error::new(status, "NOT_FOUND", "there is no such path or method").into_response(),
@@ -80,12 +81,13 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
     if cross_site::may_be_forged(&method, http.headers()) {
         return Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", cross_site::ADVICE).into_response();
     }
-    let has_open_metrics = !admin.node.settings().management.metrics_login;
+    let has_open_metrics = !tenancy::metrics_need_login(&admin.node);
     if route.access == Access::Open || (route.access == Access::Metrics && has_open_metrics) {
         if !authenticator.check_rate_limit(&path, peer.address.ip()) {
             return too_many_requests("Too many requests from this address.", 1).into_response();
         }
-        let nobody = Principal { name: String::new(), role: Role::Viewer, kind: AccountKind::Application };
+        let nobody =
+            Principal { name: String::new(), role: Role::Viewer, kind: AccountKind::Application, tenant: None };
         return respond(&admin, found, nobody, Some((authenticator, peer)), http).await;
     }
     let caller = match authenticate(&authenticator, peer, http.headers()).await {
@@ -97,7 +99,8 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
         }
         Err(error) => return error.into_response(),
     };
-    let author = Author { account: caller.name.clone(), from: client_address_text(peer, http.headers()) };
+    let tenant = tenancy::audited_tenant(caller.tenant.as_deref(), http.uri());
+    let author = Author { account: caller.name.clone(), tenant, from: client_address_text(peer, http.headers()) };
     let response = match check_access(route.access, &caller) {
         Ok(()) => respond(&admin, found, caller, Some((authenticator, peer)), http).await,
         Err(error) => error.into_response(),
@@ -124,11 +127,17 @@ async fn respond(
     port: Option<(Arc<Authenticator>, Peer)>,
     http: HttpRequest,
 ) -> Response {
+    let namespace = match tenancy::admit(&admin.node, caller.tenant.as_deref(), http.uri(), route.audience) {
+        Ok(namespace) => namespace,
+        Err(Denial { status: StatusCode::FORBIDDEN, message }) => return Error::forbidden(message).into_response(),
+        Err(Denial { message, .. }) => return Error::bad_request(message).into_response(),
+    };
     let (parts, body) = http.into_parts();
     let Ok(Query(query)) = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri) else {
         return Error::bad_request("the query string cannot be read").into_response();
     };
     let (bytes_max, time_max) = body_limits(route.access);
+    let bytes_max = if caller.tenant.is_some() { bytes_max.min(TENANT_BODY_BYTES_MAX) } else { bytes_max };
     let body = match tokio::time::timeout(time_max, to_bytes(body, bytes_max)).await {
         Ok(Ok(body)) => body,
         Ok(Err(_)) => {
@@ -143,7 +152,7 @@ async fn respond(
     let has_details = route.access != Access::Open && !route.path.starts_with("publish");
     let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
     let hides_constants = caller.role < Role::Administrator && crate::concealing::is_needed_for(route.path);
-    let request = Request { path, query, headers: parts.headers, body, caller, port };
+    let request = Request { path, query, headers: parts.headers, body, caller, namespace, port };
     let reply = (route.handler)(admin, request).await;
     let mut response = if hides_constants { reply.map(Reply::without_constants) } else { reply }.into_response();
     if response.status().is_success() {

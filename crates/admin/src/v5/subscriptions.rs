@@ -13,14 +13,14 @@ use crate::rest::{Page, Scope};
 use crate::state::Admin;
 
 pub(super) const ROUTES: &[Route] = route_table! {
-    GET "subscriptions" Viewer list, "Lists the subscriptions. Filters: node, clientid, topic, qos, share_group, match_topic.";
-    GET "clients/{clientid}/subscriptions" Viewer of_client, "Lists the subscriptions of a client.";
-    POST "clients/{clientid}/subscribe" Operator subscribe, "Subscribes a client. Fields: topic, qos, nl, rap, rh.";
-    POST "clients/{clientid}/subscribe/bulk" Operator subscribe_all, "Does the same for a list.";
-    POST "clients/{clientid}/unsubscribe" Operator unsubscribe, "Unsubscribes a client. Field: topic.";
-    POST "clients/{clientid}/unsubscribe/bulk" Operator unsubscribe_all, "Does the same for a list.";
-    GET "topics" Viewer topics, "Lists the topic filters and the nodes that have subscribers for them. Filters: topic, node.";
-    GET "topics/{*topic}" Viewer topic, "Lists the nodes that have subscribers for one topic filter.";
+    GET "subscriptions" [Tenants] Viewer list, "Lists the subscriptions. Filters: node, clientid, topic, qos, share_group, match_topic.";
+    GET "clients/{clientid}/subscriptions" [Tenants] Viewer of_client, "Lists the subscriptions of a client.";
+    POST "clients/{clientid}/subscribe" [Tenants] Operator subscribe, "Subscribes a client. Fields: topic, qos, nl, rap, rh.";
+    POST "clients/{clientid}/subscribe/bulk" [Tenants] Operator subscribe_all, "Does the same for a list.";
+    POST "clients/{clientid}/unsubscribe" [Tenants] Operator unsubscribe, "Unsubscribes a client. Field: topic.";
+    POST "clients/{clientid}/unsubscribe/bulk" [Tenants] Operator unsubscribe_all, "Does the same for a list.";
+    GET "topics" [Tenants] Viewer topics, "Lists the topic filters and the nodes that have subscribers for them. Filters: topic, node.";
+    GET "topics/{*topic}" [Tenants] Viewer topic, "Lists the nodes that have subscribers for one topic filter.";
 };
 
 /// A page that has a whole list.
@@ -83,6 +83,7 @@ fn subscription_json(subscription: Subscription) -> Value {
 async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     let (page, text) = (request.page()?, |name: &str| request.query(name).map(str::to_owned));
     let filter = SubscriptionFilter {
+        namespace: request.namespace.clone(),
         clientid: text("clientid"),
         topic: text("topic"),
         share: text("share_group"),
@@ -95,8 +96,12 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
 }
 
 async fn of_client(admin: &Admin, request: Request) -> Result<Reply> {
-    let client = clients::find(admin, &request.path_part("clientid")).await?;
-    let filter = SubscriptionFilter { clientid: Some(client.clientid), ..SubscriptionFilter::default() };
+    let client = clients::find(admin, &request.namespace, &request.path_part("clientid")).await?;
+    let filter = SubscriptionFilter {
+        namespace: request.namespace,
+        clientid: Some(client.clientid),
+        ..SubscriptionFilter::default()
+    };
     let found = subscriptions::list(admin, Scope::Node(client.node), EVERYTHING, filter).await?;
     Reply::ok(&found.map(subscription_json).items)
 }
@@ -104,10 +109,10 @@ async fn of_client(admin: &Admin, request: Request) -> Result<Reply> {
 /// Checks all subscriptions, then makes them, and returns them.
 async fn make_subscriptions(admin: &Admin, request: &Request, wanted: &[SubscribeBody]) -> Result<Vec<Value>> {
     let all_options = wanted.iter().map(SubscribeBody::options).collect::<Result<Vec<_>>>()?;
-    let client = clients::find(admin, &request.path_part("clientid")).await?;
+    let client = clients::find(admin, &request.namespace, &request.path_part("clientid")).await?;
     let mut made = Vec::new();
     for (SubscribeBody { topic, qos, nl, rap, rh }, options) in wanted.iter().zip(all_options) {
-        subscriptions::subscribe(admin, &client.clientid, topic, options).await?;
+        subscriptions::subscribe(admin, &request.namespace, &client.clientid, topic, options).await?;
         let (node, id) = (&client.node, &client.clientid);
         made.push(json!({"node": node, "clientid": id, "topic": topic, "qos": qos, "nl": nl, "rap": rap, "rh": rh}));
     }
@@ -125,7 +130,7 @@ async fn subscribe_all(admin: &Admin, request: Request) -> Result<Reply> {
 async fn end_subscriptions(admin: &Admin, request: &Request, unwanted: &[UnsubscribeBody]) -> Result<Reply> {
     unwanted.iter().try_for_each(|body| check_filter(&body.topic))?;
     for body in unwanted {
-        subscriptions::unsubscribe(admin, &request.path_part("clientid"), &body.topic).await?;
+        subscriptions::unsubscribe(admin, &request.namespace, &request.path_part("clientid"), &body.topic).await?;
     }
     Reply::no_content()
 }
@@ -141,12 +146,12 @@ async fn unsubscribe_all(admin: &Admin, request: Request) -> Result<Reply> {
 async fn topics(admin: &Admin, request: Request) -> Result<Reply> {
     let page = request.page()?;
     let [topic, node] = ["topic", "node"].map(|name| request.query(name).map(str::to_owned));
-    Reply::page(&subscriptions::list_routes(admin, page, topic, node, |filter| filter).await?, page)
+    Reply::page(&subscriptions::list_routes(admin, &request.namespace, page, topic, node, |filter| filter).await?, page)
 }
 
 async fn topic(admin: &Admin, request: Request) -> Result<Reply> {
     let topic = request.optional_path_part("topic");
-    let found = subscriptions::list_routes(admin, EVERYTHING, topic, None, |filter| filter).await?;
+    let found = subscriptions::list_routes(admin, &request.namespace, EVERYTHING, topic, None, |filter| filter).await?;
     if found.items.is_empty() {
         return Err(Error::new(StatusCode::NOT_FOUND, "TOPIC_NOT_FOUND", "Topic not found"));
     }

@@ -10,6 +10,7 @@ use super::error::{Error, Result};
 use super::request::Request;
 use crate::api::topics::endpoints;
 use crate::http::roles::{needed_role, reaches_accounts};
+use crate::rest::endpoint::Audience;
 use crate::rest::{self, Answer};
 use crate::state::Admin;
 
@@ -41,10 +42,12 @@ impl Request {
         let endpoint = endpoint.ok_or_else(|| Error::internal(format!("there is no endpoint {method} {path}")))?;
         if self.caller.role < needed_role(&method, path, &self.caller.name)
             || (self.is_api_key() && reaches_accounts(path))
+            || (!self.namespace.is_platform() && endpoint.audience != Audience::Tenants)
         {
             return Err(Error::forbidden(self.caller.refusal_text()));
         }
         let mut request = rest::Request::internal(&admin.node, &self.caller.name, self.caller.kind, &body);
+        (request.namespace, request.is_tenant_account) = (self.namespace.clone(), self.caller.tenant.is_some());
         for (name, value) in parameters {
             if path.contains(&format!("{{{name}}}")) {
                 request.set_path_part(name, value);
@@ -56,7 +59,7 @@ impl Request {
             Answer::Json(json) => serde_json::from_slice(&json).map_err(Error::internal),
             Answer::Text(status, text) if !status.is_success() => Err(Error::bad_request(text)),
             Answer::Text(_, text) => Ok(text.into()),
-            Answer::Done | Answer::Archive(..) => Ok(Value::Null),
+            Answer::Done | Answer::Archive(..) | Answer::Csv(..) => Ok(Value::Null),
         }
     }
 }

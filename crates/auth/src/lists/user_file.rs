@@ -74,6 +74,9 @@ pub struct UserRow {
     pub is_superuser: bool,
     /// False if the cell `is_superuser` is missing or empty.
     pub has_superuser_cell: bool,
+    /// `None` if the cell is missing or empty, like `is_platform`.
+    pub tenant: Option<String>,
+    pub is_platform: Option<bool>,
 }
 
 pub enum RowSecret {
@@ -89,8 +92,18 @@ pub enum RowSecret {
 pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
     let names = ["user_id", format.kind.as_str()];
     let read = if format.column == SecretColumn::Absent { table::read_list } else { table::read };
-    let mut table =
-        read(bytes, [&names, &["password"], &["password_hash"], &["salt"], &["is_superuser", "superuser"]])?;
+    let mut table = read(
+        bytes,
+        [
+            &names,
+            &["password"],
+            &["password_hash"],
+            &["salt"],
+            &["tenant"],
+            &["is_platform"],
+            &["is_superuser", "superuser"],
+        ],
+    )?;
     unescape_names(bytes, &names, &mut table.rows);
     if format.superusers == SuperuserWords::OnlyTrue {
         let mut first = None;
@@ -110,7 +123,7 @@ pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
 }
 
 /// Removes the `'` from the names that [`ESCAPED_COLUMN`] marks. It is read apart, so that messages do not list that column.
-fn unescape_names(bytes: &[u8], names: &[&str], rows: &mut [Row<5>]) {
+fn unescape_names(bytes: &[u8], names: &[&str], rows: &mut [Row<7>]) {
     if !rows.iter().any(|row| row.cells[0].starts_with('\'')) {
         return;
     }
@@ -137,8 +150,8 @@ pub fn names_a_column(text: &str) -> bool {
     letters.contains("password") && ["userid", "username", "clientid"].iter().any(|name| letters.contains(name))
 }
 
-fn read_row(line: usize, cells: [String; 5], format: Format) -> Result<UserRow, String> {
-    let [name, password, hash, salt, is_superuser] = cells;
+fn read_row(line: usize, cells: [String; 7], format: Format) -> Result<UserRow, String> {
+    let [name, password, hash, salt, tenant, is_platform, is_superuser] = cells;
     if !is_valid_name(&name) {
         return Err("user_id must have 1 to 65535 bytes without NUL".to_owned());
     }
@@ -165,11 +178,27 @@ fn read_row(line: usize, cells: [String; 5], format: Format) -> Result<UserRow, 
         _ if hash.is_empty() => return Err("password is missing".to_owned()),
         _ => return Err("password is missing; a file with password_hash has the type hash".to_owned()),
     };
-    if !is_one_of(&is_superuser, TRUE) && !is_one_of(&is_superuser, FALSE) {
-        return Err("is_superuser must be true or false".to_owned());
+    for (column, cell) in [("is_superuser", &is_superuser), ("is_platform", &is_platform)] {
+        if !is_one_of(cell, TRUE) && !is_one_of(cell, FALSE) {
+            return Err(format!("{column} must be true or false"));
+        }
     }
+    let tenant = Some(tenant.trim().to_owned()).filter(|tenant| !tenant.is_empty());
+    // Later messages quote the tenant, and a shifted row may have a password in this cell.
+    if !tenant.as_deref().is_none_or(mqtt::tenant::is_valid_name) {
+        return Err("tenant is not the name of a tenant".to_owned());
+    }
+    let is_platform = (!is_platform.trim().is_empty()).then(|| is_one_of(&is_platform, TRUE));
     let has_superuser_cell = !is_superuser.trim().is_empty();
-    Ok(UserRow { line, name, secret, has_superuser_cell, is_superuser: is_one_of(&is_superuser, TRUE) })
+    Ok(UserRow {
+        line,
+        name,
+        secret,
+        tenant,
+        is_platform,
+        has_superuser_cell,
+        is_superuser: is_one_of(&is_superuser, TRUE),
+    })
 }
 
 fn is_one_of(cell: &str, words: [&str; 9]) -> bool {

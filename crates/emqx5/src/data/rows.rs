@@ -287,6 +287,7 @@ fn account(hash: &[u8], role: Option<&Term>, description: Option<&Term>) -> Resu
         enabled: role.is_some(),
         expires_at: None,
         created_at: None,
+        tenant: None,
     })
 }
 

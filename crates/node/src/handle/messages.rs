@@ -52,6 +52,22 @@ impl Node {
         read.inspect_err(|error| tracing::error!(%error, "delayed messages cannot be read")).unwrap_or_default()
     }
 
+    /// Reads a batch of delayed messages from a key on, and the key of the next batch. Returns `None` if the disk fails.
+    pub async fn scan_delayed(&self, first: Key) -> Option<(Vec<(Key, Message)>, Option<Key>)> {
+        let (batch, next) = self.read_from(first).await?;
+        Some((batch.keys.into_iter().zip(batch.messages).collect(), (next != Key::MAX).then_some(next)))
+    }
+
+    /// Like [`Node::list_delayed`] for one tenant. Also returns the number of all its delayed messages on this node.
+    pub async fn page_of_delayed(&self, tenant: String, skip: usize, limit: usize) -> (Vec<(Key, Message)>, usize) {
+        self.shared.delayed.read(move |store| store.page_of_tenant(&tenant, skip, limit)).await.unwrap_or_default()
+    }
+
+    /// Returns the delayed message with this key, if this node has it.
+    pub async fn find_delayed(&self, key: Key) -> Option<Message> {
+        self.shared.delayed.read(move |store| store.message_with_key(key)).await?
+    }
+
     /// Deletes a delayed message. Returns false if this node has none with that key.
     pub async fn delete_delayed(&self, key: Key) -> bool {
         let delayed = self.shared.delayed.clone();

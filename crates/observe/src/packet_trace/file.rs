@@ -12,7 +12,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 /// Maximum number of queued lines. Further lines are dropped, and the file reports their number.
 const WAITING_MAX: usize = 2_000;
 /// Largest size of a file. A trace that nobody stops must not fill the disk.
-const BYTES_MAX: u64 = 512 << 20;
+pub const BYTES_MAX: u64 = 512 << 20;
+/// The same for the trace of a tenant.
+pub const TENANT_BYTES_MAX: u64 = 16 << 20;
 /// The file mode: only the owner may read the file, because it contains the messages of clients.
 const MODE: u32 = 0o600;
 
@@ -25,7 +27,7 @@ pub struct TraceFileQueue {
 
 impl TraceFileQueue {
     /// Opens a file for appending, and creates its directory.
-    pub fn open(path: &Path) -> io::Result<TraceFileQueue> {
+    pub fn open(path: &Path, bytes_max: u64) -> io::Result<TraceFileQueue> {
         if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             platform::log::make_dir(dir)?;
         }
@@ -41,7 +43,7 @@ impl TraceFileQueue {
         let dropped = Arc::new(AtomicU64::new(0));
         let (counter, path) = (dropped.clone(), path.to_owned());
         std::thread::Builder::new().name("trace".to_owned()).spawn(move || {
-            if let Err(error) = write_queued_lines(file, &waiting, &counter) {
+            if let Err(error) = write_queued_lines(file, &waiting, &counter, bytes_max) {
                 tracing::warn!(file = %path.display(), %error, "a trace ends before it was stopped");
             }
         })?;
@@ -57,13 +59,13 @@ impl TraceFileQueue {
 }
 
 /// Writes lines until the queue is closed. The buffer is flushed whenever no line waits.
-fn write_queued_lines(file: File, lines: &Receiver<String>, dropped: &AtomicU64) -> io::Result<()> {
+fn write_queued_lines(file: File, lines: &Receiver<String>, dropped: &AtomicU64, bytes_max: u64) -> io::Result<()> {
     let mut bytes = file.metadata()?.len();
     let mut out = BufWriter::new(file);
     while let Ok(first) = lines.recv() {
         for line in once(first).chain(lines.try_iter()) {
             bytes += line.len() as u64;
-            if bytes > BYTES_MAX {
+            if bytes > bytes_max {
                 writeln!(out, "This file is full: nothing more is written.")?;
                 return out.flush();
             }

@@ -3,7 +3,7 @@
 use broker::{ClientListFields, ProtocolVersion};
 use serde::{Deserialize, Serialize};
 
-use crate::rest::{Refusal, Request, Result};
+use crate::rest::{Namespace, Refusal, Request, Result};
 
 /// The number that travels between nodes in place of a text version such as `1.2`. No MQTT client has this version.
 pub(super) const TEXT_VERSION: u8 = 1;
@@ -12,6 +12,9 @@ pub(super) const TEXT_VERSION: u8 = 1;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientFilter {
+    /// The other conditions apply to the names inside it. No node of release 0.4 is a member while there are tenants.
+    #[serde(skip_serializing_if = "Namespace::is_platform")]
+    pub namespace: Namespace,
     pub clientid: Option<String>,
     pub username: Option<String>,
     /// Client ids and user names, of which a client must have one.
@@ -92,6 +95,7 @@ impl ClientFilter {
         };
         let proto_ver_text = text("proto_ver").filter(|version| version.contains('.'));
         let query = ClientFilter {
+            namespace: Namespace::PLATFORM,
             clientid: text("clientid"),
             username: text("username"),
             clientids: Vec::new(),
@@ -120,6 +124,11 @@ impl ClientFilter {
         Ok(Some(query).filter(|query| *query != ClientFilter::default()))
     }
 
+    /// Restricts the filter to the clients of a namespace.
+    pub fn within(self, namespace: &Namespace) -> ClientFilter {
+        ClientFilter { namespace: namespace.clone(), ..self }
+    }
+
     /// True if the client fulfils all conditions.
     pub fn matches(&self, client: &ClientListFields<'_>) -> bool {
         let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|wanted| wanted == value);
@@ -128,7 +137,8 @@ impl ClientFilter {
             least.is_none_or(|least| value >= least) && most.is_none_or(|most| value <= most)
         };
         let is_among = |all: &[String], value: &str| all.is_empty() || all.iter().any(|one| one == value);
-        let (id, username) = (client.identity.client_id, client.identity.username.unwrap_or_default());
+        let Some(id) = self.namespace.strip(client.identity.client_id) else { return false };
+        let username = client.identity.username.unwrap_or_default();
         let state = if client.connected { "connected" } else { "disconnected" };
         is(&self.clientid, id)
             && is(&self.username, username)

@@ -189,6 +189,7 @@ pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
             at: Clock::epoch().0,
             node: admin.node.name().to_owned(),
             account: "SIGHUP".to_owned(),
+            tenant: None,
             from: "signal".to_owned(),
             method: "POST".to_owned(),
             path: "/api/v4/nodes/self/settings/reload".to_owned(),

@@ -4,12 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Subscription;
 use crate::rest::request::percent_decode;
-use crate::rest::{Code, Refusal, Request, Result};
+use crate::rest::{Code, Namespace, Refusal, Request, Result};
 
 /// Filter conditions for the list of subscriptions. A subscription must meet every condition that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubscriptionFilter {
+    /// The other conditions apply to the names inside it. No node of release 0.4 is a member while there are tenants.
+    #[serde(skip_serializing_if = "Namespace::is_platform")]
+    pub namespace: Namespace,
     pub clientid: Option<String>,
     /// The topic filter, without the name of a shared group.
     pub topic: Option<String>,
@@ -34,6 +37,7 @@ impl SubscriptionFilter {
             _ => Err(Refusal::new(Code::BadParameter, "bad_parameter", "qos is 0, 1 or 2")),
         });
         let query = SubscriptionFilter {
+            namespace: Namespace::PLATFORM,
             clientid: text("clientid"),
             // EMQ X 4.4 percent-decodes the topic twice, so its API clients encode it twice.
             topic: text("topic").map(|topic| percent_decode(&topic).unwrap_or(topic)),

@@ -17,13 +17,23 @@ pub(super) struct Row {
     password: String,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_superuser: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_platform: bool,
 }
 
 impl Row {
     /// Makes a password of 32 letters with 128 random bits. A spreadsheet could take hexadecimal digits for a number.
-    pub fn generate(PlannedUser { user_id, is_superuser }: PlannedUser) -> Row {
+    pub fn generate(PlannedUser { user_id, is_superuser, tenant, is_platform }: PlannedUser) -> Row {
         let letter = |byte: &u8| char::from(b"abcdefghjkmnpqrs"[usize::from(byte & 15)]);
-        Row { user_id, password: platform::random::bytes::<32>().iter().map(letter).collect(), is_superuser }
+        Row {
+            user_id,
+            password: platform::random::bytes::<32>().iter().map(letter).collect(),
+            is_superuser,
+            tenant,
+            is_platform,
+        }
     }
 
     fn looks_like_formula(&self) -> bool {

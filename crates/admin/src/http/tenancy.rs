@@ -1,0 +1,62 @@
+//! Decides inside which tenant a request acts, and whether it may use a route there (ADR 0135).
+
+use auth::TenantState;
+use axum::extract::Query;
+use axum::http::{StatusCode, Uri};
+use node::Node;
+
+use crate::rest::Namespace;
+use crate::rest::endpoint::Audience;
+use crate::rest::namespace::TENANT_PARAMETER;
+
+/// Maximum size of a request body from the account of a tenant, in bytes.
+pub(crate) const TENANT_BODY_BYTES_MAX: usize = 8_000_000;
+
+/// The reason why a request cannot act inside a tenant.
+pub(crate) struct Denial {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+/// Returns the namespace of a request to a route. `own` is the tenant of its account.
+pub(crate) fn admit(node: &Node, own: Option<&str>, uri: &Uri, audience: Audience) -> Result<Namespace, Denial> {
+    let deny = |status, message: &str| Err(Denial { status, message: message.to_owned() });
+    let named = named_tenants(uri);
+    let Some(tenant) = own.or(named.first().map(String::as_str)) else { return Ok(Namespace::PLATFORM) };
+    if audience != Audience::Tenants {
+        return deny(StatusCode::FORBIDDEN, "This route belongs to the platform, and cannot be used inside a tenant.");
+    }
+    if named.iter().any(|other| other != tenant) {
+        return deny(StatusCode::FORBIDDEN, "The request cannot act inside another tenant.");
+    }
+    // An empty name is refused too: an unset variable of a script must not widen a deletion to all tenants.
+    match check_tenant(node, tenant) {
+        Ok(()) => Ok(Namespace::new(Some(tenant))),
+        Err(why) => deny(StatusCode::BAD_REQUEST, &why),
+    }
+}
+
+/// Refuses a tenant that can get no new data.
+pub(crate) fn check_tenant(node: &Node, name: &str) -> Result<(), String> {
+    match node.access_control().lists().tenant(name).map(|tenant| tenant.state) {
+        None if name.is_empty() => Err("the name of the tenant is empty".to_owned()),
+        None => Err(format!("there is no tenant {name}")),
+        Some(TenantState::Deleting) => Err(format!("the tenant {name} is being deleted")),
+        Some(TenantState::Active | TenantState::Suspended) => Ok(()),
+    }
+}
+
+/// Returns the tenant for the audit entry of a request, even if the request is refused.
+pub(crate) fn audited_tenant(own: Option<&str>, uri: &Uri) -> Option<String> {
+    own.map(str::to_owned).or_else(|| named_tenants(uri).into_iter().next())
+}
+
+/// True if the metrics need an account of the platform. They name tenants, and a customer could simply leave out its login.
+pub(crate) fn metrics_need_login(node: &Node) -> bool {
+    node.settings().management.metrics_login || node.access_control().lists().has_accounts_of_tenants()
+}
+
+fn named_tenants(uri: &Uri) -> Vec<String> {
+    let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri).map(|Query(pairs)| pairs).unwrap_or_default();
+    pairs.into_iter().filter(|(name, _)| name == TENANT_PARAMETER).map(|(_, tenant)| tenant).collect()
+}
