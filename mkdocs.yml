@@ -41,6 +41,8 @@ nav:
       - guide/authentication.md
       - guide/users.md
       - guide/acl.md
+      - guide/tenants.md
+      - guide/tenant-limits.md
       - guide/back-ends.md
       - guide/bans.md
   - Cluster:

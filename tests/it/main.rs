@@ -98,6 +98,7 @@ mod shipped_rights;
 mod sinks;
 mod sources;
 mod stored;
+mod tenants;
 mod timing;
 mod tls_records;
 mod traces;

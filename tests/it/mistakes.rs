@@ -77,7 +77,7 @@ fn a_command_with_words_that_it_does_not_know_does_nothing() {
     }
     node.emqx(&["ping", "-noshell"]).has("has no effect").has("pong").ok();
     node.ctl(&["users", "ad", "joe", "secret"]).has("the nearest is `users add`").fails();
-    node.ctl(&["admins", "add", "joe", "secret-12", "--role=viewer"]).fails();
+    node.ctl(&["admins", "add", "joe", "secret-12", "--rank=viewer"]).fails();
     node.ctl(&["retainer", "clean", "a/#/b"]).has("not a topic filter").fails();
     node.ctl(&["mgmt", "update", "admin", "ture"]).has("true or false").fails();
     assert_eq!(node.json(&["mgmt", "lookup", "admin"])["status"], true);

@@ -19,6 +19,14 @@ POST cluster/join {"node":"OTHER"}
 "#;
 
 const ADDITIONS: &str = r##"
+POST tenants {"name":"acme","limits":{"max_connections":5}}
+PUT tenants/acme {"description":"Acme","limits":{"max_connections":null}}
+POST tenants/acme/suspend
+POST tenants/acme/resume
+GET tenants
+GET tenants/acme
+GET tenants/acme/usage
+GET tenant_usage
 POST auth_clientid {"clientid":"c1","password":"secret"}
 POST auth_username {"username":"joe","password":"secret"}
 POST auth_username [{"username":"ann","password":"secret"},{"username":"joe","password":"secret"}]
@@ -254,6 +262,7 @@ GET nodes/SELF/alarms/deactivated
 "#;
 
 const REMOVALS: &str = r##"
+DELETE tenants/acme
 POST mqtt/unsubscribe {"clientid":"c1","topic":"t"}
 POST mqtt/unsubscribe_batch [{"clientid":"c1","topic":"a"}]
 DELETE sources/acl/spare

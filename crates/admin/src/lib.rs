@@ -20,10 +20,12 @@ mod service;
 mod settings;
 mod sources;
 mod state;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod traces;
 mod transfer;
+mod usage;
 pub mod v5;
 
 pub use rule_engine::import::RuleImport;

@@ -26,6 +26,7 @@ use crate::rule_engine::metrics::Snapshot;
 use crate::rule_engine::store::RuleStore;
 use crate::state::Admin;
 use crate::transfer::{Transfer, backups};
+use crate::usage::{UsageTable, census};
 
 /// Time for the requests that are in progress when the node stops.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
@@ -60,6 +61,9 @@ impl Service {
         let donor = Arc::new(Donor::new(node.clone()));
         let source = donor.clone();
         metrics.add_source(move || source.metrics());
+        let usage = Arc::new(parking_lot::Mutex::new(UsageTable::default()));
+        let (handle, table) = (node.clone(), usage.clone());
+        metrics.add_source(move || crate::usage::signals::metrics(&handle, &table.lock()));
         let admin = Arc::new(Admin {
             node: node.clone(),
             publisher: node.publisher(),
@@ -79,6 +83,7 @@ impl Service {
             settings_turn: Default::default(),
             transfer: Transfer::new(node.clone()),
             load: LoadHistory::new(node.name().to_owned()).into(),
+            usage,
             cluster_sessions_max: Default::default(),
             traces: Default::default(),
             measurements: Arc::new(Measurements::new(node)),
@@ -105,11 +110,17 @@ impl Service {
         tasks.spawn_local(crate::access::shipped_acl::run(node.clone()));
         tasks.spawn_local(crate::api::login_keys::write_learned_digests(admin.clone()));
         tasks.spawn_local(crate::api::login_keys::sweep_digests(admin.clone()));
+        tasks.spawn_local(crate::tenants::suspension::run(node.clone()));
+        tasks.spawn_local(crate::api::tenants::deletion::run(admin.clone()));
+        tasks.spawn_local(crate::api::tenants::deletion::catch_up(node.clone()));
         tasks.spawn_local(admin.donor.clone().run());
         tasks.spawn_local(coordinator::run(admin.clone()));
         tasks.spawn_local(cluster_traces::run_trace_schedule(admin.clone()));
         tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::run_load_history(admin.clone()));
+        tasks.spawn_local(crate::api::tenant_usage::run_exchange(admin.clone()));
+        tasks.spawn_local(census::count_sessions(node.clone()));
+        tasks.spawn_local(census::apply_limits(node.clone()));
         tasks.spawn_local(certificates::watch_expiry(admin.clone()));
         tasks.spawn_local(crate::exposures::maintain_alarms(node.clone()));
         tasks.spawn_local(run_backups_and_audit(admin.clone()));

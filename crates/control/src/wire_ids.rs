@@ -32,7 +32,9 @@ pub const REGISTRATIONS: MapId = MapId(3);
 
 /// The capabilities of this node in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
 /// answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
-pub const CAPABILITIES: u64 = 0b11 | CAN_DIVIDE | AFTER_0_4;
+pub const CAPABILITIES: u64 = 0b11 | CAN_DIVIDE | AFTER_0_4 | KNOWS_TENANTS;
+/// The node keeps tenants apart. A cluster with a tenant takes no node without it (ADR 0136).
+pub const KNOWS_TENANTS: u64 = 0b1_0000;
 /// The node is of a later release than 0.4.
 pub const AFTER_0_4: u64 = 0b1000;
 /// The capability to take part in twelve session groups. A divided cluster takes no node without it (ADR 0091).

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use auth::{Account, AccountKind, AclEntry, Ban, Kind, Lists, passwords};
+use auth::{Account, AccountKind, AclEntry, Ban, Kind, Lists, TenantRecord, passwords};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use mqtt::Message;
@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::export::OWN;
 use crate::rule_rows::RuleRows;
+use crate::tenants::{ExportedTenants, TENANT_RECORDS};
 
 /// An export that is being written.
 pub struct ExportWriter<W: Write> {
@@ -24,11 +25,20 @@ pub struct ExportWriter<W: Write> {
     pub acl_file: Option<String>,
     /// See [`crate::ImportedData::setting_files`].
     pub setting_files: BTreeMap<String, String>,
+    /// The records of tenants. The lists of [`ExportWriter::write`] must have only those of the platform.
+    pub tenants: ExportedTenants,
 }
 
 impl<W: Write> ExportWriter<W> {
     pub fn new(out: W, written: Box<dyn Fn() + Send>) -> ExportWriter<W> {
-        ExportWriter { out, written, has_accounts: true, acl_file: None, setting_files: BTreeMap::new() }
+        ExportWriter {
+            out,
+            written,
+            has_accounts: true,
+            acl_file: None,
+            setting_files: BTreeMap::new(),
+            tenants: ExportedTenants::default(),
+        }
     }
 
     /// Writes the whole export, and returns the writer. `is_new_installation`: see [`crate::Data::is_of_old_installation`].
@@ -78,7 +88,11 @@ impl<W: Write> ExportWriter<W> {
         let roles = json!({"apps": roles(&mut applications()), "users": roles(&mut users())});
         write!(self.out, "\"date\":{},\n\"{OWN}\":{{", json!(date))?;
         let all = std::iter::from_fn(|| Some(messages()).filter(|next| !next.is_empty())).flatten();
+        let tenants = std::mem::take(&mut self.tenants);
+        let all = all.filter(|message| tenants.covers(message.view().topic));
         self.write_rows("retained", all.map(|message| retained_message_row(&message)))?;
+        let rows = tenants.rows().filter(|(content, _)| has_accounts || !matches!(content, TenantRecord::Account(_)));
+        self.write_rows_if_any(TENANT_RECORDS, rows.map(|(_, row)| row))?;
         if !restricted.is_empty() {
             self.write_rows("restricted_rights", restricted.into_iter().map(acl_entry_row))?;
         }
@@ -95,7 +109,10 @@ impl<W: Write> ExportWriter<W> {
 
     /// Writes the data that 4.4 and release 0.3 do not have. Empty fields are left out.
     fn write_own_fields(&mut self, lists: &Lists) -> io::Result<()> {
-        let special = lists.users().into_iter().filter(|(.., user)| user.is_superuser || user.client_id.is_some());
+        let special = lists
+            .users()
+            .into_iter()
+            .filter(|(.., user)| user.is_superuser || user.is_platform || user.client_id.is_some());
         let users = special.map(|(kind, name, user)| ("", kind, name, user)).chain(lists.users_of_other_groups());
         let users =
             users.map(|(group, kind, name, user)| json!({"group": group, "type": kind, "login": name, "user": user}));
@@ -175,8 +192,10 @@ fn acl_entry_row((kind, name, entry): (Kind, &str, &AclEntry)) -> Value {
 
 fn retained_message_row(message: &Message) -> Value {
     let view = message.view();
+    // An older release skips a row without `topic`. It would show the message of a tenant to all clients.
+    let topic_field = if mqtt::tenant::is_reserved(view.topic) { "tenant_topic" } else { "topic" };
     json!({
-        "topic": view.topic,
+        topic_field: view.topic,
         "payload": BASE64_STANDARD.encode(view.payload),
         "qos": view.qos as u8,
         "created_at": view.created.0,

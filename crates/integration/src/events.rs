@@ -12,7 +12,7 @@ use broker::access::AclDecider;
 use broker::{Event, EventKind};
 use rules::EventType;
 
-pub use columns::{EventColumns, is_sys, proto_ver, publisher_id, strip_share_prefix};
+pub use columns::{EventColumns, is_sys, proto_ver, publisher_id, strip_share_prefix, tenant_of};
 pub use publishers::PublisherInfo;
 pub use state::{EventState, message_drop_reason};
 

@@ -256,6 +256,7 @@ columns! {
     Server = "server", "the address of the other broker";
     SockName = "sockname", "the IP address and port that the client connected to";
     SubProps = "sub_props", "the properties of SUBSCRIBE";
+    Tenant = "tenant", "the tenant of the message's topic, or else of the client. Without one it is missing, also in `*`";
     Timestamp = "timestamp", "the time of the event, in milliseconds since 1970";
     Topic = "topic", "the topic or filter, with the mount point and after rewriting";
     UnsubProps = "unsub_props", "the properties of UNSUBSCRIBE";

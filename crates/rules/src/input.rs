@@ -47,6 +47,12 @@ impl<'a> Input<'a> {
         let mut members = Vec::with_capacity(event.columns().len() + event.added_columns().len() + more);
         let sorted = Column::ALL.into_iter().filter(|column| event.has_column_in(dialect, *column));
         members.extend(sorted.map(|column| (column.name().as_bytes().into(), self.event_column(dialect, column))));
+        let tenant = self.columns.column(Column::Tenant);
+        if tenant.as_bytes().is_some() {
+            let earlier = Column::ALL.into_iter().take_while(|column| *column != Column::Tenant);
+            let place = earlier.filter(|column| event.has_column_in(dialect, *column)).count();
+            members.insert(place, (Column::Tenant.name().as_bytes().into(), tenant));
+        }
         members.into()
     }
 

@@ -16,6 +16,7 @@ impl Selection {
         let mut paths = output_paths(output);
         if output.is_empty() || output.iter().any(|field| matches!(field, Field::Star { .. })) {
             paths.extend(columns.iter().map(|column| column.name()).chain(["metadata"]).map(str::to_owned));
+            paths.extend(columns.contains(&Column::ClientId).then(|| Column::Tenant.name().to_owned()));
             if query.each.is_some() {
                 paths.extend(output_paths(&query.fields));
                 let has_alias = matches!(query.fields.last(), Some(Field::Value { alias: Some(_), .. }));

@@ -23,7 +23,7 @@ impl<'s> Warnings<'s> {
         let names = columns
             .iter()
             .map(|column| column.name())
-            .chain(["metadata", Column::ClientAttrs.name()])
+            .chain(["metadata", Column::ClientAttrs.name(), Column::Tenant.name()])
             .map(|name| (name, Origin::Other));
         let mut lint = Linter {
             warnings: Warnings { sql, found: Vec::new(), unknown_functions: BTreeSet::new() },

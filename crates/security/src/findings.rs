@@ -54,6 +54,11 @@ fn check_login(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, 
     if !port.login.is_open() {
         return;
     }
+    if port.login.unknown_users && !listener.zone.bypass_auth_plugins && sources.has_any_tenant() {
+        let text =
+            "a tenant's device whose user is deleted or mistyped gets in without a tenant, and meets others there";
+        all.add("outside_tenants", &port.name, text, login_remedy(settings, listener));
+    }
     if listener.gateway == Some(Kind::Sn) && !sources.admits(Stranger::NAMED, listener) {
         let text = "each device gets the login of mqtt.sn.username without a password of its own";
         all.add("shared_login", &port.name, text, "keep the port in a private network, or unload emqx_sn");

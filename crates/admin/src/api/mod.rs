@@ -57,6 +57,8 @@ mod shared;
 mod sources;
 pub mod subscriptions;
 mod telemetry;
+pub mod tenant_usage;
+pub mod tenants;
 pub mod topics;
 pub mod traces;
 pub mod user_import;

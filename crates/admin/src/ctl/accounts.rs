@@ -12,12 +12,12 @@ use crate::rest::answer::Done;
 pub(super) const COMMANDS: &[Command] = command_table! {
     "mgmt list" => list, "List the applications of the HTTP API";
     "mgmt lookup <AppId>" => lookup, "Show an application";
-    "mgmt insert <AppId> <Name>" => insert, "Add an application and print its secret";
+    "mgmt insert <AppId> <Name>" => insert, "Add an application and print its secret. Options: --tenant NAME, --role viewer, operator or administrator";
     "mgmt secret <AppId> <Secret>" => |call| update(call, |call, app| app["secret"] = json!(call.arg(1))), "Change the secret of an application";
     "mgmt role <AppId> <Role>" => |call| update(call, |call, app| app["role"] = json!(call.arg(1))), "Make it a viewer, operator or administrator";
     "mgmt update <AppId> <Status>" => set_status, "Admit the application with true, lock it with false";
     "mgmt delete <AppId>" => delete, "Remove an application";
-    "admins add <Username> <Password>" => add_user, "Add a user of the dashboard";
+    "admins add <Username> <Password>" => add_user, "Add a user of the dashboard. Options: --tenant NAME, --role viewer, operator or administrator";
     "admins add <Username> <Password> <Tags>" => add_user, "Add a user of the dashboard with a remark";
     "admins passwd <Username> <Password>" => change_password, "Change the password of a user";
     "admins del <Username>" => delete_user, "Remove a user of the dashboard";
@@ -28,9 +28,10 @@ fn application_line(application: &Value) -> String {
         Value::String(text) => escape_control_characters(text),
         other => other.to_string(),
     };
+    let tenant = application["tenant"].as_str().map(|name| format!(", tenant: {name}")).unwrap_or_default();
     // The line shows no secret, because the node stores only its hash.
     format!(
-        "app_id: {}, secret: ******, name: {}, desc: {}, status: {}, expired: {}, role: {}\n",
+        "app_id: {}, secret: ******, name: {}, desc: {}, status: {}, expired: {}, role: {}{tenant}\n",
         word("app_id"),
         word("name"),
         word("desc"),
@@ -59,9 +60,21 @@ fn lookup(call: &mut CommandCall<'_>) -> Outcome {
 
 fn insert(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"app_id": call.arg(0), "name": call.arg(1), "desc": "Application user", "status": true});
+    let body = with_tenant_and_role(call, body);
     let made: Value = call.api.send(Method::POST, "/api/v4/apps", Some(body)).map_err(with_emqx4_error_text)?;
     let text = format!("AppSecret: {}\n", made["secret"].as_str().unwrap_or_default());
     call.print(&made, text)
+}
+
+/// Completes the body for a new account. The platform creates it, so the request does not act inside the tenant.
+fn with_tenant_and_role(call: &mut CommandCall<'_>, mut body: Value) -> Value {
+    if let Some(tenant) = call.api.tenant.take() {
+        body["tenant"] = tenant.into();
+    }
+    if let Some(role) = call.login.role {
+        body["role"] = role.into();
+    }
+    body
 }
 
 /// Changes one field of an application. A request replaces all fields, so the other fields are sent unchanged.
@@ -90,6 +103,7 @@ fn delete(call: &mut CommandCall<'_>) -> Outcome {
 
 fn add_user(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"username": call.arg(0), "password": call.arg(1), "tags": call.arg(2)});
+    let body = with_tenant_and_role(call, body);
     let done: Done = call.api.send(Method::POST, "/api/v4/users", Some(body)).map_err(with_emqx4_error_text)?;
     call.print(&done, "ok\n")
 }

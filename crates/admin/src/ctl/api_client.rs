@@ -16,6 +16,7 @@ use tokio::runtime::Runtime;
 
 use super::failure::{Failure, Refused};
 use crate::http::socket;
+use crate::rest::namespace::TENANT_PARAMETER;
 
 /// Time limit for GET requests. The node itself allows 10 s for the answers of other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -50,6 +51,8 @@ pub(crate) struct ApiClient {
     pub silent: BTreeSet<String>,
     /// The warnings from the answers to change requests, whether these succeeded or failed.
     pub warnings: Vec<String>,
+    /// The tenant inside which all requests act.
+    pub tenant: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -80,12 +83,13 @@ impl ApiClient {
             connection: None,
             silent: BTreeSet::new(),
             warnings: Vec::new(),
+            tenant: None,
         }
     }
 
     /// Returns a new API client for the same node, with a connection of its own.
     pub fn with_new_connection(&self) -> ApiClient {
-        ApiClient::new(&self.node)
+        ApiClient { tenant: self.tenant.clone(), ..ApiClient::new(&self.node) }
     }
 
     /// The data directory of the node.
@@ -195,6 +199,10 @@ impl ApiClient {
     }
 
     fn exchange(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Exchanged {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let scoped =
+            self.tenant.as_ref().map(|name| format!("{path}{separator}{TENANT_PARAMETER}={}", percent_encode(name)));
+        let path = scoped.as_deref().unwrap_or(path);
         let is_reused = self.connection.is_some();
         match self.send_once(method, path, media_type, body) {
             // The node closes idle connections, for instance while the user reads the previous page of output. A GET request

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::api_client::ApiClient;
 use super::failure::{Failure, Outcome};
+use super::login_options::LoginOptions;
 
 /// Interval between two progress messages.
 const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
@@ -64,6 +65,7 @@ impl Command {
 pub(crate) struct CommandCall<'a> {
     /// The arguments: the words that were given for the `<placeholders>` of the command.
     pub args: Vec<&'a str>,
+    pub login: LoginOptions<'a>,
     pub api: ApiClient,
     pub json: bool,
     pub out: &'a mut dyn Write,

@@ -25,6 +25,7 @@ pub(crate) mod failure;
 mod hook_servers;
 mod listeners;
 mod log;
+mod login_options;
 mod measured;
 mod message_trace;
 mod misuse;
@@ -36,6 +37,7 @@ mod rules;
 mod security;
 mod sessions;
 mod subscriptions;
+mod tenants;
 pub(crate) mod term;
 #[cfg(test)]
 mod tests;
@@ -50,6 +52,7 @@ use serde_json::{Value, json};
 use api_client::ApiClient;
 use command::{Command, CommandCall};
 use failure::{Failure, FailureMessage, Outcome, denied_message};
+use login_options::LoginOptions;
 
 pub use self::security::security_report;
 pub use api_client::ControlledNode;
@@ -69,6 +72,7 @@ static TOPICS: &[&[Command]] = &[
     users::COMMANDS,
     acl::COMMANDS,
     accounts::COMMANDS,
+    tenants::COMMANDS,
     data::COMMANDS,
     conf::COMMANDS,
     modules::COMMANDS,
@@ -159,9 +163,15 @@ fn run_command(
         [topic, .., "--help"] if is_topic(topic) => return print_usage(table, Some(topic), json, out),
         [first, ..] => first,
     };
-    for command in commands() {
+    let (login, words) = LoginOptions::split(words)?;
+    let words = words.as_slice();
+    // The commands of version 5 would ignore these options.
+    let candidates = if login == LoginOptions::default() { table.to_vec() } else { self::commands().collect() };
+    for command in candidates {
         if let Some(args) = command.matches(words) {
-            let mut call = CommandCall { args, api: ApiClient::new(node), json, out, err };
+            let mut api = ApiClient::new(node);
+            api.tenant = login.tenant.map(str::to_owned);
+            let mut call = CommandCall { args, login, api, json, out, err };
             let outcome = (command.run)(&mut call);
             call.api.warnings.dedup();
             for warning in &call.api.warnings {

@@ -18,13 +18,19 @@ impl Parameter {
         Parameter { field, short, long, is_json: false }
     }
 
+    /// Returns an option without a short form.
+    pub const fn long(field: &'static str, long: &'static str) -> Parameter {
+        Parameter::text(field, long, long)
+    }
+
     pub const fn json(self) -> Parameter {
         Parameter { is_json: true, ..self }
     }
 
     /// Returns the value if `word` is this option with an attached value, as in `-dTEXT` or `--descr=TEXT`.
     fn attached_value<'a>(&self, word: &'a str) -> Option<&'a str> {
-        word.strip_prefix(self.short).or_else(|| word.strip_prefix(self.long)?.strip_prefix('='))
+        let after_short = word.strip_prefix(self.short).filter(|_| self.short != self.long);
+        after_short.or_else(|| word.strip_prefix(self.long)?.strip_prefix('='))
     }
 }
 

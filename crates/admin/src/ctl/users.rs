@@ -36,7 +36,7 @@ const IMPORT_OPTIONS: [Parameter; 5] = [
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "users list" => |call| list(call, USERNAMES), "List username auth rules";
-    "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
+    "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule. Options: --tenant NAME, or --platform for a client that may use the topics of all tenants";
     "users add <Username> --generate" => |call| add(call, USERNAMES), "Add a user with a random password, and print that. --generate also works with update and scram";
     "users update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
     "users del <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
@@ -83,7 +83,8 @@ fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
 }
 
 fn add(call: &mut CommandCall<'_>, path: &str) -> Outcome {
-    set_password(call, Method::POST, path, json!({}))
+    let body = if call.login.is_platform { json!({"is_platform": true}) } else { json!({}) };
+    set_password(call, Method::POST, path, body)
 }
 
 fn update(call: &mut CommandCall<'_>, path: &str) -> Outcome {

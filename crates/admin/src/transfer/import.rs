@@ -83,10 +83,13 @@ impl Transfer {
     /// True if an archive of this node's making has no accounts.
     pub fn lacks_accounts(&self, bytes: &[u8]) -> bool {
         matches!(self.read_archive_content(bytes), Ok(ImportContent::Export(data))
-            if data.accounts.is_empty() && data.settings.keys().all(|key| Accounts::Excluded.allows_setting(key)))
+            if data.accounts.is_empty()
+                && !data.more_records.iter().any(Record::is_account)
+                && data.settings.keys().all(|key| Accounts::Excluded.allows_setting(key)))
     }
 
     fn write_data(&self, mut data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
+        super::tenants::check_import(&self.node, &data).map_err(Failure::import)?;
         let settings = self.node.settings();
         RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
         if let Some(text) = data.acl_file.take() {

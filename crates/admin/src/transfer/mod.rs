@@ -5,13 +5,14 @@ pub mod backups;
 pub mod exports;
 pub mod import;
 pub mod setting_files;
+mod tenants;
 
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::foreign_file::{self, ExpectedFormat};
-use emqx4::ExportWriter;
+use emqx4::{ExportWriter, ExportedTenants};
 use emqx5::data::archive::{self, Archive};
 use mqtt::Message;
 use node::acl_file::{self, ACL_FILE};
@@ -177,7 +178,8 @@ impl Transfer {
         with_retained: bool,
         accounts: Accounts,
     ) -> io::Result<W> {
-        let (lists, rows) = (snapshot.lists(), export::rows(snapshot));
+        let ((lists, tenants), rows) = (ExportedTenants::split(snapshot.entries()), export::rows(snapshot));
+        self.add_to_progress_total(tenants.record_count());
         let retained = if with_retained { self.node.retained().len() } else { 0 };
         self.add_to_progress_total(lists.count() + rows.rules.len() + rows.resources.len() + retained);
         let progress = self.progress.clone();
@@ -187,6 +189,7 @@ impl Transfer {
         let mut values = emqx5::cluster_layer_values(&settings);
         values.extend(History::from_records(&snapshot.records(SETTINGS_CHANGES)).values());
         values.retain(|key, _| accounts.allows_setting(key));
+        writer.tenants = tenants;
         writer.has_accounts = accounts == Accounts::Included;
         writer.acl_file = acl_file::text_in(&snapshot.records(ACL_FILE));
         writer.setting_files = setting_files::named_by(&values, &settings, &snapshot.records(setting_files::FILES));

@@ -44,6 +44,12 @@ impl Shard {
         Some(self.clients[self.clients.slot_of_conn(conn)?].to_client_info())
     }
 
+    /// Returns the number of messages that were sent on a connection.
+    pub fn messages_sent_on(&self, conn: ConnId) -> Option<u64> {
+        let client = &self.clients[self.clients.slot_of_conn(conn)?];
+        client.is_connected().then(|| client.info.counts.messages_out_total())
+    }
+
     /// Returns the identity of the client of a connection.
     pub fn client_identity_at(&self, conn: ConnId) -> Option<ClientIdentity<'_>> {
         Some(self.clients[self.clients.slot_of_conn(conn)?].identity())
@@ -129,6 +135,14 @@ impl Shard {
     /// Ends a client and its session. Returns false if there is no such client.
     pub fn kick(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) -> bool {
         self.end_client_and_session(client_id, Reason::AdministrativeAction, ConnectionEndCause::Kicked, now, fx)
+    }
+
+    /// Ends the connection of a client for an operator. A persistent session stays.
+    pub fn disconnect_client(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) {
+        if let Some(slot) = self.clients.find(client_id) {
+            let reason = Reason::AdministrativeAction;
+            self.disconnect_with_reason(slot, reason, ConnectionEndCause::Refused(reason), now, fx);
+        }
     }
 
     /// Ends the sessions with these ids that have no connection, and returns their ids.

@@ -129,7 +129,10 @@ impl Node {
             *entry = DialState { next_at: now.at + pause, pause: entry.pause, ..DialState::default() };
             self.handle_reused_address(peer, fx);
         }
-        let is_unfit = self.lacks_capabilities(peer.capabilities) && self.local.members.is_member(peer.id);
+        // A member that autoclean has removed comes back without a join.
+        let needs_no_join = |member: &Member| matches!(member.state, State::Member | State::Cleaned);
+        let is_unfit =
+            self.lacks_capabilities(peer.capabilities) && self.local.members.find(peer.id).is_some_and(needs_no_join);
         if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id || is_unfit {
             fx.close(link);
             return;

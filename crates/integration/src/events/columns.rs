@@ -36,6 +36,7 @@ impl<'a> Columns<'a> for EventColumns<'a> {
             (Column::Node, _) => self.state.node().into(),
             (Column::ClientId, _) => client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into(),
             (Column::Username, _) => client.and_then(|client| client.username).into(),
+            (Column::Tenant, _) => tenant_of(self.event).into(),
             (Column::ClientAttrs, _) => extended::client_attributes(self.event),
             _ if !self.event_type.has_column(column) => Value::Missing,
             (Column::PeerHost, _) => client.map(|client| format_ip(client.peer.ip())).into(),
@@ -48,7 +49,7 @@ impl<'a> Columns<'a> for EventColumns<'a> {
     fn extended_column(&self, column: Column) -> Value<'a> {
         let (client, _) = self.event.client_and_message();
         match (column, *self.event) {
-            (Column::ClientId | Column::Username | Column::ClientAttrs, _) => self.column(column),
+            (Column::ClientId | Column::Username | Column::ClientAttrs | Column::Tenant, _) => self.column(column),
             _ if !self.event_type.has_column_in(Dialect::Extended, column) => Value::Missing,
             (Column::PeerName, _) => client.map(|client| format_address(client.peer)).into(),
             (Column::ConnectedAt, Event::Disconnected { client, .. }) => connection_column(client, column),
@@ -253,6 +254,19 @@ pub fn strip_share_prefix(filter: &str) -> &str {
 
 pub fn is_sys(message: &MessageRef<'_>) -> bool {
     message.publisher.is_empty() && message.topic.starts_with("$SYS/")
+}
+
+/// Returns the tenant of an event's message, or else of its client.
+pub fn tenant_of<'a>(event: &Event<'a>) -> Option<&'a str> {
+    let (client, message) = event.client_and_message();
+    let of_topic = message.and_then(|message| mqtt::tenant::of(message.topic));
+    // A refused client may merely have claimed a qualified id.
+    of_topic.or_else(|| mqtt::tenant::of(client.filter(|_| !is_unproved(event))?.client_id))
+}
+
+fn is_unproved(event: &Event<'_>) -> bool {
+    matches!(event, Event::Connecting { .. })
+        || matches!(event, Event::Authenticated { reason, .. } | Event::Connack { reason, .. } if reason.is_error())
 }
 
 fn properties_object(properties: Properties<'_>) -> Value<'_> {

@@ -8,7 +8,7 @@ use mqtt::{Epoch, MessageRef, Property};
 use rules::Value;
 
 use super::hooks::{HOOKS, Hooks};
-use crate::events::{EventState, properties, proto_ver, publisher_id, strip_share_prefix};
+use crate::events::{EventState, properties, proto_ver, publisher_id, strip_share_prefix, tenant_of};
 use crate::record_id::RecordId;
 
 type Fields<'a> = Vec<(&'a str, Value<'a>)>;
@@ -40,6 +40,7 @@ impl BodyBuilder {
                     ("username", client.username.map_or(Value::Null, Value::from)),
                 ]);
             }
+            fields.extend(tenant_of(event).map(|tenant| ("tenant", tenant.into())));
             fields.extend(self.have_ids.then(|| ("record_id", RecordId::next(now).to_string().into())));
             post(hook, Value::object(fields));
         };

@@ -56,6 +56,11 @@ impl Node {
         self.ask_home(id, |client, reply| ClientCommand::Limit { client, limits, reply }).await
     }
 
+    /// Ends the connections of clients of a shard. Their persistent sessions stay. Returns `None` if the node stops.
+    pub async fn disconnect_clients(&self, shard: usize, ids: Vec<Arc<str>>) -> Option<()> {
+        self.shards[shard].ask(|reply| ClientCommand::Disconnect { ids, reply }).await.ok()
+    }
+
     /// Ends those listed sessions of a shard that have no connection, and returns their ids; `None` if the node stops.
     pub async fn end_absent_sessions(&self, shard: usize, ids: Vec<Arc<str>>) -> Option<Vec<Arc<str>>> {
         self.shards[shard].ask(|reply| ClientCommand::EndAbsent { ids, reply }).await.ok()

@@ -26,13 +26,9 @@ type Bytes = Arc<[u8]>;
 pub struct RecordSnapshot(Vec<(Bytes, Bytes)>);
 
 impl RecordSnapshot {
-    /// Decodes the users, ACL entries, bans and accounts. This is slow, so call it on a separate thread.
-    pub fn lists(&self) -> Lists {
-        let mut lists = Lists::default();
-        for (key, value) in &self.0 {
-            lists.apply(key, Some(value));
-        }
-        lists
+    /// Returns the keys and values, sorted by key.
+    pub fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.0.iter().map(|(key, value)| (&**key, &**value))
     }
 
     pub fn records(&self, kind: RecordKind) -> RecordMap {

@@ -167,6 +167,8 @@ pub enum ClientCommand {
     History { client: String, reply: Reply<Vec<PastEvent>> },
     /// Ends a connection and its session; `false` if there is none.
     Kick { client: String, reply: Reply<bool> },
+    /// Ends the connections of the listed clients. Their persistent sessions stay.
+    Disconnect { ids: Vec<Arc<str>>, reply: Reply<()> },
     /// Ends the listed sessions that are on this shard and have no connection. Replies with their client ids.
     EndAbsent { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Subscribes on behalf of a client. Replies `false` if the client is not on this shard.
@@ -212,6 +214,8 @@ pub enum ShardCommand {
     Renew(Arc<ListenerGeneration>),
     /// Applies the latest listener settings to some of the clients. Replies true while more clients are left.
     RenewSome(Reply<bool>),
+    /// Applies the queue limits of tenants to the clients in these slots. Replies true if higher slots remain.
+    RenewQueueLimits(std::ops::Range<u32>, Reply<bool>),
     /// Milliseconds for which messages have waited for each peer.
     LaneLags(Reply<Vec<(Destination, u64)>>),
     /// Messages that each peer has not acknowledged.

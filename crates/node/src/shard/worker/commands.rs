@@ -37,6 +37,7 @@ impl Worker {
             ShardCommand::RecheckAcl => self.recheck_acl(now),
             ShardCommand::Renew(generation) => self.begin_settings_renewal(generation),
             ShardCommand::RenewSome(reply) => send_reply(reply, self.apply_settings_to_next_clients(now)),
+            ShardCommand::RenewQueueLimits(slots, reply) => send_reply(reply, self.renew_queue_limits(slots, now)),
             ShardCommand::RenewSources(reply) => {
                 self.reload_access_sources();
                 send_reply(reply, ());
@@ -145,6 +146,10 @@ impl Worker {
             ClientCommand::History { client, reply } => send_reply(reply, fx.history.events_of_client(&client)),
             ClientCommand::Kick { client, reply } => {
                 send_reply(reply, shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)));
+            }
+            ClientCommand::Disconnect { ids, reply } => {
+                ids.iter().for_each(|id| shard.disconnect_client(id, now, fx));
+                send_reply(reply, ());
             }
             ClientCommand::EndAbsent { ids, reply } => {
                 let mut ended = shard.end_offline_sessions(&ids, now, fx);
