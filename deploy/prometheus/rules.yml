@@ -197,6 +197,14 @@ groups:
           summary: "The source {{ $labels.resource }} drops messages that it cannot publish"
           action: "`emqx_ctl resources list --json` has the cause."
 
+      - alert: EmqxTenantAtLimit
+        expr: max by (job, tenant, limit) (emqx_tenant_at_limit) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The tenant {{ $labels.tenant }} is at {{ $labels.limit }}"
+          action: "`emqx_ctl tenants usage` has its load, and `tenants update` raises the limit."
+
       - alert: EmqxAlarm
         expr: emqx_alarms_active > 0
         for: 1m

@@ -140,3 +140,16 @@ tests:
             exp_annotations:
               summary: The source db drops messages that it cannot publish
               action: "`emqx_ctl resources list --json` has the cause."
+
+  - interval: 1m
+    input_series:
+      - series: 'emqx_tenant_at_limit{job="emqx", instance="a", tenant="acme", limit="max_sessions"}'
+        values: 1x5
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: EmqxTenantAtLimit
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, tenant: acme, limit: max_sessions}
+            exp_annotations:
+              summary: The tenant acme is at max_sessions
+              action: "`emqx_ctl tenants usage` has its load, and `tenants update` raises the limit."

@@ -12,6 +12,12 @@ start s1
 ctl s1 resources create web_hook -i web -c '{"url": "http://127.0.0.1:8081"}'
 ctl s1 resources create mqtt_subscriber -i source -c '{"address": "127.0.0.1:1883", "subscription_opts": [{"topic": "in", "qos": 1}]}'
 ctl s1 rules create 'SELECT * FROM "t"' '[{"name": "data_to_webserver", "params": {"$resource": "web"}}]'
+ctl s1 tenants add acme --max-retained-bytes 1
+is_at_limit() {
+	on s1 curl -s -u admin:public "http://127.0.0.1:8081/api/v4/mqtt/publish?_tenant=acme" -d '{"topic": "t", "payload": "x", "retain": true}'
+	on s1 curl -sf http://127.0.0.1:8081/metrics | grep '^emqx_tenant_at_limit'
+}
+until_ok 20 is_at_limit
 
 echo "-- the text is valid, and on both paths without a login"
 on s1 curl -sf http://127.0.0.1:8081/metrics >"$DIR/text"

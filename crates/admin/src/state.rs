@@ -22,6 +22,7 @@ use crate::plugins::handle::PluginsHandle;
 use crate::rule_engine::store::RuleStore;
 use crate::traces::OpenTraces;
 use crate::transfer::Transfer;
+use crate::usage::UsageTable;
 
 /// The handle of the node, and the parts of the administration that have state.
 pub struct Admin {
@@ -46,6 +47,7 @@ pub struct Admin {
     pub rules: RuleStore,
     pub transfer: Transfer,
     pub load: Mutex<LoadHistory>,
+    pub usage: Arc<Mutex<UsageTable>>,
     /// The highest number of sessions in the cluster that this node has reported.
     pub cluster_sessions_max: AtomicU64,
     /// The open traces. Locked during a change, so that the shards get the changes in order.

@@ -6,4 +6,5 @@ pub(crate) mod endpoint;
 pub(crate) mod info;
 pub(crate) mod ownership;
 pub(crate) mod session_group;
+pub(crate) mod tenant_limits;
 pub(crate) mod will_time;

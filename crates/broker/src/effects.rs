@@ -4,13 +4,15 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use config::Zone;
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::access::{Operation, WillDropCause, WillQuery};
-use crate::base::ending::ConnectionEndCause;
+use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::base::info::ConnId;
+use crate::base::tenant_limits::LoginCondition;
 use crate::drops::DropReason;
 use crate::observers::event::{Event, Profile};
 use crate::observers::review::PostponedMessage;
@@ -132,6 +134,24 @@ pub trait NodeEffects {
     /// Asks the ACL sources about a will. The driver always answers, later, with [`crate::Shard::will_answered`]. Only a driver
     /// whose rules have back ends gets this call.
     fn ask_about_will(&mut self, _query: WillQuery, _client: Profile<'_>, _wanted: Vec<(Operation, String)>) {}
+
+    /// The condition that the limits of its tenant set for the login of a connection.
+    fn login_condition(&self, _conn: ConnId) -> LoginCondition {
+        LoginCondition::None
+    }
+
+    /// Reports that a connection has a persistent or another session now, which is resumed or new.
+    fn count_login(&mut self, _conn: ConnId, _expiry_secs: u32, _change: SessionChange) {}
+
+    /// Returns the zone of an absent client, with the queue limits of its tenant.
+    fn limited_zone(&mut self, _client: &str, zone: Arc<Zone>) -> Arc<Zone> {
+        zone
+    }
+
+    /// False if retaining the message would exceed the limit of its tenant.
+    fn is_within_retained_limit(&self, _message: &MessageRef<'_>) -> bool {
+        true
+    }
 
     /// Tells the operator that a will is not published.
     fn log_dropped_will(&mut self, _will: &MessageRef<'_>, _cause: WillDropCause) {}

@@ -3,6 +3,7 @@
 //! maps ([`cluster::Records`]), whose digests the nodes compare.
 
 mod removed;
+mod tenant_totals;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -21,12 +22,15 @@ pub enum RetainRefusal {
     Full,
     /// The payload is too large.
     TooLarge,
+    /// The tenant of the topic has no capacity for the message.
+    TenantFull,
 }
 
 impl std::fmt::Display for RetainRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Full => "retainer.max_retained_messages is reached",
+            Self::TenantFull => "max_retained_bytes of the tenant is reached",
             Self::TooLarge => "the payload exceeds retainer.max_payload_size",
         })
     }
@@ -34,6 +38,8 @@ impl std::fmt::Display for RetainRefusal {
 
 use crate::collections::sorted::{Keyed, OffsetValueCode, SearchResult, SortedSet};
 pub use removed::Tombstones;
+use tenant_totals::TenantTotals;
+pub use tenant_totals::{RetainedTotal, counted_bytes};
 
 /// The retained message of each topic. A message of 100 bytes takes about 200 bytes of memory.
 #[derive(Default)]
@@ -42,6 +48,7 @@ pub struct Retained {
     entries: SortedSet<RetainedEntry>,
     /// The total size of the retained messages.
     bytes: usize,
+    tenants: TenantTotals,
     removed: Tombstones,
     /// Topics by the time at which their message expires, in milliseconds since 1970.
     expiries: BTreeSet<(u64, Box<str>)>,
@@ -248,6 +255,11 @@ impl Retained {
         self.bytes
     }
 
+    /// The number and size of the messages of a tenant.
+    pub fn total_of(&self, tenant: &str) -> RetainedTotal {
+        self.tenants.of(tenant)
+    }
+
     /// Replaces the message or tombstone of a topic. A message without a payload leaves a tombstone.
     fn replace(
         &mut self,
@@ -275,6 +287,10 @@ impl Retained {
                 self.entries.take(topic.as_bytes())
             }
         };
+        if let Some(tenant) = mqtt::tenant::of(topic) {
+            let old = old.as_ref().map(|old| old.message.view());
+            self.tenants.replace(tenant, old.as_ref(), message.map(|(_, view)| view));
+        }
         if let Some(old) = old {
             self.buckets.remove(topic.as_bytes(), old.stamp);
             self.bytes -= old.message.as_bytes().len();

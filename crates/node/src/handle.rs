@@ -16,6 +16,7 @@ pub(crate) mod observe;
 mod publish;
 mod records;
 mod replica;
+mod tenant_meters;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -27,6 +27,7 @@ pub mod session_logs;
 pub mod settings;
 pub mod shard;
 pub mod status;
+pub mod tenants;
 
 pub use ::control::lifecycle::{Availability, LifecyclePhase};
 pub use broker::{RemainingClientCounts, SessionMoveCounts};
@@ -41,7 +42,7 @@ pub use reconfigure::PreparedSettings;
 pub use records::{RecordKind, RecordMap, RecordSnapshot, RecordStore, RecordWrite};
 pub use shard::history::{PastEvent, PastEventKind};
 pub use shard::lanes::LaneMetrics;
-pub use shard::message::{ClientLimitOverride, CongestedClient, FullQueuePolicy, ShardMetrics};
+pub use shard::message::{ClientLimitOverride, CongestedClient, FullQueuePolicy, ShardMetrics, TransportDetails};
 pub use shard::observers::{AckHold, BackpressureLookup, Observer};
 pub use shard::rate_limit::RateLimits;
 pub use shard::reviews::MessageReviewStarter;

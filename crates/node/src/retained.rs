@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker::Stamp;
-use broker::retained::{RetainRefusal, Retained, RetainedSearch};
+use broker::retained::{RetainRefusal, Retained, RetainedSearch, RetainedTotal, counted_bytes};
 use cluster::replica::{BucketDigests, Origin};
 use cluster::{Records, VisitRecords};
 use config::Retainer;
-use mqtt::{Epoch, Message};
+use mqtt::{Epoch, Message, MessageRef};
 use parking_lot::RwLock;
 use platform::Clock;
 use platform::disk::{Change, Disk, RecordWrite, RetainedChange, RetainedInMemory, RetainedLog};
 use store::{ChangeLog, Space, Store, StoreError};
+
+use crate::tenants::{Limit, TenantMeter};
 
 /// The name of the key space in the record store, and of the directory of the change log.
 const NAME: &str = "retained";
@@ -102,6 +104,35 @@ impl RetainedStore {
         self.purge_tombstones();
         let is_written = self.retained.write_at(message, stamp)?;
         Ok(is_written.then_some(stamp).inspect(|stamp| self.write_to_disk(*stamp, to_retained_change(message))))
+    }
+
+    /// Returns the number and size of the messages of a tenant.
+    pub fn total_of(&self, tenant: &str) -> RetainedTotal {
+        self.retained.total_of(tenant)
+    }
+
+    /// True if the tenant has at most `bytes_max` with these messages. Messages that add no bytes always fit.
+    pub(crate) fn fits<'a>(
+        &self,
+        tenant: &str,
+        messages: impl Iterator<Item = MessageRef<'a>>,
+        bytes_max: u64,
+    ) -> bool {
+        let growth = messages.filter(|message| !message.payload.is_empty()).map(|message| {
+            let replaced = self.retained.find(message.topic).map_or(0, |old| counted_bytes(&old.view()));
+            counted_bytes(&message).saturating_sub(replaced)
+        });
+        growth.sum::<u64>() <= bytes_max.saturating_sub(self.total_of(tenant).bytes)
+    }
+
+    /// True if a message fits into the limit of its tenant. The meter records a refusal.
+    pub(crate) fn admits(&self, tenant: &str, meter: &TenantMeter, message: &MessageRef<'_>) -> bool {
+        let fits =
+            meter.limits().max_retained_bytes.is_none_or(|max| self.fits(tenant, std::iter::once(*message), max));
+        if !fits {
+            meter.record_hit(Limit::RetainedBytes);
+        }
+        fits
     }
 
     /// Returns the stamp of the last write or deletion of a topic.

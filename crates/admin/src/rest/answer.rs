@@ -21,6 +21,8 @@ pub enum Answer {
     Text(StatusCode, String),
     /// A ZIP archive with this file name.
     Archive(String, Body),
+    /// A CSV file: its name and its text.
+    Csv(String, String),
 }
 
 /// The `data` of the answer to a successful change that returns nothing else.
@@ -182,6 +184,10 @@ impl IntoResponse for Answer {
             Answer::Done => json_response(StatusCode::OK, br#"{"code":0,"data":{"result":"ok"}}"#.to_vec()),
             Answer::Json(body) => json_response(StatusCode::OK, body),
             Answer::Text(status, text) => (status, text).into_response(),
+            Answer::Csv(name, text) => {
+                let disposition = format!("attachment; filename=\"{name}\"");
+                ([(CONTENT_TYPE, "text/csv"), (CONTENT_DISPOSITION, disposition.as_str())], text).into_response()
+            }
             Answer::Archive(name, body) => {
                 let disposition = format!("attachment; filename=\"{name}\"");
                 let headers = [(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, disposition.as_str())];

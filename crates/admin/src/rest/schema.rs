@@ -129,6 +129,19 @@ impl<T: JsonSchema> AnswerSchema for JsonOrText<T> {
     }
 }
 
+/// JSON, or CSV if the request asks for it.
+pub struct JsonOrCsv<T>(PhantomData<T>);
+
+impl<T: AnswerSchema> AnswerSchema for JsonOrCsv<T> {
+    const HAS_PAGES: bool = T::HAS_PAGES;
+
+    fn content(schemas: &mut SchemaGenerator) -> Value {
+        let mut content = T::content(schemas);
+        content["text/csv"] = Text::content(schemas)["text/plain"].take();
+        content
+    }
+}
+
 /// An answer that is not wrapped in `code` and `data`, or an error.
 pub struct WithoutEnvelope<T>(PhantomData<T>);
 

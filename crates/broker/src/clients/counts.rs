@@ -91,6 +91,10 @@ impl Counts {
         MessageCounts { by_qos: [qos0, rare.in_qos1, rare.in_qos2], dropped: rare.in_dropped }
     }
 
+    pub(crate) fn messages_out_total(&self) -> u64 {
+        self.messages_out
+    }
+
     /// Messages sent to the client.
     pub(crate) fn messages_out(&self) -> MessageCounts<OutgoingDropCounts> {
         let rare = self.rare_counts_or_zero();

@@ -13,6 +13,7 @@ use super::session::{Session, SessionPresence};
 use super::sessions::Sessions;
 use super::{Replica, Replicas, SessionGroup};
 use crate::base::assignment::{ASSIGNED_BYTES_MAX, LoginDigest, is_marker, parse_marker};
+use crate::base::tenant_limits::CountedSession;
 use crate::replica::instance::ProposalOrigin;
 use crate::routing::groups::shared_key;
 use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
@@ -116,6 +117,28 @@ impl Replicas {
             has_more |= next / count < end;
         }
         (found, has_more.then_some(next))
+    }
+
+    /// Calls `count` for the sessions of tenants that this node answers for, connected ones too. `slots` are spread over all
+    /// groups. Returns true if higher slots remain.
+    pub fn count_tenant_sessions(&self, slots: Range<u32>, mut count: impl FnMut(CountedSession<'_>)) -> bool {
+        let (groups, mut has_more) = (self.groups().iter().count() as u32, false);
+        for participant in self.all_participants() {
+            let pages = &participant.sessions().table.pages;
+            let own = slots.start / groups..pages.slot_end().min(slots.end / groups);
+            has_more |= own.end < pages.slot_end();
+            for session in own.filter_map(|slot| pages.get(slot)) {
+                if let Some(tenant) = mqtt::tenant::of(&session.id)
+                    && (session.is_attached() || session.is_offline_client())
+                    && participant.lists_sessions_of(session.node)
+                {
+                    // The shard of a connected client counts its subscriptions.
+                    let subscriptions = if session.is_attached() { 0 } else { session.subscription_count() };
+                    count(CountedSession { tenant, is_persistent: session.rules.expiry > 0, subscriptions });
+                }
+            }
+        }
+        has_more
     }
 
     /// Returns whether the session exists, whichever node lists it. A guest of its group only knows whether it may exist.

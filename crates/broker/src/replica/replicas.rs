@@ -34,6 +34,7 @@ use super::notice::{Notices, WantedEvents};
 use super::readers::ReadRuleSource;
 use super::request::RequestBatch;
 use crate::base::session_group::{SessionGroup, SessionGroups};
+use crate::base::tenant_limits::QueueLimitSource;
 use crate::routing::routes::Change;
 use dividing::LocalDivision;
 use growth::QueueGrowth;
@@ -82,6 +83,7 @@ pub struct Replicas {
     nodes: Vec<(NodeKey, MemberState)>,
     zones: Option<Zones>,
     read_rule_source: Option<ReadRuleSource>,
+    queue_limit_source: Option<QueueLimitSource>,
     capacity: Capacity,
     growth: QueueGrowth,
     budget: ReplicaBudget,
@@ -117,6 +119,7 @@ impl Replicas {
             nodes: Vec::new(),
             zones: None,
             read_rule_source: None,
+            queue_limit_source: None,
             capacity: Capacity::default(),
             growth: QueueGrowth::default(),
             budget: ReplicaBudget::default(),
@@ -156,6 +159,12 @@ impl Replicas {
     pub fn set_read_rule_source(&mut self, source: ReadRuleSource) {
         self.participants_mut().for_each(|participant| participant.set_read_rule_source(&source));
         self.read_rule_source = Some(source);
+    }
+
+    /// Sets the queue limits of tenants for absent sessions. A driver calls it again after each change.
+    pub fn set_queue_limit_source(&mut self, source: QueueLimitSource) {
+        self.participants_mut().for_each(|participant| participant.set_queue_limit_source(&source));
+        self.queue_limit_source = Some(source);
     }
 
     pub(crate) fn set_wanted_events(&mut self, wanted: WantedEvents) {

@@ -14,6 +14,7 @@ use super::request::{ConnectionFacts, Extension, QueueRules};
 use super::session::Session;
 use crate::Gateway;
 use crate::base::ending::zone_expiry_secs;
+use crate::base::tenant_limits::QueueLimitSource;
 use crate::replica::instance::{ProposalOrigin, Replica};
 
 /// Maximum number of session slots that one step examines. A step ends earlier when its requests reach `STEP_BYTES`, or when
@@ -46,6 +47,8 @@ pub(super) struct ZoneLimitUpdater {
     /// True if the ACL may have changed since the last pass began, or if too many connections have ended at once.
     needs_another_pass: bool,
     readers: ReadRuleUpdater,
+    /// The sessions of tenants keep their limits until this is set.
+    tenant_queues: Option<QueueLimitSource>,
     pub needs_turn: bool,
 }
 
@@ -76,6 +79,11 @@ impl Replica {
     /// Sets the ACL, and reports each change of it.
     pub fn set_read_rule_source(&mut self, source: &ReadRuleSource) {
         self.rezoning.needs_another_pass |= self.rezoning.readers.set_source(source);
+    }
+
+    pub(super) fn set_queue_limit_source(&mut self, source: &QueueLimitSource) {
+        self.rezoning.tenant_queues = Some(source.clone());
+        self.rezoning.needs_another_pass = true;
     }
 
     pub(super) fn update_zone_limits(&mut self, now: Now) {
@@ -142,12 +150,16 @@ impl Replica {
             return None;
         }
         let facts: ConnectionFacts<'_> = codec::take(&mut &*session.facts)?;
-        let (queue, of_zone) = match guest {
+        let (mut queue, of_zone) = match guest {
             Some(guest) => {
                 guest.settings().zones.iter().find(|zone| zone.0 == facts.zone).map(|zone| (zone.1, zone.2))?
             }
             None => *self.rezoning.zones.get(facts.zone)?,
         };
+        if let Some(tenant) = mqtt::tenant::of(&session.id) {
+            let limits = self.rezoning.tenant_queues.as_ref()?(tenant)?;
+            (queue.count, queue.bytes) = (limits.messages.unwrap_or(queue.count), limits.bytes.unwrap_or(queue.bytes));
+        }
         let own = session.rules.expiry;
         let is_from_client = Gateway::from_listener_id(facts.listener)
             .map_or(facts.level == Version::V5.level(), |gateway| gateway.may_need_expiry(own, of_zone));

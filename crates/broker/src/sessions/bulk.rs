@@ -7,6 +7,7 @@ use mqtt::{Now, Reason};
 use crate::access::WillDropCause;
 use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::base::info::{ClientIdentity, ConnId};
+use crate::base::tenant_limits::CountedSession;
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
@@ -145,6 +146,18 @@ impl Shard {
         }
     }
 
+    /// Calls `count` for the sessions of tenants in `slots`. Returns true if higher slots remain.
+    pub fn count_tenant_sessions(&self, slots: Range<u32>, mut count: impl FnMut(CountedSession<'_>)) -> bool {
+        let end = self.clients.slot_end();
+        for client in (slots.start..slots.end.min(end)).filter_map(|slot| self.clients.get(slot)) {
+            if let Some(tenant) = mqtt::tenant::of(&client.id).filter(|_| client.is_here()) {
+                let is_persistent = client.expiry > 0 && !client.is_replicated();
+                count(CountedSession { tenant, is_persistent, subscriptions: client.subscriptions().len() });
+            }
+        }
+        slots.end < end
+    }
+
     /// Gives the disconnected sessions in `slots` the current settings of their zones. A session whose zone was removed
     /// keeps the old settings. Returns true if higher slots remain.
     pub fn update_zones_of_offline(&mut self, slots: Range<u32>, now: Now, fx: &mut impl Effects) -> bool {
@@ -155,7 +168,8 @@ impl Shard {
                 // The durability differs if the listener has overridden the zone during the session's last connection.
                 && zone.session_durability == client.zone.session_durability
             {
-                self.change_zone(slot, zone.clone());
+                let zone = fx.limited_zone(&client.id, zone.clone());
+                self.change_zone(slot, zone);
                 self.apply_zone_expiry(slot, now, fx);
             }
         }

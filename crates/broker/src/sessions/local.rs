@@ -39,6 +39,7 @@ impl Shard {
         if self.clients.find(&id).is_some() {
             return;
         }
+        let zone = fx.limited_zone(&id, zone);
         let client = Client::from_stored_header(id, &header, zone);
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let slot = self.clients.add(client);

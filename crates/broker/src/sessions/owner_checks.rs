@@ -7,6 +7,7 @@ use mqtt::Now;
 
 use crate::base::info::ConnId;
 use crate::base::ownership::{OwnedSubscriptions, TakeoverDecision};
+use crate::base::tenant_limits::LoginCondition;
 use crate::clients::pending_conn::WaitingConn;
 use crate::routing::routes::Destination;
 
@@ -29,6 +30,9 @@ pub(crate) struct OwnerCheck {
     /// The claims of the peers that were asked.
     pub(crate) asked_claims: Vec<(Destination, Stamp)>,
     pub(crate) has_asked_replica: bool,
+    /// True if the replica has reported a session.
+    pub(crate) is_in_replica: bool,
+    pub(crate) condition: LoginCondition,
     /// The subscriptions that peers and the replica have reported.
     pub(crate) subscriptions: Vec<OwnedSubscriptions>,
     /// The peer or replica whose answer is awaited; `None` until the first query is sent.

@@ -13,6 +13,7 @@ use mqtt::{Now, Reason};
 
 use crate::access::{AclAnswer, Verdict, WillQuery};
 use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
+use crate::base::tenant_limits::LoginCondition;
 use crate::clients::client::{Client, LoginAttributes};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
@@ -58,11 +59,13 @@ impl Shard {
     pub(super) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let claimed = self.sessions.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
         let check = OwnerCheck {
+            condition: fx.login_condition(pending.conn),
             waiting: WaitingConn { pending, since: fx.next_stamp().advanced_past(claimed.unwrap_or_default()) },
             give_up_at: now.plus(FETCH_LIMIT_MS),
             admission: TakeoverDecision::Admit,
             asked_claims: Vec::new(),
             has_asked_replica: false,
+            is_in_replica: false,
             subscriptions: Vec::new(),
             awaited: None,
         };
@@ -85,17 +88,24 @@ impl Shard {
         let refuses = |owner| claimant.decide_takeover(owner) == TakeoverDecision::Refuse;
         let is_reserved = self.sessions.registry.owners_on_absent_peers(id).any(refuses) && !self.is_claimed(id);
         if admission == TakeoverDecision::Refuse || is_reserved {
-            return self.refuse_waiting(check.waiting, REFUSAL, fx);
+            let reason = if check.condition == LoginCondition::IsConnected { Reason::QuotaExceeded } else { REFUSAL };
+            return self.refuse_waiting(check.waiting, reason, fx);
         }
         let checks_rights = !pending.clean_start && self.permissions.asks_about_subscriptions(&pending.info.zone);
-        if claimant.is_unrestricted() && !checks_rights {
+        let is_on_peer = !check.asked_claims.is_empty();
+        let meets_condition = match check.condition {
+            LoginCondition::None => true,
+            LoginCondition::HasSession => local.is_some() || is_on_peer || check.is_in_replica,
+            LoginCondition::IsConnected => local.is_some_and(Client::is_connected) || is_on_peer,
+        };
+        if claimant.is_unrestricted() && !checks_rights && meets_condition {
             return self.admit_after_owner_check(check, admission, now, fx);
         }
         let source = if let Some((peer, claimed)) = claim {
             if claimed > *since {
                 return self.refuse_replaced(Some(check.waiting), fx);
             }
-            send_owner_query(peer, (id, serial), &claimant, fx);
+            send_owner_query(peer, (id, serial), &claimant, check.condition, fx);
             check.asked_claims.push((peer, claimed));
             OwnerQueryTarget::Peer(peer)
         } else if !check.has_asked_replica
@@ -107,6 +117,8 @@ impl Shard {
             self.sessions.outbox.push_probe(address, id.into(), SessionProbe::Owner);
             check.has_asked_replica = true;
             OwnerQueryTarget::Replica
+        } else if !meets_condition {
+            return self.refuse_waiting(check.waiting, Reason::QuotaExceeded, fx);
         } else if checks_rights && admission == TakeoverDecision::Admit && self.ask_about_resume(serial, &check, fx) {
             OwnerQueryTarget::BackEnds
         } else {
@@ -126,9 +138,12 @@ impl Shard {
         let was_reduced = check.subscriptions.iter().any(|last| last.is_reduced && last.has_messages)
             || self.is_session_reduced(&check.waiting.pending.info.client_id);
         let mut pending = check.waiting.pending;
+        // The driver has already counted a login that was checked only because of its condition.
+        let is_counted =
+            check.condition != LoginCondition::None && !self.needs_owner_check(&pending.info, pending.clean_start);
         pending.clean_start |= admission == TakeoverDecision::BeginAnew;
         pending.is_reduced |= !pending.denied_filters.is_empty() || was_reduced;
-        if pending.info.zone.enable_flapping_detect {
+        if pending.info.zone.enable_flapping_detect && !is_counted {
             self.sessions.owner_checks.passed.push(pending.info.client_id.clone());
         }
         if check.awaited.is_none() {
@@ -188,6 +203,9 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        if let Some(check) = self.sessions.owner_checks.waiting.get_mut(&serial) {
+            check.is_in_replica = !facts.is_empty();
+        }
         let Some(check) = self.sessions.owner_checks.waiting.get(&serial) else { return };
         let (pending, owner) = (&check.waiting.pending, codec::take::<ConnectionFacts<'_>>(&mut facts));
         let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
@@ -253,7 +271,7 @@ impl Shard {
             if check.awaited == Some(OwnerQueryTarget::Peer(peer)) {
                 let (pending, names) = (&check.waiting.pending, check.waiting.pending.login_attributes());
                 let claimant = self.claimant_of_login(pending, names.as_ref());
-                send_owner_query(peer, (&pending.info.client_id, *serial), &claimant, fx);
+                send_owner_query(peer, (&pending.info.client_id, *serial), &claimant, check.condition, fx);
             }
         }
     }
@@ -284,8 +302,16 @@ impl Shard {
     }
 }
 
-fn send_owner_query(peer: Destination, (id, serial): (&str, u64), claimant: &Claimant<'_>, fx: &mut impl Effects) {
-    let query = HandoffMessage::AskAs { discard: false, stamp: NO_CLAIM, claimant: &claimant.encode() };
+fn send_owner_query(
+    peer: Destination,
+    (id, serial): (&str, u64),
+    claimant: &Claimant<'_>,
+    condition: LoginCondition,
+    fx: &mut impl Effects,
+) {
+    // In a query, `discard` asks for a refusal unless the client is connected.
+    let discard = condition == LoginCondition::IsConnected;
+    let query = HandoffMessage::AskAs { discard, stamp: NO_CLAIM, claimant: &claimant.encode() };
     fx.send_handoff(peer, id, &query.encode(id, serial));
 }
 
@@ -323,6 +349,8 @@ impl Shard {
             claimant.decide_takeover(OwnerIdentity::from_client(&self.clients[slot]))
         });
         if request.stamp == NO_CLAIM {
+            let lacks_connection = request.discard && !slot.is_some_and(|slot| self.clients[slot].is_connected());
+            let admission = if lacks_connection { TakeoverDecision::Refuse } else { admission };
             let mut subscriptions = Vec::new();
             self.owned_subscriptions(id).iter().for_each(|owned| codec::put(&mut subscriptions, owned));
             return request.answer(id, &HandoffMessage::Admission(admission, &subscriptions), fx);

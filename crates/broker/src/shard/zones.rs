@@ -27,7 +27,14 @@ impl Shard {
         } else if let State::Connected { session, .. } = &mut client.state {
             session.change_zone(&client.zone, &zone, fx.epoch(), fx.out(conn));
             let has_other_window = client.zone.max_inflight != zone.max_inflight;
+            let queue = |zone: &Zone| (zone.max_mqueue_len, zone.max_mqueue_bytes);
+            // Only the limits of a tenant change the queue of a connected, replicated session. The request also has the expiry,
+            // which the client of a gateway may have changed in the Raft log.
+            let has_other_queue = queue(&client.zone) != queue(&zone) && client.info.listener.gateway.is_none();
             self.change_zone(slot, zone);
+            if has_other_queue {
+                self.session_changed(slot, Changed::Expiry(self.clients[slot].expiry));
+            }
             if has_other_window {
                 self.send_queued(slot, fx);
             }

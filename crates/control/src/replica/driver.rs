@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::QueueLimitSource;
 use broker::Selection;
 use broker::replica::{
     BufferAnswer, DelayedCopyAnswer, DivisionRefusal, LayoutChange, Notices, ParticipantTurn, ReadRuleSource,
@@ -35,6 +36,7 @@ pub struct ReplicaDriver {
     recovery: Option<Recoveries>,
     early: Vec<RequestBatch>,
     read_rule_source: Option<ReadRuleSource>,
+    queue_limit_source: Option<QueueLimitSource>,
     /// True while a replaced session state is still in memory. See [`Capacity::holds_old_state`].
     holds_old_state: bool,
     /// Callers that wait until their import proposals are applied.
@@ -74,6 +76,7 @@ impl ReplicaDriver {
             recovery: Some(recovery),
             early: Vec::new(),
             read_rule_source: None,
+            queue_limit_source: None,
             holds_old_state: false,
             importers: VecDeque::new(),
             import: None,
@@ -117,6 +120,11 @@ impl ReplicaDriver {
     pub fn set_zones(&mut self, zones: &Zones) {
         self.settings.zones.clone_from(zones);
         self.replicas_mut().into_iter().for_each(|replica| replica.set_zones(zones));
+    }
+
+    pub fn set_queue_limit_source(&mut self, source: QueueLimitSource) {
+        self.replicas_mut().into_iter().for_each(|replica| replica.set_queue_limit_source(source.clone()));
+        self.queue_limit_source = Some(source);
     }
 
     pub fn set_read_rule_source(&mut self, source: ReadRuleSource) {
@@ -377,6 +385,7 @@ impl ReplicaDriver {
             };
             let mut replica = Replicas::new(setup, recovery, now);
             replica.set_zones(&self.settings.zones);
+            self.queue_limit_source.iter().for_each(|source| replica.set_queue_limit_source(source.clone()));
             self.read_rule_source.iter().for_each(|source| replica.set_read_rule_source(source.clone()));
             replica.set_wants_division(self.settings.wants_division);
             replica

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use broker::access::{Operation, WillDropCause, WillQuery};
 use broker::collections::shrink::Shrink;
-use broker::retained::RetainedSearch;
+use broker::retained::{RetainRefusal, RetainedSearch};
 use broker::routing::routes::{Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
@@ -31,11 +31,13 @@ use super::history::{ConnectionHistory, PastEvent, PastEventKind};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
 use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardInput, ShardMessage, ShardNotification};
+use super::metering::Metering;
 use super::observers::Observers;
 use super::output::{AwaitedDiskTurn, InputPause, Outputs};
 use super::retaining::RetainedWriteBatch;
 use super::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
+use crate::tenants::{Limit, TenantMeter, queue_limits};
 
 /// Maximum bytes of records that wait for the disk.
 const DISK_BYTES_MAX: usize = 64 << 20;
@@ -84,6 +86,7 @@ pub struct ShardEffects {
     pub(super) latency: LatencyMeter,
     pub(super) history: ConnectionHistory,
     pub(super) denials: DenialTable,
+    pub(super) metering: Metering,
 }
 
 impl ShardEffects {
@@ -122,6 +125,7 @@ impl ShardEffects {
             latency: LatencyMeter::new(),
             history,
             denials,
+            metering: Metering::default(),
         }
     }
 
@@ -148,6 +152,13 @@ impl ShardEffects {
         // `body[2]` is the first byte of the topic. Topics of delayed messages begin with `$`; few other client topics do.
         let goes_to_disk = is_retained || publish.body.get(2) == Some(&b'$');
         goes_to_disk && self.shared.disk.bytes_waiting() >= DISK_BYTES_MAX
+    }
+
+    /// Returns the tenant of a qualified name, with its meter.
+    #[inline]
+    fn meter_of<'a>(&self, name: &'a str) -> Option<(&'a str, Arc<TenantMeter>)> {
+        let tenant = mqtt::tenant::of(name)?;
+        Some((tenant, self.shared.tenants.open(tenant, &self.shared.access_control)?))
     }
 
     fn route_sync_scope(&self, wanted: RouteSyncScope) -> Option<RouteSyncScope> {
@@ -206,6 +217,7 @@ impl ShardEffects {
     pub(super) fn shrink(&mut self, pools: BufferPoolPolicy) {
         self.dirty.shrink();
         self.notes.shrink();
+        self.metering.shrink();
         if pools == BufferPoolPolicy::Free {
             self.spare_buffers.clear();
             self.spare_batches.clear();
@@ -257,6 +269,27 @@ impl NodeEffects for ShardEffects {
         self.shared.access_control.request_acl(will_requests::request_for(client, wanted), done);
     }
 
+    fn login_condition(&self, conn: ConnId) -> broker::LoginCondition {
+        self.metering.conn(conn.0).map_or(broker::LoginCondition::None, |conn| conn.admission.condition)
+    }
+
+    fn count_login(&mut self, conn: ConnId, expiry_secs: u32, change: broker::SessionChange) {
+        if let Some(conn) = self.metering.conn_mut(conn.0) {
+            conn.meter.confirm(&mut conn.admission, expiry_secs, change);
+        }
+    }
+
+    fn limited_zone(&mut self, client: &str, zone: Arc<broker::Zone>) -> Arc<broker::Zone> {
+        let limits = self.meter_of(client).map(|(_, meter)| queue_limits(&meter.limits()));
+        self.metering.limited_zone(zone, limits.unwrap_or_default())
+    }
+
+    #[inline]
+    fn is_within_retained_limit(&self, message: &MessageRef<'_>) -> bool {
+        self.meter_of(message.topic)
+            .is_none_or(|(tenant, meter)| self.shared.retained.read().admits(tenant, &meter, message))
+    }
+
     fn log_dropped_will(&mut self, will: &MessageRef<'_>, cause: WillDropCause) {
         let clientid = str::from_utf8(will.publisher_id()).unwrap_or_default();
         tracing::warn!(clientid, topic = will.topic, cause = cause.text(), "a will is dropped");
@@ -271,6 +304,7 @@ impl ConnectionEffects for ShardEffects {
 
     fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
         self.mark_dirty(conn).ended = Some(cause);
+        self.metering.release(conn.0, cause);
     }
 
     fn pause(&mut self, conn: ConnId) {
@@ -403,10 +437,14 @@ impl PeerEffects for ShardEffects {
 impl StorageEffects for ShardEffects {
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let MessageRef { topic, qos, .. } = message.view();
+        let (meter, mut store) = (self.meter_of(topic), self.shared.retained.write());
+        let is_admitted = meter.is_none_or(|(tenant, meter)| store.admits(tenant, &meter, &message.view()));
         let written = match at {
-            Some(stamp) => self.shared.retained.write().write_at(message, stamp),
-            None => self.shared.retained.write().write(message).map(Some),
+            _ if !is_admitted => Err(RetainRefusal::TenantFull),
+            Some(stamp) => store.write_at(message, stamp),
+            None => store.write(message).map(Some),
         };
+        drop(store);
         match written {
             Ok(None) => (Completion::Over, None),
             Ok(Some(stamp)) => {
@@ -447,6 +485,12 @@ impl StorageEffects for ShardEffects {
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         // `must_pause_publisher` misses delayed messages that use a topic alias, so the disk queue needs this second limit.
         if self.shared.disk.bytes_waiting() >= 2 * DISK_BYTES_MAX {
+            return false;
+        }
+        if let Some((tenant, meter)) = self.meter_of(message.topic)
+            && self.shared.delayed.capacity_of(tenant) == 0
+        {
+            meter.record_hit(Limit::DelayedMessages);
             return false;
         }
         let then = self.release_ticket_callback(ticket);

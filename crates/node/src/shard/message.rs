@@ -118,6 +118,14 @@ pub struct AclAnswers {
 /// The clients that use the most memory, with their bytes, largest first; and the total bytes of all clients.
 pub type LargestClients = (Vec<(Arc<str>, usize)>, usize);
 
+/// The facts about a client that only its connection has.
+#[derive(Debug, Default)]
+pub struct TransportDetails {
+    pub traffic: SocketTraffic,
+    /// The host name of the TLS handshake (SNI).
+    pub server_name: Option<String>,
+}
+
 /// A client that reads more slowly than it gets messages.
 pub struct CongestedClient {
     pub client: ClientInfo,
@@ -160,7 +168,7 @@ type LoginPermissions = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
 /// A command about some clients of a shard.
 pub enum ClientCommand {
     /// Returns details, socket traffic and ACL denials of the listed clients that are on this shard.
-    Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
+    Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, TransportDetails, Option<Denials>)>> },
     /// Returns the permissions that a client got at its login, and its profile for ACL back ends.
     Login { client: String, reply: Reply<LoginPermissions> },
     /// The latest events of a client id, the oldest first.

@@ -19,6 +19,7 @@ pub(crate) mod lanes;
 mod latency;
 mod login_facts;
 pub(crate) mod message;
+mod metering;
 pub(crate) mod observers;
 mod output;
 mod partial;
@@ -82,6 +83,8 @@ pub struct SharedNodeState {
     pub has_begun_division: Arc<AtomicBool>,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
+    /// The usage and the allowance of each tenant.
+    pub tenants: crate::tenants::TenantMeters,
     /// The registrations of devices at the gateways of the cluster.
     pub registrations: Arc<RwLock<crate::registrations::Registrations>>,
     /// The disk thread. Publishers wait if its queue is long.

@@ -27,6 +27,7 @@ mod gateway;
 mod input;
 mod large;
 mod messages;
+mod metering;
 mod moving;
 mod observing;
 mod output;

@@ -103,6 +103,7 @@ impl PreparedNode {
             clock: clock.clone(),
             control: ControlHandle { sender },
             watchers: Default::default(),
+            tenants: Default::default(),
             has_peers: Arc::new(AtomicBool::new(false)),
             is_closed: Arc::new(AtomicBool::new(false)),
             service: Default::default(),

@@ -284,6 +284,7 @@ impl Replicas {
             input.is_due = true;
             participant.set_nodes(&self.nodes, now);
             self.zones.iter().for_each(|zones| participant.set_zones(zones));
+            self.queue_limit_source.iter().for_each(|source| participant.set_queue_limit_source(source));
             self.read_rule_source.iter().for_each(|source| participant.set_read_rule_source(source));
             end.iter().for_each(|end| participant.group.learn_end(end, now));
             participant.set_may_found(self.may_found);

@@ -4,6 +4,7 @@ use mqtt::packet::Connect;
 use mqtt::{Now, Reason};
 
 use crate::base::info::ConnId;
+use crate::base::tenant_limits::LoginCondition;
 use crate::clients::pending_conn::{ConnInfo, PendingConn};
 use crate::effects::{Effects, Pressure};
 use crate::shard::Shard;
@@ -23,7 +24,8 @@ impl Shard {
         if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
             return self.refuse_connect(conn, connect, &info, Reason::ServerBusy, fx);
         }
-        let checks_owner = self.needs_owner_check(&info, connect.clean_start);
+        let checks_owner =
+            self.needs_owner_check(&info, connect.clean_start) || fx.login_condition(conn) != LoginCondition::None;
         let pending = PendingConn::new(conn, connect, info, arrived_at);
         if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
     }

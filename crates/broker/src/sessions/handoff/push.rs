@@ -118,7 +118,8 @@ impl Shard {
             return;
         };
         header.grant = Grant::decode(offer.grant).map(Arc::new);
-        let mut client = Client::from_stored_header(id.to_owned(), &header, self.settings.zone(&header.zone));
+        let zone = fx.limited_zone(id, self.settings.zone(&header.zone));
+        let mut client = Client::from_stored_header(id.to_owned(), &header, zone);
         let is_contested = self.clients.find(id).is_some()
             || self.sessions.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);
         if is_contested || !self.can_accept_offer(offer.bytes, fx) || (offer.is_stored && !client.belongs_on_disk()) {

@@ -107,6 +107,7 @@ mod tests {
         let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
         let shared = SharedNodeState {
             watchers: Default::default(),
+            tenants: Default::default(),
             shards: 2,
             coalesces_wakeups: false.into(),
             tries_io_uring: false,

@@ -62,6 +62,7 @@ impl Worker {
             for (&at, count) in batch[..size].iter().zip(counts) {
                 self.effects.traffic.batched += u64::from(count > 0);
                 self.effects.traffic.bytes_sent += count as u64;
+                self.meter_output(at, count);
                 let out = &mut self.effects.output(ConnId(at)).out;
                 if count == out.len() {
                     let buffer = out.reclaim_buffer();

@@ -27,6 +27,7 @@ impl Worker {
             self.authenticated.remove(&at);
             self.blocked.remove(&at);
             self.stalled.remove(&at);
+            self.effects.metering.release(at, ConnectionEndCause::Lost);
             self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
             if let (Some(pending), None) = (conn.pending(), output.ended) {

@@ -7,7 +7,9 @@ use mqtt::{Message, Now};
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{ClientCommand, CongestedClient, FullQueuePolicy, ShardCommand, ShardMetrics, send_reply};
+use crate::shard::message::{
+    ClientCommand, CongestedClient, FullQueuePolicy, ShardCommand, ShardMetrics, TransportDetails, send_reply,
+};
 use crate::shard::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
 use crate::shard::view::ShardView;
@@ -130,9 +132,12 @@ impl Worker {
                 let clients = ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
                 let with_traffic = clients.map(|client| {
                     let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
-                    let socket = conn.and_then(|conn| conn.stream.socket());
+                    let transport = conn.map(|conn| TransportDetails {
+                        traffic: conn.stream.socket().map(|socket| socket.traffic()).unwrap_or_default(),
+                        server_name: conn.stream.server_name().map(str::to_owned),
+                    });
                     let denials = fx.denials.for_client(&client.client_id);
-                    (client, socket.map(|socket| socket.traffic()).unwrap_or_default(), denials)
+                    (client, transport.unwrap_or_default(), denials)
                 });
                 send_reply(reply, with_traffic.collect());
             }

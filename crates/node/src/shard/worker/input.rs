@@ -41,8 +41,8 @@ pub(super) struct AcceptedPacket<'a> {
     pub(super) version: Version,
     /// Set if the packet exceeds a rate limit: the connection is not read until this time.
     paused_until: Option<Now>,
-    /// Whether the broker must handle only this packet, instead of batching it with the packets that follow.
-    is_single: bool,
+    /// Whether limits decide how many of the following packets the broker may handle with this one.
+    is_limited: bool,
 }
 
 /// The processing time that one connection may use in one event loop iteration.
@@ -395,11 +395,17 @@ impl Worker {
             self.conns[at as usize].input_deferred = true;
             return NextPacket::Wait;
         }
+        let is_metered = self.effects.metering.conn(at).is_some() && is_message;
+        if is_metered && let Some(until) = self.meter_publish(at, &frame, now) {
+            self.conns[at as usize].input_deferred = true;
+            self.pause_reads(at, until);
+            return NextPacket::Wait;
+        }
         let conn = &mut self.conns[at as usize];
         let limiter = conn.rate_limiter.as_mut();
         let paused_until = limiter.and_then(|limiter| limiter.count_packet(is_message, frame.length, now));
-        let is_single = conn.rate_limiter.is_some();
-        NextPacket::Handle(AcceptedPacket { frame, version, paused_until, is_single })
+        let is_limited = is_metered || conn.rate_limiter.is_some();
+        NextPacket::Handle(AcceptedPacket { frame, version, paused_until, is_limited })
     }
 
     /// Pauses a connection whose message is for a peer with a full send queue. Publishers of other topics continue.
@@ -420,13 +426,14 @@ impl Worker {
     /// Passes a packet to the broker, which may batch it with following packets. Returns the number of bytes consumed.
     #[inline]
     fn handle_packet(&mut self, at: u32, packet: &AcceptedPacket<'_>, bytes: &[u8], now: Now) -> usize {
-        let AcceptedPacket { frame, version, is_single, .. } = packet;
+        let AcceptedPacket { frame, version, is_limited, .. } = packet;
         let mut used = frame.length;
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[..used]);
         }
-        let input =
-            PacketInput { bytes: if *is_single { &bytes[..frame.length] } else { bytes }, packet: frame.length };
+        let allowed =
+            if *is_limited { &bytes[..used + self.burst_bytes_max(at).min(bytes.len() - used)] } else { bytes };
+        let input = PacketInput { bytes: allowed, packet: frame.length };
         let awaited = self.shard.changes_awaiting_disk();
         match Packet::decode_from_client(*version, frame) {
             Ok(packet) => used += self.shard.handle_packets(ConnId(at), packet, input, now, &mut self.effects),
@@ -434,6 +441,9 @@ impl Worker {
         }
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[frame.length..used]);
+        }
+        if *is_limited {
+            self.meter_burst(at, used - frame.length);
         }
         self.pause_after_packet_if_needed(at, packet, awaited);
         used

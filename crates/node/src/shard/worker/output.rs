@@ -60,6 +60,7 @@ impl Worker {
         let ended = output.ended.is_some();
         self.effects.recycle_buffer(spare);
         self.effects.traffic.bytes_sent += (before - left) as u64;
+        self.meter_output(at, before - left);
         if self.effects.observers.watch_output {
             self.effects.observers.mark_output_reported(at, left);
         }

@@ -69,6 +69,9 @@ impl Worker {
         } else {
             AHEAD_BYTES_MAX >> 8
         };
+        // A tenant at its rate limit must not fill the memory that all tenants share.
+        let is_slowed = self.effects.metering.conn(at).is_some_and(|conn| conn.waiting.is_some());
+        let most = if is_slowed { most.min(READ_BYTES) } else { most };
         for _ in 0..READS_MAX {
             let capacity @ 1.. = most.saturating_sub(conn.partial.bytes().len()).min(READ_BYTES) else { return };
             match conn.stream.read(&mut self.read_buffer[..capacity]) {

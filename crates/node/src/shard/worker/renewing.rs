@@ -2,11 +2,14 @@
 //!
 //! Each client points to its settings, so a message needs no lookup. A change therefore updates all clients, in batches.
 
+use std::ops::Range;
+
 use config::{FixedSettingReasons, Rate, Zone};
 
 use super::*;
 use crate::shard::message::{ClientLimitOverride, ListenerGeneration};
 use crate::shard::rate_limit::RateLimits;
+use crate::tenants::queue_limits;
 
 /// Maximum number of clients whose settings are updated in one event loop iteration.
 const VISITS_A_TURN: u32 = 512;
@@ -100,6 +103,25 @@ impl Worker {
         true
     }
 
+    /// Gives the connections and sessions in `slots` the queue limits of their tenants. Returns true if higher slots remain.
+    pub(super) fn renew_queue_limits(&mut self, slots: Range<u32>, now: Now) -> bool {
+        if let Some(host) = self.host.as_mut().filter(|_| slots.start == 0) {
+            let access = self.shared.access_control.clone();
+            host.driver.set_queue_limit_source(Arc::new(move |tenant| {
+                access.lists().tenant(tenant).map(|record| queue_limits(&record.limits))
+            }));
+        }
+        for at in slots.clone() {
+            if let Some(conn) = self.effects.metering.conn(at).and(self.conns.get(at as usize)) {
+                let quota =
+                    self.shard.zone_of_connection(ConnId(at)).unwrap_or(&conn.listener.zone).conn_messages_routing;
+                self.set_zone(ConnId(at), quota);
+            }
+        }
+        let has_more_conns = slots.end < self.effects.metering.conn_end();
+        self.shard.update_zones_of_offline(slots, now, &mut self.effects) || has_more_conns
+    }
+
     fn set_rate_limits(&mut self, conn: ConnId, limits: &RateLimits, now: Now) {
         self.conns[conn.0 as usize].rate_limiter = RateLimiter::new(limits);
         // The previous limit may have paused the client for a long time, so end the pause.
@@ -113,6 +135,9 @@ impl Worker {
     /// Gives the broker the connection's zone with `quota` set, because the broker checks a quota only if the zone has one.
     fn set_zone(&mut self, conn: ConnId, quota: Option<Rate>) {
         let mut zone = self.conns[conn.0 as usize].listener.zone.clone();
+        if let Some(limits) = self.effects.metering.conn(conn.0).map(|it| queue_limits(&it.meter.limits())) {
+            zone = self.effects.metering.limited_zone(zone, limits);
+        }
         if zone.conn_messages_routing != quota {
             zone = Arc::new(Zone { conn_messages_routing: quota, ..(*zone).clone() });
         }

@@ -47,6 +47,7 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
                 TakeDrops(_)
                     | ReplicatedRoutes(_)
                     | Configure { .. }
+                    | ShardCommand::RenewQueueLimits(..)
                     | DurableSessions(_)
                     | Metrics(_)
                     | Barrier(_)

@@ -1,0 +1,146 @@
+//! The usage of tenants, and its exchange between the nodes (ADR 0134).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::Clock;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::rest::page::Listing;
+use crate::rest::schema::JsonOrCsv;
+use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
+use crate::state::Admin;
+pub use crate::usage::Usage;
+use crate::usage::census::{TENANT_RECORDS, has_tenants};
+use crate::usage::history::UsageSample;
+use crate::usage::report::{Changes, Cursor};
+use crate::usage::{RATE_ROUNDS, ROUND_MS, signals};
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/tenant_usage" [Tenants] list, "Lists the usage of the tenants in the cluster. With format=csv and no page, the file has all of them." -> JsonOrCsv<Listing<NamedUsage>> where ["format"];
+    GET "/api/v4/tenants/{name}/usage" [Tenants] show, "Returns the usage of a tenant, with its history of up to a day. With format=csv, returns the history as a file." -> JsonOrCsv<UsageWithHistory> where ["format"];
+};
+
+query_table! {
+    "TenantUsage1" ReadChanges(known: Cursor) -> Changes = |admin| admin.usage.lock().changes_after(known);
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+struct NamedUsage {
+    name: String,
+    #[serde(flatten)]
+    usage: Usage,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct UsageWithHistory {
+    #[serde(flatten)]
+    usage: Usage,
+    /// The oldest first. The last one has the present values.
+    history: Vec<UsageSample>,
+}
+
+/// Returns the usage of a tenant in the cluster. It asks no peer, and the caller must not hold the lock of the lists.
+pub fn usage_of(admin: &Admin, name: &str) -> Usage {
+    admin.usage.lock().usage(&admin.node, name)
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let (is_csv, page) = (wants_csv(&request)?, request.page()?);
+    let names: Vec<Arc<str>> = match request.tenant() {
+        Some(own) => vec![own.into()],
+        None => admin.node.access_control().lists().tenants().map(|(name, _)| name.clone()).collect(),
+    };
+    let names = if is_csv && !request.has_paging() {
+        Listing { count: names.len(), items: names }
+    } else {
+        page.select_from(names.into_iter())
+    };
+    let rows = names.map(|name| NamedUsage { name: name.to_string(), usage: usage_of(admin, &name) });
+    if is_csv { Ok(Answer::Csv("tenant-usage.csv".into(), csv(&rows.items))) } else { Answer::list(&rows, page) }
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Answer> {
+    let (is_csv, name) = (wants_csv(&request)?, request.path_part("name"));
+    if request.tenant().is_some_and(|own| own != name) || admin.node.access_control().lists().tenant(&name).is_none() {
+        return Err(Refusal::not_found("there is no such tenant"));
+    }
+    let (usage, now) = (usage_of(admin, &name), Clock::epoch().0 / 1_000);
+    let mut history = admin.usage.lock().history(&name);
+    history.retain(|sample| sample.time < now);
+    history.push(usage.sample(now));
+    if is_csv {
+        return Ok(Answer::Csv(format!("usage-{name}.csv"), csv(&history)));
+    }
+    Answer::data(&UsageWithHistory { usage, history })
+}
+
+fn wants_csv(request: &Request) -> Result<bool> {
+    match request.query("format") {
+        None | Some("json") => Ok(false),
+        Some("csv") => Ok(true),
+        Some(_) => Err(Refusal::bad_parameter("format must be json or csv")),
+    }
+}
+
+/// Writes a header and a line for each row. The names of tenants and limits need no quotes.
+fn csv<T: Default + Serialize>(rows: &[T]) -> String {
+    fn text(value: &Value) -> String {
+        match value {
+            Value::String(text) => text.clone(),
+            Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(" "),
+            other => other.to_string(),
+        }
+    }
+    let line = |row: &T, cell: fn((&String, &Value)) -> String| {
+        json!(row).as_object().into_iter().flatten().map(cell).collect::<Vec<_>>().join(",") + "\r\n"
+    };
+    let header = line(&T::default(), |(name, _)| name.clone());
+    rows.iter().fold(header, |all, row| all + &line(row, |(_, value)| text(value)))
+}
+
+/// Measures the usage on this node, and fetches that of the peers. It sleeps while there is no tenant.
+pub async fn run_exchange(admin: Arc<Admin>) {
+    let (node, mut alarmed) = (&admin.node, signals::Alarmed::new());
+    let changed = node.watch_records(TENANT_RECORDS);
+    // Each peer has its own task, so that a silent one delays no other.
+    let (mut tasks, mut fetches) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
+    for round in (0..RATE_ROUNDS).cycle() {
+        let running = node.cluster_status().await.running_nodes.into_iter();
+        let is_needed = has_tenants(node);
+        let peers: BTreeSet<String> = running.filter(|peer| is_needed && peer != node.name()).collect();
+        {
+            let mut table = admin.usage.lock();
+            table.keep_peers(&peers);
+            table.measure(node);
+            if round == 0 {
+                table.sample(node, Clock::epoch().0 / 1_000);
+            }
+            signals::update_alarms(node, &table, &mut alarmed);
+        }
+        while tasks.try_join_next().is_some() {}
+        fetches.retain(|_, fetch| !fetch.is_finished());
+        for peer in peers {
+            fetches.entry(peer.clone()).or_insert_with(|| tasks.spawn_local(fetch_changes(admin.clone(), peer)));
+        }
+        if is_needed {
+            tokio::time::sleep(Duration::from_millis(ROUND_MS)).await;
+        } else {
+            changed.notified().await;
+        }
+    }
+}
+
+async fn fetch_changes(admin: Arc<Admin>, peer: String) {
+    let mut next = Some(admin.usage.lock().begin_fetch(&peer));
+    while let Some(known) = next
+        && let Some(Ok(changes)) = query::send(&admin.node, &peer, query::TIMEOUT, &ReadChanges(known)).await
+    {
+        next = changes.has_more.then_some(changes.cursor);
+        admin.usage.lock().apply_changes(&admin.node, &peer, changes);
+    }
+}

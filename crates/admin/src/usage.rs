@@ -1,0 +1,290 @@
+//! The usage of each tenant in the cluster, as this node knows it, and this node's share of the limits (ADR 0134).
+//! `api/tenant_usage.rs` fetches the reports of the peers.
+
+pub mod census;
+pub mod history;
+pub mod report;
+pub mod signals;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use mqtt::Now;
+use node::Node;
+use node::tenants::{Limit, TenantMeter};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use history::{History, UsageSample};
+use report::{Changes, Cursor, Report, allowance};
+
+/// Time between two reports of a node, and between two queries to each peer.
+pub const ROUND_MS: u64 = 500;
+/// A rate is the mean of this many rounds.
+pub const RATE_ROUNDS: usize = 6;
+/// A tenant is at a limit for this time after the limit has refused or slowed a client.
+const AT_LIMIT_MS: u64 = 10_000;
+/// Maximum number of reports in a reply. Each has less than 600 bytes.
+const REPORTS_MAX: usize = 1_500;
+/// Maximum number of tenants with their own label in the metrics of a node.
+const LABELS_MAX: usize = 100;
+
+/// The usage of a tenant on all running nodes. Each node counts messages and bytes from its start.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TenantUsage")]
+pub struct Usage {
+    pub connections: u64,
+    /// Sessions of connected and absent clients.
+    pub sessions: u64,
+    pub subscriptions: u64,
+    pub retained_messages: u64,
+    /// Topics, properties and payloads.
+    pub retained_bytes: u64,
+    pub messages_in: u64,
+    pub messages_out: u64,
+    /// Bytes of the published packets.
+    pub bytes_in: u64,
+    /// Bytes of all packets to the clients.
+    pub bytes_out: u64,
+    /// Published messages a second, in the last 3 s.
+    pub publish_rate: f64,
+    /// Published bytes a second, in the last 3 s.
+    pub byte_rate: f64,
+    /// The limits that are reached, or have refused or slowed a client in the last 10 s.
+    pub at_limit: Vec<String>,
+}
+
+/// The reports of all nodes about the tenants that have been used.
+pub struct UsageTable {
+    tenants: BTreeMap<Arc<str>, Box<TenantEntry>>,
+    /// The last change of this node's reports.
+    cursor: Cursor,
+    peers: BTreeMap<String, PeerReports>,
+}
+
+#[derive(Default)]
+struct PeerReports {
+    cursor: Cursor,
+    /// Set if the next round has to fetch earlier changes again.
+    retry_from: Option<Cursor>,
+    reports: BTreeMap<String, Report>,
+}
+
+#[derive(Default)]
+struct TenantEntry {
+    own: Report,
+    /// The number of the last change of `own`.
+    change: u64,
+    /// The received messages and bytes at the last rounds.
+    readings: VecDeque<(Now, [u64; 2])>,
+    at_limit_until: [Now; Limit::ALL.len()],
+    /// Decided once, at the first use on this node, so that no counter moves between labels.
+    has_label: Option<bool>,
+    history: History,
+}
+
+impl TenantEntry {
+    fn read_meter(&mut self, meter: &TenantMeter, now: Now) -> Report {
+        let (usage, hits) = (meter.usage(), meter.take_hits());
+        let received = [usage.messages_in, usage.bytes_in];
+        if self.readings.is_empty() {
+            self.readings.push_back((Now(now.0.saturating_sub(ROUND_MS)), [0; 2]));
+        }
+        let rates_since = |(at, before): (Now, [u64; 2])| {
+            [0, 1].map(|n| received[n].saturating_sub(before[n]) as f64 * 1_000.0 / now.since(at).max(1) as f64)
+        };
+        let (rates, latest) = (rates_since(self.readings[0]), rates_since(self.readings[self.readings.len() - 1]));
+        if self.readings.len() == RATE_ROUNDS {
+            self.readings.pop_front();
+        }
+        self.readings.push_back((now, received));
+        // A large message uses the rate long after it has passed.
+        let repaid = meter.repayment_rates(now);
+        let mut at_limit = 0;
+        for (limit, until) in Limit::ALL.into_iter().zip(&mut self.at_limit_until) {
+            if hits & limit.bit() != 0 {
+                *until = now.plus(AT_LIMIT_MS);
+            }
+            at_limit |= if now < *until { limit.bit() } else { 0 };
+        }
+        Report {
+            created_at: meter.created_at(),
+            usage,
+            rates,
+            demands: [0, 1].map(|n| rates[n].max(latest[n]).max(repaid[n])),
+            at_limit,
+        }
+    }
+}
+
+impl Default for UsageTable {
+    fn default() -> UsageTable {
+        let cursor = Cursor { run: u64::from_be_bytes(platform::random::bytes()), change: 0 };
+        UsageTable { tenants: BTreeMap::new(), cursor, peers: BTreeMap::new() }
+    }
+}
+
+impl UsageTable {
+    /// Renews the reports and the allowances of this node.
+    pub fn measure(&mut self, node: &Node) {
+        let (mut before, now) = (std::mem::take(&mut self.tenants), node.now());
+        let mut labels = before.values().filter(|entry| entry.has_label == Some(true)).count();
+        for (name, meter) in node.refresh_tenant_meters() {
+            let kept = before.remove(&name).filter(|entry| entry.own.created_at == meter.created_at());
+            let mut entry = kept.unwrap_or_default();
+            let report = entry.read_meter(&meter, now);
+            if report != entry.own {
+                self.cursor.change += 1;
+                (entry.own, entry.change) = (report, self.cursor.change);
+            }
+            if entry.has_label.is_none() && report.usage != Default::default() {
+                entry.has_label = Some(labels < LABELS_MAX);
+                labels += 1;
+            }
+            self.renew_allowance(&name, &meter);
+            self.tenants.insert(name, entry);
+        }
+        for deleted in before.keys() {
+            self.peers.values_mut().for_each(|peer| _ = peer.reports.remove(&**deleted));
+        }
+    }
+
+    /// Adds the present usage of each tenant to its history.
+    pub fn sample(&mut self, node: &Node, unix_secs: u64) {
+        let all: Vec<Usage> = self.tenants.keys().map(|name| self.usage(node, name)).collect();
+        for (entry, usage) in self.tenants.values_mut().zip(all) {
+            entry.history.add(usage.sample(unix_secs));
+        }
+    }
+
+    fn peer_reports<'a>(&'a self, name: &'a str, created_at: u64) -> impl Iterator<Item = &'a Report> + Clone {
+        let reports = self.peers.values().filter_map(move |peer| peer.reports.get(name));
+        reports.filter(move |report| report.created_at == created_at)
+    }
+
+    fn renew_allowance(&self, name: &str, meter: &TenantMeter) {
+        meter.set_allowance(allowance(&meter.limits(), self.peer_reports(name, meter.created_at())));
+    }
+
+    /// Returns this node's reports that have changed after `known`, the earliest changes first.
+    pub fn changes_after(&self, known: Cursor) -> Changes {
+        let known = if known.run == self.cursor.run { known.change } else { 0 };
+        let mut changed: Vec<_> = self.tenants.iter().filter(|(_, entry)| entry.change > known).collect();
+        changed.sort_unstable_by_key(|(_, entry)| entry.change);
+        let has_more = changed.len() > REPORTS_MAX;
+        changed.truncate(REPORTS_MAX);
+        let cursor = Cursor { change: changed.last().map_or(known, |(_, entry)| entry.change), ..self.cursor };
+        Changes {
+            cursor,
+            has_more,
+            reports: changed.iter().map(|(name, entry)| (name.to_string(), entry.own)).collect(),
+        }
+    }
+
+    /// Returns the cursor with which a round begins to fetch from a peer.
+    pub fn begin_fetch(&mut self, peer: &str) -> Cursor {
+        let Some(known) = self.peers.get_mut(peer) else { return Cursor::default() };
+        known.cursor = known.retry_from.take().unwrap_or(known.cursor);
+        known.cursor
+    }
+
+    pub fn apply_changes(&mut self, node: &Node, peer: &str, changes: Changes) {
+        let known = self.peers.entry(peer.to_owned()).or_default();
+        let before = std::mem::replace(&mut known.cursor, changes.cursor);
+        if before.run != changes.cursor.run {
+            known.reports.clear();
+        }
+        known.reports.extend(changes.reports.iter().cloned());
+        let mut unknown = Vec::new();
+        for (name, _) in &changes.reports {
+            match node.open_tenant_meter(name) {
+                Some(meter) => self.renew_allowance(name, &meter),
+                None => unknown.push(name),
+            }
+        }
+        // A report may come before the record of its tenant. It is fetched again, until one of the two nodes has caught up.
+        if let Some(known) = self.peers.get_mut(peer).filter(|_| !unknown.is_empty()) {
+            unknown.into_iter().for_each(|name| _ = known.reports.remove(name));
+            known.retry_from.get_or_insert(before);
+        }
+    }
+
+    /// Forgets the reports of all other peers.
+    pub fn keep_peers(&mut self, running: &BTreeSet<String>) {
+        self.peers.retain(|peer, _| running.contains(peer));
+    }
+
+    pub fn usage(&self, node: &Node, name: &str) -> Usage {
+        let retained = node.retained().total_of(name);
+        let mut all =
+            Usage { retained_messages: retained.messages, retained_bytes: retained.bytes, ..Usage::default() };
+        let Some(meter) = node.tenant_meter(name) else { return all };
+        let own = Report { usage: meter.usage(), ..self.tenants.get(name).map(|entry| entry.own).unwrap_or_default() };
+        let mut at_limit = 0;
+        for report in self.peer_reports(name, meter.created_at()).chain([&own]) {
+            all.add(report);
+            at_limit |= report.at_limit;
+        }
+        let limits = meter.limits();
+        for (limit, max, count) in [
+            (Limit::Connections, limits.max_connections, all.connections),
+            (Limit::Sessions, limits.max_sessions, all.sessions),
+            (Limit::RetainedBytes, limits.max_retained_bytes, all.retained_bytes),
+        ] {
+            at_limit |= if max.is_some_and(|max| count >= max) { limit.bit() } else { 0 };
+        }
+        Usage { at_limit: report::limit_names(at_limit).map(str::to_owned).collect(), ..all }
+    }
+
+    pub fn history(&self, name: &str) -> Vec<UsageSample> {
+        self.tenants.get(name).map(|entry| entry.history.samples()).unwrap_or_default()
+    }
+
+    /// This node's report about each tenant, with whether the tenant has its own label.
+    pub fn own_reports(&self) -> impl Iterator<Item = (&str, &Report, Option<bool>)> + Clone {
+        self.tenants.iter().map(|(name, entry)| (&**name, &entry.own, entry.has_label))
+    }
+}
+
+impl Usage {
+    fn add(&mut self, Report { usage, rates, .. }: &Report) {
+        self.connections += usage.connections;
+        self.sessions += usage.sessions;
+        self.subscriptions += usage.subscriptions;
+        self.messages_in += usage.messages_in;
+        self.messages_out += usage.messages_out;
+        self.bytes_in += usage.bytes_in;
+        self.bytes_out += usage.bytes_out;
+        self.publish_rate = history::rounded(self.publish_rate + rates[0]);
+        self.byte_rate = history::rounded(self.byte_rate + rates[1]);
+    }
+
+    pub fn sample(&self, time: u64) -> UsageSample {
+        let Usage { connections, sessions, publish_rate, byte_rate, retained_bytes, .. } = *self;
+        UsageSample { time, connections, sessions, publish_rate, byte_rate, retained_bytes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_gets_each_change_once_and_all_again_after_a_restart() {
+        let mut table = UsageTable::default();
+        for change in 1..=REPORTS_MAX as u64 + 2 {
+            table
+                .tenants
+                .insert(format!("{change:064}").into(), Box::new(TenantEntry { change, ..TenantEntry::default() }));
+        }
+        let first = table.changes_after(Cursor::default());
+        let second = table.changes_after(first.cursor);
+        assert_eq!(
+            (first.reports.len(), first.has_more, second.reports.len(), second.has_more),
+            (REPORTS_MAX, true, 2, false)
+        );
+        assert!(table.changes_after(second.cursor).reports.is_empty());
+        table.cursor.run ^= 1;
+        assert_eq!(table.changes_after(second.cursor).reports, first.reports);
+    }
+}
