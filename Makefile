@@ -125,7 +125,7 @@ fix: ## formats and applies lint suggestions
 	@tools/setup.sh check
 	@tools/pages.sh fix
 
-bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=compare or loads, ROUNDS=n, EMQX44=dir; ONLY=shipped for the shipped settings, ONLY=durable for sessions on disk, ONLY=rules, ONLY=gateways, ONLY=sinks, ONLY=operations
+bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=compare or loads, ROUNDS=n, EMQX44=dir; ONLY=shipped for the shipped settings, ONLY=durable for sessions on disk, ONLY=rules, ONLY=gateways, ONLY=sinks, ONLY=tenants, ONLY=operations
 	@tools/setup.sh bench
 	@tools/bench.sh
 

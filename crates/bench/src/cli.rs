@@ -17,8 +17,8 @@ use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
 use crate::{
-    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, shipped, sinks, tables, tls,
-    transports,
+    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, shipped, sinks, tables, tenants,
+    tls, transports,
 };
 use commands::command;
 
@@ -48,6 +48,7 @@ pub fn main() -> ExitCode {
         Some(("devices", m)) => run_devices(m),
         Some(("sinks", m)) => run_parts(m, sinks::PARTS),
         Some(("gateways", m)) => run_parts(m, gateways::PARTS),
+        Some(("tenants", m)) => run_parts(m, tenants::PARTS),
         Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
         None => Ok(()),

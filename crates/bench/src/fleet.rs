@@ -28,19 +28,19 @@ pub struct ClientSpec {
     pub expiry: u32,
     /// Index of the broker's address in [`crate::connections::Target`].
     pub address: usize,
-    /// The client sends [`LOGIN`].
-    pub logs_in: bool,
+    /// The user name. With it the client sends the password of [`LOGIN`].
+    pub user: Option<&'static str>,
 }
 
 impl ClientSpec {
     /// A client with a clean session.
     pub fn clean(client_id: String) -> ClientSpec {
-        ClientSpec { client_id, clean: true, expiry: 0, address: 0, logs_in: false }
+        ClientSpec { client_id, clean: true, expiry: 0, address: 0, user: None }
     }
 
     /// A client whose session outlives its connection.
     pub fn persistent(client_id: String) -> ClientSpec {
-        ClientSpec { client_id, clean: false, expiry: 7200, address: 0, logs_in: false }
+        ClientSpec { client_id, clean: false, expiry: 7200, address: 0, user: None }
     }
 
     /// The same client at another address.
@@ -56,7 +56,7 @@ impl ClientSpec {
 
     /// The same client with a user name and a password.
     pub fn with_login(mut self) -> ClientSpec {
-        self.logs_in = true;
+        self.user = Some(LOGIN.0);
         self
     }
 
@@ -67,8 +67,8 @@ impl ClientSpec {
             client_id: &self.client_id,
             clean: self.clean,
             keep_alive: 300,
-            username: self.logs_in.then_some(LOGIN.0),
-            password: self.logs_in.then_some(LOGIN.1),
+            username: self.user,
+            password: self.user.and(Some(LOGIN.1)),
             session_expiry: self.expiry,
             will: None,
         };

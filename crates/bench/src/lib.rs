@@ -31,6 +31,7 @@ mod sinks;
 mod socket_options;
 pub mod stream;
 mod tables;
+mod tenants;
 mod tls;
 pub mod tool;
 pub mod traffic;

@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command, value_parser};
 
-use crate::{durable, gateways, operations, rules, shipped, sinks};
+use crate::{durable, gateways, operations, rules, shipped, sinks, tenants};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -116,6 +116,7 @@ pub(super) fn command() -> Command {
         .subcommand(rules_command())
         .subcommand(gateways_command())
         .subcommand(sinks_command())
+        .subcommand(tenants_command())
         .subcommand(operations_command())
         .subcommand(devices_command())
 }
@@ -134,6 +135,20 @@ fn rules_command() -> Command {
             "against" => arg.help("another build, for the part instructions"),
             "scale" => arg.help("multiplies rules, counted messages and the time of the hang"),
             "peer" | "backlog" | "size" | "windows" => arg.hide(true),
+            _ => arg,
+        })
+}
+
+fn tenants_command() -> Command {
+    rules_command()
+        .name("tenants")
+        .about("Measures the cost of tenants and their effect on each other, with nodes that it starts on this host")
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "parts" => arg.default_values(part_names(tenants::PARTS)).value_parser(part_names(tenants::PARTS)),
+            "rounds" => arg.default_value("7"),
+            "secs" => arg.default_value("1"),
+            "scale" => arg.help("multiplies the rates and the number of tenants"),
+            "against" => arg.hide(true),
             _ => arg,
         })
 }
