@@ -1,5 +1,6 @@
 //! Accounts of operators: the applications of the HTTP API and the users of the dashboard.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +15,15 @@ use tokio::sync::watch;
 
 use super::configured_passwords::{Line, LineState, SeenPasswords};
 use super::records;
+use super::tenant_state::check_tenant;
 use crate::http::sessions::{Digest, digest};
-use crate::http::tenancy::check_tenant;
 use crate::rest::refusal::{Refusal, Result, run_blocking};
 
 /// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const BOOTSTRAP_WITH_TENANT: &str =
+    "a key in management.bootstrap_apps_file cannot belong to a tenant: remove its line";
 
 /// The accounts, which are the same on all nodes of the cluster.
 pub struct Accounts {
@@ -27,13 +31,20 @@ pub struct Accounts {
     first_accounts: RwLock<DefaultAccounts>,
     /// Becomes true when the applications of `management.bootstrap_apps_file` exist.
     is_bootstrapped: watch::Sender<bool>,
+    /// The ids of the applications in that file.
+    bootstrap_ids: RwLock<BTreeSet<String>>,
 }
 
 impl Accounts {
     pub fn new(node: Arc<Node>) -> Accounts {
         let settings = node.settings();
         let is_bootstrapped = watch::Sender::new(settings.management.bootstrap_apps_file.is_none());
-        Accounts { first_accounts: RwLock::new(DefaultAccounts::new(&settings.management)), is_bootstrapped, node }
+        Accounts {
+            first_accounts: RwLock::new(DefaultAccounts::new(&settings.management)),
+            is_bootstrapped,
+            bootstrap_ids: RwLock::default(),
+            node,
+        }
     }
 
     /// Replaces the default accounts that the configuration defines.
@@ -102,6 +113,9 @@ impl Accounts {
             if self.first_accounts.read().for_kind(kind).is_some_and(|(first, _)| first == name) {
                 return Err(Refusal::bad_parameter("the default account cannot belong to a tenant"));
             }
+            if kind == AccountKind::Application && self.bootstrap_ids.read().contains(name) {
+                return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
+            }
         }
         records::write(&self.node, vec![(Account::key(kind, name), account.map(|account| json!(account)))]).await
     }
@@ -166,7 +180,10 @@ impl Accounts {
 
     async fn read_bootstrap_file(&self, lines: Lines) {
         let settings = self.node.settings();
-        let Some(file) = &settings.management.bootstrap_apps_file else { return };
+        let Some(file) = &settings.management.bootstrap_apps_file else {
+            self.bootstrap_ids.write().clear();
+            return;
+        };
         // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
         let read = text_file::read(file, None).map_err(|error| error.to_string());
         let text = match read.and_then(|text| {
@@ -179,6 +196,8 @@ impl Accounts {
             }
         };
         let mut seen = SeenPasswords::load(&self.node).await;
+        *self.bootstrap_ids.write() =
+            text.lines().filter_map(|line| Some(line.trim().split_once(':')?.0.to_owned())).collect();
         for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
             let parse = if settings.management.api_v5 { parse_api_key } else { parse_application };
             let created = match parse(text.trim()) {
@@ -202,6 +221,9 @@ impl Accounts {
         let ConfiguredApplication { id, secret, name, role } = application;
         let kind = AccountKind::Application;
         let known = self.node.access_control().lists().account(kind, id).cloned();
+        if known.as_ref().is_some_and(|known| known.tenant.is_some()) {
+            return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
+        }
         let line = Line::new(&self.node, "application", id, secret);
         let is_unchanged = seen.see(&line) == LineState::Unchanged;
         if is_unchanged && (lines == Lines::Edited || (known.is_some() && line.is_outdated())) {
@@ -221,7 +243,7 @@ impl Accounts {
             enabled: true,
             expires_at: None,
             created_at: known.as_ref().map_or(Some(now_secs()), |known| known.created_at),
-            tenant: known.as_ref().and_then(|known| known.tenant.clone()),
+            tenant: None,
         };
         line.record(&account.hash).await;
         if known.as_ref() == Some(&account) {

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::records;
-use crate::http::tenancy::check_tenant;
+use super::tenant_state::check_tenant;
 use crate::rest::Namespace;
 use crate::rest::refusal::{Code, Refusal, Result, run_blocking};
 

@@ -9,7 +9,7 @@ use platform::Clock;
 use serde_json::json;
 
 use super::records;
-use crate::http::tenancy::check_tenant;
+use super::tenant_state::check_tenant;
 use crate::rest::Namespace;
 use crate::rest::refusal::{Refusal, Result, run_blocking};
 

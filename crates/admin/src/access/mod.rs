@@ -7,6 +7,7 @@ mod configured_passwords;
 pub mod import_jobs;
 pub mod records;
 pub mod shipped_acl;
+pub mod tenant_state;
 pub mod user_import;
 pub mod user_owners;
 pub mod users;

@@ -3,8 +3,8 @@
 use auth::{Kind, Lists, User};
 use node::Node;
 
+use super::tenant_state::check_tenant;
 use super::users::UserStore;
-use crate::http::tenancy::check_tenant;
 use crate::rest::{Refusal, Result};
 
 /// Maximum number of users up to which the accounts of a tenant can add more, and the size of their names in bytes.

@@ -23,7 +23,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::message_trace;
 use crate::access::records;
-use crate::http::tenancy::check_tenant;
+use crate::access::tenant_state::check_tenant;
 use crate::rest::archive::stream_archive;
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::Archive;

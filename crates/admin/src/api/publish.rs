@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::http::tenancy::check_tenant;
+use crate::access::tenant_state::check_tenant;
 use crate::rest::request::present;
 use crate::rest::schema::OptionalData;
 use crate::rest::{Answer, Code, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};

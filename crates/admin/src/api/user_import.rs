@@ -10,9 +10,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::access::import_jobs::{ImportJob, ImportProgress, ListedJob};
+use crate::access::tenant_state::check_tenant;
 use crate::access::user_import::{self, ImportOptions, ImportedUsers};
 use crate::access::users::UserStore;
-use crate::http::tenancy::check_tenant;
 use crate::rest::refusal::run_blocking;
 use crate::rest::{Answer, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;

@@ -1,10 +1,10 @@
 //! Decides inside which tenant a request acts, and whether it may use a route there (ADR 0135).
 
-use auth::TenantState;
 use axum::extract::Query;
 use axum::http::{StatusCode, Uri};
 use node::Node;
 
+use crate::access::tenant_state::check_tenant;
 use crate::rest::Namespace;
 use crate::rest::endpoint::Audience;
 use crate::rest::namespace::TENANT_PARAMETER;
@@ -36,19 +36,10 @@ pub(crate) fn admit(node: &Node, own: Option<&str>, uri: &Uri, audience: Audienc
     }
 }
 
-/// Refuses a tenant that can get no new data.
-pub(crate) fn check_tenant(node: &Node, name: &str) -> Result<(), String> {
-    match node.access_control().lists().tenant(name).map(|tenant| tenant.state) {
-        None if name.is_empty() => Err("the name of the tenant is empty".to_owned()),
-        None => Err(format!("there is no tenant {name}")),
-        Some(TenantState::Deleting) => Err(format!("the tenant {name} is being deleted")),
-        Some(TenantState::Active | TenantState::Suspended) => Ok(()),
-    }
-}
-
 /// Returns the tenant for the audit entry of a request, even if the request is refused.
 pub(crate) fn audited_tenant(own: Option<&str>, uri: &Uri) -> Option<String> {
-    own.map(str::to_owned).or_else(|| named_tenants(uri).into_iter().next())
+    let in_path = uri.path().strip_prefix("/api/v4/tenants/").and_then(|rest| rest.split('/').next());
+    own.or(in_path).map(str::to_owned).or_else(|| named_tenants(uri).into_iter().next())
 }
 
 /// True if the metrics need an account of the platform. They name tenants, and a customer could simply leave out its login.
