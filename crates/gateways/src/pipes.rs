@@ -244,6 +244,10 @@ impl Sessions for Pipes {
         &self.zone
     }
 
+    fn tenant_created_at(&self, tenant: &str) -> Option<u64> {
+        self.node.access_control().lists().tenant(tenant).map(|record| record.created_at)
+    }
+
     fn request(&mut self, session: SessionId, mut request: Request<'_>) {
         let Some(pipe) = self.pipes.get_mut(session.0 as usize) else {
             return self.late_drops += usize::from(matches!(request, Request::Dropped { .. }));

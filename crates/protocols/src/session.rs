@@ -16,6 +16,11 @@ pub trait Sessions {
     /// The limits of the gateway's clients, as they are now.
     fn zone(&self) -> &Zone;
 
+    /// The creation time of a tenant, which tells it from a deleted tenant of the same name.
+    fn tenant_created_at(&self, _tenant: &str) -> Option<u64> {
+        None
+    }
+
     /// Passes a request to the broker. Requests keep their order, and may only follow [`Event::Connected`].
     fn request(&mut self, session: SessionId, request: Request<'_>);
 

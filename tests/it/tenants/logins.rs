@@ -128,6 +128,10 @@ fn stomp_and_coap_keep_tenants_apart() {
         assert_eq!(all.message().topic, format!("$tenants/{tenant}/t"));
     }
     assert_eq!(coap::ask(&socket, "GET ps/t?c=d", b""), 404);
+    for command in ["tenants delete acme --yes", "tenants add acme", "users add heir secret --tenant acme"] {
+        ctl(&node, command).ok();
+    }
+    assert_eq!(coap::ask(&socket, "GET ps/t?c=d&u=heir&p=secret", b""), 404, "a new tenant inherits no value");
 }
 
 #[test]

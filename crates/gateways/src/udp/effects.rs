@@ -88,6 +88,10 @@ impl Sessions for UdpEffects {
         self.pipes.zone()
     }
 
+    fn tenant_created_at(&self, tenant: &str) -> Option<u64> {
+        self.pipes.tenant_created_at(tenant)
+    }
+
     fn request(&mut self, session: SessionId, request: Request<'_>) {
         self.pipes.request(session, request);
     }

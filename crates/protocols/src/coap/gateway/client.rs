@@ -182,7 +182,8 @@ impl Client {
         match event {
             Event::Connected { mountpoint, .. } => {
                 self.is_connected = true;
-                self.scope = if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one(mountpoint) | 1 };
+                let since = mqtt::tenant::of(mountpoint).and_then(|tenant| turn.fx.tenant_created_at(tenant));
+                self.scope = if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one((mountpoint, since)) | 1 };
             }
             Event::Message(message) => {
                 let owner = self.value_owner();
