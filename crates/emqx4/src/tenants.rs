@@ -10,7 +10,7 @@ use crate::{ImportedData, Record};
 /// The name of the list, with the number of its format.
 pub(crate) const TENANT_RECORDS: &str = "tenant_records1";
 
-/// The tenants of an export. Those that are being deleted are left out.
+/// The tenants of an export. A tenant that is being deleted is left out.
 #[derive(Default)]
 pub struct ExportedTenants {
     names: BTreeSet<String>,
