@@ -300,6 +300,8 @@ fn an_export_restores_tenants_and_has_none_of_them_in_the_lists_of_older_release
     let restored = json!({"retained_messages": 1, "users": 1, "acl_rules": 2, "bans": 2, "accounts": 2});
     assert_eq!(data_of(&target, "acme"), restored);
     ctl(&target, "tenants resume acme").ok();
+    import().ok();
+    ctl(&target, "tenants list").has("state=active");
     assert_eq!(device(&target, "acme", "c").open().subscribe("state", 1).message().line(), "state acme");
     assert_eq!(device(&target, "collector", "c").open().subscribe("$tenants/#", 1).message().text(), "acme");
 

@@ -455,3 +455,59 @@ fn no_rewriting_leads_a_published_message_out_of_its_tenant() {
     assert_eq!(acme.column("v4/retainer/topics", ""), ["$SYS/d", "$tenants/bolt/b", "$tenants/bolt/c", "a"]);
     assert!(platform.column("v4/retainer/topics?_tenant=bolt", "").is_empty());
 }
+
+#[test]
+fn a_misplaced_tenant_does_not_widen_a_request_to_the_platform() {
+    let nodes = start(1, |_| {});
+    let platform = Caller::with_token(&nodes[0], "admin:public");
+    let _client = plant(&nodes, &platform, "?_tenant=bolt", "MARKED");
+    let before = data_of_others(&platform);
+    for (request, body) in [
+        ("DELETE v5/mqtt/retainer/messages?tenant=acme", Value::Null),
+        ("DELETE v5/banned", json!({"_tenant": "acme"})),
+        ("GET v4/clients?tenant=acme", Value::Null),
+        ("POST v4/data/export?tenant=acme", Value::Null),
+        ("POST v4/acl", json!([{"topic": "#", "action": "pub", "access": "deny", "tenant": "acme"}])),
+        ("POST v4/users", json!({"username": "new", "password": PASSWORD, "tennant": "acme"})),
+        ("POST v4/apps", json!({"app_id": "new", "_tenant": "acme"})),
+        ("POST v5/api_key?tenant=acme", json!({"name": "new"})),
+    ] {
+        platform.is_refused(request, body, "has no effect here");
+    }
+    platform.ok("POST v5/api_key", json!({"name": "new", "tenant": "acme"}));
+    platform.ok("POST v4/auth_username?tenant=acme", json!({"username": "new", "password": PASSWORD}));
+    assert_eq!(data_of_others(&platform), before);
+}
+
+#[test]
+fn no_key_of_the_bootstrap_file_belongs_to_a_tenant() {
+    let nodes = start(1, |node| {
+        let conf = node.root.join("etc/plugins/emqx_management.conf");
+        let text = std::fs::read_to_string(&conf).unwrap() + "\nmanagement.bootstrap_apps_file = etc/apps\n";
+        std::fs::write(conf, text).unwrap();
+        std::fs::write(node.root.join("etc/apps"), "boot:secret").unwrap();
+    });
+    let (node, change) = (&nodes[0], json!({"tenant": "acme", "status": true}));
+    let platform = Caller::with_token(node, "admin:public");
+    until("the key exists", || ctl(node, "mgmt list").ok().contains("boot"));
+    platform.is_refused("PUT v4/apps/boot", change.clone(), "remove its line");
+    let key = Caller::basic(node, &add_api_key(node, "acme", "acme-key", "viewer"));
+    std::fs::write(node.root.join("etc/apps"), "acme-key:other").unwrap();
+    ctl(node, "conf reload").ok();
+    node.logs("remove its line");
+    key.get("v5/clients");
+    platform.ok("PUT v4/apps/boot", change);
+}
+
+#[test]
+fn the_audit_log_has_the_limits_of_a_tenant_and_marks_a_dry_run() {
+    let nodes = start(1, |_| {});
+    let platform = Caller::with_token(&nodes[0], "admin:public");
+    for (command, field, value) in
+        [("update acme --max-sessions 7", "max_sessions", json!(7)), ("delete acme", "dry_run", json!("true"))]
+    {
+        ctl(&nodes[0], &format!("tenants {command}")).ok();
+        let entry = &platform.get("v4/audit")["data"][0];
+        assert_eq!((&entry["tenant"], &entry["details"]["items"][0][field]), (&json!("acme"), &value));
+    }
+}

@@ -90,13 +90,22 @@ impl Details {
                 break;
             }
             let field = |name: &str| Some((name.to_owned(), auditable_value(item.get(name)?)?));
-            let fields: Map<String, Value> = names.split(' ').filter_map(field).collect();
+            let mut fields: Map<String, Value> = names.split(' ').filter_map(field).collect();
+            fields.extend(item.get("limits").map(tenant_limits).unwrap_or_default());
             bytes += serde_json::json!(fields).to_string().len();
             items.push(fields);
         }
         let omitted = given.len() - items.len();
         (omitted > 0 || items.iter().any(|fields| !fields.is_empty())).then_some(Details { items, omitted })
     }
+}
+
+/// Returns the limits of a tenant that a request sets, or removes by `null`.
+fn tenant_limits(given: &Value) -> Map<String, Value> {
+    let known = serde_json::json!(auth::TenantLimits::default());
+    let mut limits = given.as_object().cloned().unwrap_or_default();
+    limits.retain(|name, value| known.get(name).is_some() && (value.is_null() || value.is_number()));
+    limits
 }
 
 /// Returns a value as the audit log stores it. Objects are left out, because their fields are unknown.

@@ -2,7 +2,8 @@
 
 pub mod change;
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{HashMap, VecDeque};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -64,10 +65,8 @@ impl Audit {
             let mut latest = self.latest.lock();
             latest.push_back(change);
             if latest.len() > CHANGES_MAX {
-                // Tenants can displace only half of the platform's entries.
-                let is_crowded = latest.iter().filter(|it| it.tenant.is_some()).count() > CHANGES_MAX / 2;
-                let oldest = latest.iter().position(|it| !is_crowded || it.tenant.is_some());
-                latest.remove(oldest.unwrap_or(0));
+                let displaced = displaced_entry(&latest);
+                latest.remove(displaced);
             }
         }
         let Some(file) = &self.file else { return };
@@ -84,6 +83,17 @@ impl Audit {
             }
         }
     }
+}
+
+/// Returns the position of the entry that a full list loses. If tenants have more than half of the entries, it is the oldest of
+/// their busiest account. So the script of one tenant cannot displace the entries of everybody else.
+fn displaced_entry(latest: &VecDeque<Change>) -> usize {
+    let mut accounts = HashMap::<_, (usize, _)>::new();
+    for (position, change) in latest.iter().enumerate().filter(|(_, change)| change.tenant.is_some()) {
+        accounts.entry(&change.account).or_insert((0, Reverse(position))).0 += 1;
+    }
+    let is_crowded = accounts.values().map(|(count, _)| count).sum::<usize>() > CHANGES_MAX / 2;
+    accounts.into_values().max().filter(|_| is_crowded).map_or(0, |(_, Reverse(oldest))| oldest)
 }
 
 /// The audit file, which only the node's user can read. It is rotated when full: `audit.log.1` is the latest full file.
@@ -214,9 +224,12 @@ mod tests {
         }
         let latest = audit.latest();
         assert_eq!((latest.len(), latest[0].at, latest[999].at), (1_000, 1_004, 5));
+        let quiet = Change { tenant: Some("bolt".into()), account: "quiet".into(), ..change(0) };
+        audit.record(quiet.clone()).await;
         for at in 0..1_005 {
             audit.record(Change { tenant: Some("acme".into()), ..change(at) }).await;
         }
         assert_eq!(audit.latest().iter().filter(|it| it.tenant.is_none()).count(), 500);
+        assert!(audit.latest().contains(&quiet));
     }
 }

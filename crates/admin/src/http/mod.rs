@@ -19,4 +19,5 @@ pub mod router;
 mod selection;
 pub mod sessions;
 pub mod socket;
+pub mod stray_tenant;
 pub mod tenancy;

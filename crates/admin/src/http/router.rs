@@ -13,6 +13,7 @@ use axum::routing::{MethodFilter, get, on, post};
 use super::authentication::{self, Authenticator};
 use super::paths::is_path_available;
 use super::socket::HostUser;
+use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection};
 use crate::api::topics::endpoints;
@@ -118,12 +119,26 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
     let is_change = audit::is_audited_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
+    let uri = http.uri().clone();
     let request = match Request::read(http, admin.node.name().to_owned(), row_limit).await {
         Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
         Err(response) => return response,
         Ok(request) => request,
     };
-    let details = if is_change { request.body().ok().and_then(Details::from_request_body) } else { None };
+    let named = RequestParts {
+        method: &endpoint.method,
+        uri: &uri,
+        body: request.bytes(),
+        route: endpoint.path,
+        audience: endpoint.audience,
+        merges_query: is_classic,
+    };
+    if let Err(refusal) = named.check(&admin.node, &request.namespace).map_err(Refusal::bad_parameter) {
+        return if is_classic { refusal.into_emqx4_response(is_delete) } else { refusal.into_response() };
+    }
+    // On the Unix socket the query is no part of the body, and a dry run must not look like the change.
+    let dry_run = |_| serde_json::json!({"dry_run": request.query("dry_run")});
+    let details = if is_change { Details::from_request_body(request.body().unwrap_or_else(dry_run)) } else { None };
     // The warning names listeners and settings of the platform.
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);

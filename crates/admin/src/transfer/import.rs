@@ -90,6 +90,7 @@ impl Transfer {
 
     fn write_data(&self, mut data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
         super::tenants::check_import(&self.node, &data).map_err(Failure::import)?;
+        super::tenants::keep_states(&self.node, &mut data);
         let settings = self.node.settings();
         RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
         if let Some(text) = data.acl_file.take() {

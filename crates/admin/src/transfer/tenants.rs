@@ -1,10 +1,10 @@
 //! Checks an import against the tenants of the cluster, before anything is written.
 
-use auth::{Account, TenantRecord, TenantState, User};
+use auth::{Account, Tenant, TenantRecord, TenantState, User};
 use emqx4::ImportedData;
 use node::Node;
 
-use crate::tenants::check_capacity_and_members;
+use crate::tenants::{check_capacity_and_members, find};
 
 /// Returns the reason why the data cannot be imported. This blocks.
 pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), String> {
@@ -34,4 +34,16 @@ pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), Strin
         }
     }
     Ok(())
+}
+
+/// Gives the tenants that exist here their present state, so that a restore neither ends nor repeats a suspension.
+pub(super) fn keep_states(node: &Node, data: &mut ImportedData) {
+    for record in data.more_records.iter_mut().filter(|record| record.kind == "tenants") {
+        if let Some((name, _)) = TenantRecord::parse(&record.key, &record.value)
+            && let Some(Tenant { state, .. }) = find(node, &name)
+            && let Ok(imported) = serde_json::from_slice::<Tenant>(&record.value)
+        {
+            record.value = serde_json::json!(Tenant { state, ..imported }).to_string().into_bytes();
+        }
+    }
 }

@@ -24,6 +24,7 @@ use crate::http::connections::Peer;
 use crate::http::cross_site;
 use crate::http::pages::is_page;
 use crate::http::paths::OPEN;
+use crate::http::stray_tenant::RequestParts;
 use crate::http::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use crate::rest::request::AccountName;
 use crate::state::Admin;
@@ -149,6 +150,17 @@ async fn respond(
                 .into_response();
         }
     };
+    let named = RequestParts {
+        method: &parts.method,
+        uri: &parts.uri,
+        body: &body,
+        route: route.path,
+        audience: route.audience,
+        merges_query: false,
+    };
+    if let Err(why) = named.check(&admin.node, &namespace) {
+        return Error::bad_request(why).into_response();
+    }
     let has_details = route.access != Access::Open && !route.path.starts_with("publish");
     let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
     let hides_constants = caller.role < Role::Administrator && crate::concealing::is_needed_for(route.path);
