@@ -7,6 +7,7 @@ mod acl_list;
 pub mod ban_file;
 mod bans;
 mod digests;
+mod kind;
 mod table;
 mod tenant_records;
 mod tenants;
@@ -32,59 +33,13 @@ use bans::{BAN, Bans};
 pub use bans::{Ban, BanTarget};
 pub(crate) use digests::StoredDigest;
 use digests::{DIGEST, Digests};
+pub use kind::Kind;
 pub use table::FileError;
 pub use tenant_records::TenantRecord;
 use tenants::Tenants;
 pub use tenants::{TENANT, Tenant, TenantLimits, TenantState};
 pub use users::User;
 use users::{USER, Users};
-
-/// Kind of name that a ban, a user or an ACL entry belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Kind {
-    ClientId,
-    Username,
-    /// IP address of the client.
-    PeerHost,
-    /// All clients. The name is empty.
-    All,
-    /// A network such as `10.0.0.0/8`. Only bans have this kind and the following ones.
-    #[serde(rename = "peerhost_net")]
-    PeerHostNet,
-    /// A regular expression for client ids.
-    #[serde(rename = "clientid_re")]
-    ClientIdRe,
-    /// A regular expression for user names.
-    #[serde(rename = "username_re")]
-    UsernameRe,
-}
-
-impl Kind {
-    /// Returns the name of this kind in commands and record keys.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Kind::ClientId => "clientid",
-            Kind::Username => "username",
-            Kind::PeerHost => "peerhost",
-            Kind::All => "all",
-            Kind::PeerHostNet => "peerhost_net",
-            Kind::ClientIdRe => "clientid_re",
-            Kind::UsernameRe => "username_re",
-        }
-    }
-
-    /// Parses the name of a kind, as [`Kind::as_str`] returns it.
-    pub fn parse(word: &str) -> Option<Kind> {
-        let names = [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All];
-        names.into_iter().chain([Kind::PeerHostNet, Kind::ClientIdRe, Kind::UsernameRe]).find(|k| k.as_str() == word)
-    }
-
-    /// True if a name of this kind stands for many names. EMQ X 4.4 and release 0.3 have no such kinds.
-    pub fn is_pattern(self) -> bool {
-        matches!(self, Kind::PeerHostNet | Kind::ClientIdRe | Kind::UsernameRe)
-    }
-}
 
 /// Operation that an ACL entry allows or denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -305,7 +260,7 @@ impl Lists {
     pub fn is_valid_record(key: &[u8], value: &[u8]) -> bool {
         let has_bounded_hash = || {
             let record: serde_json::Value = decode_json_value(Some(value)).unwrap_or_default();
-            let hash = record["hash"].as_str().or(record[tenant_records::TENANT_HASH].as_str());
+            let hash = record["hash"].as_str().or(record[TENANT_HASH].as_str());
             hash.is_none_or(|hash| passwords::is_legacy(hash) || passwords::is_self_describing(hash))
         };
         let mut lists = Lists::default();
@@ -403,6 +358,10 @@ fn find_in_holders<T>(who: &AclSubject<'_>, mut visit: impl FnMut(Kind, &str) ->
 }
 
 const ACL_ENTRY: &str = "right";
+
+/// The name of `hash` in the user or account of a tenant. An older release cannot read such a record. Otherwise it would ignore
+/// `tenant`, and give the login the rights of the platform.
+const TENANT_HASH: &str = "tenant_hash";
 
 fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
     format!("{record}\0{}\0{name}", kind.as_str()).into_bytes()

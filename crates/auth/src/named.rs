@@ -9,22 +9,22 @@ pub mod masking;
 #[cfg(feature = "mongo")]
 mod mongo;
 mod redis;
+mod remote;
 mod sql;
 pub(crate) mod trial;
 mod values;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::access::{Operation, Verdict};
-use config::{FileSource, NamedSource, Settings, SourceDatabase, SourcePurpose, SourceSettings, SourceType, Zone};
+use config::{FileSource, NamedSource, Settings, SourcePurpose, SourceSettings, SourceType, Zone};
 use connectors::mysql::Mysql;
 use connectors::pgsql::Postgresql;
-use connectors::{Server, TimeLimits};
 use parking_lot::{Mutex, RwLock};
 
+use self::remote::Remote;
 use self::values::Values;
 use crate::acl_file::{self, RuleFile};
 use crate::back_end::reloading::ReloadingBackEnd;
@@ -37,30 +37,6 @@ use crate::verified::VerifiedPasswords;
 
 /// Maximum number of different names that the sources of a process may have over time.
 const NAMES_MAX: usize = 10_000;
-
-/// An answer, and its cause in words for a test of the source. The cause has no secret.
-type Explained<T> = (T, Cow<'static, str>);
-
-/// A named source with a server or with keys.
-trait Remote: Send + Sync {
-    fn limits(&self) -> TimeLimits;
-
-    fn login<'a>(&'a self, values: Values<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>>;
-
-    /// See [`BackEnd::bypassed_server`].
-    fn bypassed_server(&self) -> Option<String> {
-        None
-    }
-
-    /// See [`BackEnd::try_login_inline`].
-    fn try_login_inline(&self, _values: Values<'_>) -> Option<LoginAnswer> {
-        None
-    }
-
-    fn authorize<'a>(&'a self, _values: Values<'a>) -> BackEndFuture<'a, Explained<Option<Verdict>>> {
-        Box::pin(async { Ok((None, "it has no ACL rules".into())) })
-    }
-}
 
 /// A named source with its connections or its rules.
 #[derive(Clone)]
@@ -190,14 +166,6 @@ fn pool_size_of(settings: &SourceSettings) -> Option<usize> {
         SourceSettings::Mysql(it) | SourceSettings::Pgsql(it) => Some(it.database.connection.pool_size),
         _ => None,
     }
-}
-
-/// Returns the servers of a database, and their time limits.
-fn database_servers(database: &SourceDatabase) -> Result<(Vec<Server>, TimeLimits), String> {
-    let connection = &database.connection;
-    let limits = TimeLimits { connect: connection.connect_timeout, answer: connection.timeout };
-    let tls = database.has_tls.then_some(&connection.tls);
-    Ok((Server::for_addresses(&database.addresses, tls, limits)?, limits))
 }
 
 /// Returns a name that lasts as long as the process, as those of metrics and explanations do.

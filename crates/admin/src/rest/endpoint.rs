@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::http::Method;
 
 use super::answer::Answer;
+pub use super::namespace::Audience;
 use super::refusal::Result;
 use super::request::Request;
 use super::schema::EndpointTypes;
@@ -22,15 +23,6 @@ pub struct Endpoint {
     pub handler: fn(&Arc<Admin>, Request) -> BoxFuture<'_, Result<Answer>>,
     pub types: EndpointTypes,
     pub audience: Audience,
-}
-
-/// The accounts that may use a route of either API, if they have its role (ADR 0135).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Audience {
-    /// Only accounts without a tenant. This is the default.
-    Platform,
-    /// Also the accounts of tenants. The handler must keep to the tenant of the request.
-    Tenants,
 }
 
 /// A list of endpoints. Each row is `METHOD "path" handler(argument), "description" (Body) -> Answer where ["field"];`. The types are

@@ -9,6 +9,15 @@ use serde::{Deserialize, Serialize};
 /// The query parameter by which an account of the platform acts inside a tenant.
 pub const TENANT_PARAMETER: &str = "_tenant";
 
+/// The accounts that may use a route of either API, if they have its role (ADR 0135).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Audience {
+    /// Only accounts without a tenant. This is the default.
+    Platform,
+    /// Also the accounts of tenants. The handler must keep to the tenant of the request.
+    Tenants,
+}
+
 /// The names that a request can reach. A tenant has its own, without their prefix. The platform has all, as they are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespace(Option<String>);

@@ -3,12 +3,8 @@
 use serde::ser::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{ACL_ENTRY, ACL_LIST, BAN, Kind, Lists, TENANT, USER, User, decode_json_value};
+use super::{ACL_ENTRY, ACL_LIST, BAN, Kind, Lists, TENANT, TENANT_HASH, USER, User, decode_json_value};
 use crate::accounts::{ACCOUNT, Account, AccountKind};
-
-/// The name of `hash` in the user or account of a tenant. An older release cannot read such a record. Otherwise it would ignore
-/// `tenant`, and give the login the rights of the platform.
-pub(super) const TENANT_HASH: &str = "tenant_hash";
 
 /// Wraps the functions that `#[serde(remote = "Self")]` derives.
 macro_rules! serialize_with_tenant_hash {

@@ -6,7 +6,7 @@ use config::HashScheme;
 use connectors::Fault;
 use serde_json::Value;
 
-use super::Explained;
+use super::remote::Explained;
 use super::values::{Values, plain_text};
 use crate::back_end::password_hash::matches_scheme;
 use crate::back_end::{LoginAnswer, tenant_fields};

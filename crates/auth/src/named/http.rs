@@ -16,8 +16,8 @@ use platform::Clock;
 use serde_json::{Map, Value};
 
 use super::answers::{pass_on, pass_on_binary_password, read_grant, refuse};
+use super::remote::{Explained, Remote};
 use super::values::{Values, json_object, plain_text};
-use super::{Explained, Remote};
 use crate::back_end::{BackEndFuture, ClientProfile, LoginAnswer};
 use crate::method::Denial;
 use crate::methods::http::append_form_encoded;

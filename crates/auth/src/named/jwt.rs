@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 
 use super::answers::{pass_on, read_grant, refuse};
 use super::http::Endpoint;
+use super::remote::{Explained, Remote};
 use super::values::{Values, json_object};
-use super::{Explained, Remote};
 use crate::back_end::{BackEndFuture, LoginAnswer};
 use crate::methods::jwt::key_set::{Download, KeySet};
 use crate::methods::jwt::keys::{self, Key};

@@ -9,8 +9,8 @@ use connectors::{Fault, TimeLimits};
 use serde_json::json;
 
 use super::answers::{first_match, pass_on, refuse};
+use super::remote::{Explained, Remote, database_servers};
 use super::values::Values;
-use super::{Explained, Remote, database_servers};
 use crate::back_end::{BackEndFuture, ClientProfile, LoginAnswer};
 use crate::method::Denial;
 use crate::methods::ldap::{attribute_values, entry_acl_rules, stored_password};

@@ -8,8 +8,8 @@ use connectors::{Fault, TimeLimits};
 use serde_json::{Map, Value};
 
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};
+use super::remote::{Explained, Remote};
 use super::values::{Values, json_object};
-use super::{Explained, Remote};
 use crate::back_end::{BackEndFuture, LoginAnswer, tenant_fields};
 use crate::methods::mongo::{RULE_FIELDS, field_bytes};
 

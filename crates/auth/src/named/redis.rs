@@ -7,8 +7,8 @@ use connectors::{Fault, TimeLimits};
 use serde_json::{Value as Json, json};
 
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};
+use super::remote::{Explained, Remote, database_servers};
 use super::values::Values;
-use super::{Explained, Remote, database_servers};
 use crate::back_end::{BackEndFuture, LoginAnswer, tenant_fields};
 use crate::methods::redis::reply_bytes;
 

@@ -6,8 +6,9 @@ use broker::access::{Operation, Verdict};
 use config::{NamedSource, SourceSettings, Zone};
 use tokio::sync::{Semaphore, oneshot};
 
+use super::remote::Explained;
 use super::values::Values;
-use super::{Explained, needs_password, open_remote, read_rules, read_settings};
+use super::{needs_password, open_remote, read_rules, read_settings};
 use crate::access_control::AccessControl;
 use crate::back_end::{ClientProfile, LoginAnswer, request_time_limit};
 use crate::explain::DecisionTrace;

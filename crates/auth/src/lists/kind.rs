@@ -1,0 +1,50 @@
+//! The kinds of names in the keys of records.
+
+use serde::{Deserialize, Serialize};
+
+/// Kind of name that a ban, a user or an ACL entry belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    ClientId,
+    Username,
+    /// IP address of the client.
+    PeerHost,
+    /// All clients. The name is empty.
+    All,
+    /// A network such as `10.0.0.0/8`. Only bans have this kind and the following ones.
+    #[serde(rename = "peerhost_net")]
+    PeerHostNet,
+    /// A regular expression for client ids.
+    #[serde(rename = "clientid_re")]
+    ClientIdRe,
+    /// A regular expression for user names.
+    #[serde(rename = "username_re")]
+    UsernameRe,
+}
+
+impl Kind {
+    /// Returns the name of this kind in commands and record keys.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Kind::ClientId => "clientid",
+            Kind::Username => "username",
+            Kind::PeerHost => "peerhost",
+            Kind::All => "all",
+            Kind::PeerHostNet => "peerhost_net",
+            Kind::ClientIdRe => "clientid_re",
+            Kind::UsernameRe => "username_re",
+        }
+    }
+
+    /// Parses the name of a kind, as [`Kind::as_str`] returns it.
+    pub fn parse(word: &str) -> Option<Kind> {
+        let names = [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All];
+        names.into_iter().chain([Kind::PeerHostNet, Kind::ClientIdRe, Kind::UsernameRe]).find(|k| k.as_str() == word)
+    }
+
+    /// True if a name of this kind stands for many names. EMQ X 4.4 and release 0.3 have no such kinds.
+    pub fn is_pattern(self) -> bool {
+        matches!(self, Kind::PeerHostNet | Kind::ClientIdRe | Kind::UsernameRe)
+    }
+}
