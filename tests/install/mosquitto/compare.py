@@ -5,7 +5,7 @@ import sys
 from access import AclFile, Passwords
 from bridges import BridgeOutage, Bridges
 from database import Database, FullDisk
-from dynamic_security import DynamicSecurity, WithPasswordFile
+from dynamic_security import DynamicSecurity, WithAclFile, WithAclFileAndNoDefaults, WithPasswordFile
 from limits import Defaults, Limits, OlderLimits
 from listeners import Certificates, PerListener
 from refusals import Refusals
@@ -14,7 +14,8 @@ INSTALLATIONS = {
     "certificates": Certificates, "bridges": Bridges, "database": Database, "dynamic-security": DynamicSecurity,
     "passwords": Passwords, "acl-file": AclFile, "per-listener": PerListener, "defaults": Defaults, "limits": Limits,
     "bridge-outage": BridgeOutage, "full-disk": FullDisk, "older-limits": OlderLimits, "refusals": Refusals,
-    "dynamic-security-and-passwords": WithPasswordFile,
+    "dynamic-security-and-passwords": WithPasswordFile, "dynamic-security-and-acl": WithAclFile,
+    "dynamic-security-without-defaults": WithAclFileAndNoDefaults,
 }
 
 if len(sys.argv) == 1:

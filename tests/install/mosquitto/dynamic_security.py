@@ -6,7 +6,7 @@ from pathlib import Path
 
 from brokers import run
 from client import NOT_AUTHORIZED, Client, lines, login, received, writable
-from installation import Installation, add_users, configure
+from installation import Installation, add_users, configure, write
 
 COMMANDS = """
     createRole everything
@@ -63,6 +63,11 @@ def configure_plugin(more=""):
     run("mosquitto_ctrl", "dynsec", "init", "dynamic-security.json", "admin", "admin-secret")
 
 
+def run_commands():
+    for command in filter(str.strip, COMMANDS.splitlines()):
+        run("mosquitto_ctrl", "-h", "127.0.0.1", "-u", "admin", "-P", "admin-secret", "dynsec", *command.split())
+
+
 class DynamicSecurity(Installation):
     USERS = ["worker", "chief", "trainee", "muted", "ranked", None]
     TOPICS = ["plant/1/state", "plant/1/set", "plant/secret/key", "plant/private/a", "news/today", "other"]
@@ -73,8 +78,7 @@ class DynamicSecurity(Installation):
         configure_plugin("allow_anonymous true\n")
 
     def use(self):
-        for command in filter(str.strip, COMMANDS.splitlines()):
-            run("mosquitto_ctrl", "-h", "127.0.0.1", "-u", "admin", "-P", "admin-secret", "dynsec", *command.split())
+        run_commands()
 
     @staticmethod
     def client(user, **options):
@@ -150,3 +154,53 @@ class WithPasswordFile(DynamicSecurity):
             yield f"{user}, wrong", [login(1883, user, it, id="pump-7") for it in ("wrong", None)], [NOT_AUTHORIZED] * 2
             with Client(1883, user, "of-file", id="pump-7") as client:
                 yield user, [client.subscribe("#"), client.publish("a")], [granted, NOT_AUTHORIZED]
+
+
+class WithAclFile(Installation):
+    """The ACL file decides what the plugin leaves open. Only the default for deliveries grants something."""
+
+    TOPICS = [*DynamicSecurity.TOPICS, "own/worker", "own/plain"]
+    read_by_worker = ["plant/1/state", "plant/1/set", *TOPICS[3:]]
+    reported = ("the ACL file decides",)
+
+    def build(self):
+        add_users("passwd", {"plain": "secret"})
+        write("acl", """
+            topic news/#
+            user worker
+            topic plant/#
+            topic deny plant/1/state
+            topic write other
+            user muted
+            topic #
+            user plain
+            topic plant/#
+            topic deny plant/secret/#
+            pattern own/%u
+            pattern read end
+        """)
+        configure_plugin("allow_anonymous true\npassword_file $PWD/passwd\nacl_file $PWD/acl\n")
+
+    def use(self):
+        run_commands()
+
+    def ask_rights(self):
+        written = {"worker": ["plant/1/state", "plant/secret/key", "plant/private/a", "other", "own/worker"], "muted": []}
+        read = {"worker": self.read_by_worker}
+        for user in *DynamicSecurity.USERS, "plain":
+            with DynamicSecurity.client("feeder") as feeder, DynamicSecurity.client(user) as client:
+                yield f"{user} writes", writable(client, self.TOPICS), written.get(user)
+                client.subscribe("#")
+                yield f"{user} reads", received(feeder, client, self.TOPICS, "end"), read.get(user)
+                yield f"{user} subscribes", [client.subscribe(it) for it in DynamicSecurity.FILTERS]
+
+
+class WithAclFileAndNoDefaults(WithAclFile):
+    read_by_worker = ["plant/1/set", "plant/private/a", "own/worker"]
+
+    def build(self):
+        super().build()
+        file = Path("dynamic-security.json")
+        content = json.loads(file.read_text())
+        content["defaultACLAccess"] = dict.fromkeys(content["defaultACLAccess"], False)
+        file.write_text(json.dumps(content))

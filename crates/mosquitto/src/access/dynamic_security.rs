@@ -1,5 +1,6 @@
 //! The file of the dynamic security plugin. The roles and groups of each client become one list of rules.
 
+mod fallback;
 mod file;
 
 use std::cmp::Reverse;
@@ -36,18 +37,23 @@ pub(super) fn rule_budget() -> Budget {
     Budget::new(RULE_BYTES_MAX, "the rules need more than 512 MB if each client has its own")
 }
 
+/// `fallback` is the ACL file that Mosquitto asks after the plugin.
 pub(super) fn read(
     place: &Place,
     bytes: &[u8],
+    fallback: Option<&Acl>,
     version: Version,
     now: Epoch,
     budget: &Budget,
     out: &mut Conversion,
 ) -> ((Users, WithoutLogin), Acl) {
     let converted = File::parse(bytes).map_err(|(line, cause)| (Place { line: Some(line), ..place.clone() }, cause));
-    let converted = converted.and_then(|file| {
+    let converted = converted.and_then(|mut file| {
+        // An ACL file grants each SUBSCRIBE and UNSUBSCRIBE that reaches it.
+        file.defaults.subscribe |= fallback.is_some();
+        file.defaults.unsubscribe |= fallback.is_some();
         let both = read_users(&file, place, now, out)
-            .and_then(|users| Ok((users, read_acl(&file, version, budget, place, out)?)));
+            .and_then(|users| Ok((users, read_acl(&file, fallback, version, budget, place, out)?)));
         both.map_err(|cause| (place.clone(), cause))
     });
     converted.unwrap_or_else(|(place, cause)| {
@@ -86,12 +92,16 @@ fn encoded_password(client: &Client) -> Option<String> {
 
 fn read_acl(
     file: &File,
+    fallback: Option<&Acl>,
     version: Version,
     budget: &Budget,
     place: &Place,
     out: &mut Conversion,
 ) -> Result<Acl, String> {
-    let roles = Roles::new(file, version, budget)?;
+    let copied = fallback.into_iter().flat_map(Acl::lists).flatten();
+    budget.spend(copied.map(|rule| 2 * (rule.filter.len() + RULE_OVERHEAD_BYTES)).sum())?;
+    budget.spend(fallback.into_iter().flat_map(|acl| acl.users.keys()).map(String::len).sum())?;
+    let roles = Roles::new(file, fallback, version, budget)?;
     check_unsubscribing(file)?;
     let groups = by_name(&file.groups, "group", |group| &group.groupname)?;
     let memberships = memberships(&groups);
@@ -107,6 +117,15 @@ fn read_acl(
     let anonymous = file.anonymous_group.as_deref().and_then(|name| groups.get(name));
     acl.anonymous = roles.flatten(anonymous.map(|group| &group.roles[..]).into_iter())?;
     note_differences(file, &roles, place, out);
+    if let Some(behind) = fallback {
+        fallback::append(&mut acl, behind, &roles.roots);
+        let text = "the ACL file decides what no role decides and no default grants, as in Mosquitto. So a client may subscribe \
+                    to each filter that no role denies";
+        out.note(place, text);
+        if acl.checks_subscriptions && !acl.patterns.is_empty() {
+            out.note(place, "a client with + or # in its id or user name cannot subscribe, unlike in Mosquitto");
+        }
+    }
     Ok(acl)
 }
 
@@ -195,6 +214,8 @@ struct Roles<'a> {
     roots: BTreeSet<&'a str>,
     /// True if every client may join shared subscriptions. Our rules cannot grant that to some clients only.
     allows_sharing: bool,
+    /// True if an ACL file decides in place of a default that denies.
+    has_fallback: bool,
     budget: &'a Budget,
     version: Version,
 }
@@ -206,13 +227,27 @@ struct RoleRules {
 }
 
 impl<'a> Roles<'a> {
-    fn new(file: &'a File, version: Version, budget: &'a Budget) -> Result<Roles<'a>, String> {
+    fn new(
+        file: &'a File,
+        fallback: Option<&'a Acl>,
+        version: Version,
+        budget: &'a Budget,
+    ) -> Result<Roles<'a>, String> {
         let topics = file.roles.iter().flat_map(|role| &role.acls).map(|entry| entry.topic.as_str());
+        let behind = fallback.into_iter().flat_map(Acl::lists).flatten().filter(|it| !it.first_level().contains('\0'));
+        let topics = topics.chain(behind.map(|rule| rule.filter.as_str()));
         let first_levels = topics.filter(|topic| !is_shared(topic)).filter_map(|topic| topic.split('/').next());
         let roots = first_levels.filter(|level| level.starts_with('$')).chain(["$SYS"]).collect();
         let (defaults, version) = (&file.defaults, if file.is_of_2_1() { Version::Since2_1 } else { version });
-        let mut roles =
-            Roles { by_name: BTreeMap::new(), defaults, roots, allows_sharing: defaults.subscribe, budget, version };
+        let mut roles = Roles {
+            by_name: BTreeMap::new(),
+            defaults,
+            roots,
+            allows_sharing: defaults.subscribe,
+            has_fallback: fallback.is_some(),
+            budget,
+            version,
+        };
         for (name, role) in by_name(&file.roles, "role", |role| &role.rolename)? {
             let rules = roles.convert(role).map_err(|cause| format!("the role {name:?}: {cause}"))?;
             roles.by_name.insert(name, RoleRules { rules, allows_wildcards: role.allowwildcardsubs });
@@ -303,6 +338,10 @@ impl<'a> Roles<'a> {
         rules.extend(self.default_grants(Action::Pub, self.defaults.send).flat_map(Rule::without_reserved_topics));
         rules.extend(with_action(Action::Receive));
         rules.extend(self.default_grants(Action::Receive, self.defaults.receive));
+        if self.has_fallback {
+            rules.extend(subscribe);
+            return Ok(rules);
+        }
         // Our rules for subscriptions also apply at delivery, so a message that the default denies must not reach them.
         let root = |rule: &Rule| match rule.first_level() {
             root if root.starts_with('$') => format!("{root}/#"),

@@ -11,7 +11,7 @@ use emqx4::Record;
 use mqtt::Epoch;
 
 use super::providers::Providers;
-use super::rule::{Acl, BRIDGE_STATE, Rule};
+use super::rule::{Acl, BRIDGE_STATE, Clients, Rule};
 use crate::conf::Conf;
 use crate::conversion::{Conversion, NewFile};
 
@@ -34,7 +34,7 @@ pub(super) fn convert(conf: &Conf, providers: &Providers, now: Epoch, out: &mut 
     let of_node = policy_of_node(conf, providers, &policies, out);
     let acls = policies.keys().filter(|(acl, _)| acl.is_some()).count();
     let used = policies.keys().filter_map(|(index, _)| providers.all[(*index)?].acl.as_ref());
-    let mut lists = used.flat_map(|acl| acl.users.values().chain([&acl.anonymous, &acl.patterns]));
+    let mut lists = used.flat_map(Acl::lists);
     if lists.try_fold(RULES_MAX, |left, rules| left.checked_sub(rules.len())).is_none() {
         out.refuse(&conf.place, "the ACLs have more than 10,000,000 rules if each mount point has its own");
     }
@@ -172,7 +172,12 @@ impl Section<'_> {
         if !acl.patterns.is_empty() {
             self.text.push_str(&format!("{{deny, {}}}.\n", self.who(HAS_WILDCARD)));
         }
-        self.add("all", &acl.patterns)
+        self.add("all", &acl.patterns)?;
+        acl.last.iter().try_for_each(|(clients, rules)| match clients {
+            Clients::All => self.add("all", rules),
+            Clients::Anonymous => self.add("anonymous", rules),
+            Clients::User(name) => self.add(&format!("{{user, {}}}", quoted(name)), rules),
+        })
     }
 
     fn add(&mut self, clients: &str, rules: &[Rule]) -> Result<(), String> {

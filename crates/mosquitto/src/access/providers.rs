@@ -18,7 +18,7 @@ use crate::version::Version;
 
 /// The plugins that come with Mosquitto: the name of the library, and the option that names its file.
 const PLUGINS: [(&str, &str, Format); 3] = [
-    ("mosquitto_dynamic_security", "plugin_opt_config_file", Format::DynamicSecurity),
+    ("mosquitto_dynamic_security", "plugin_opt_config_file", Format::DynamicSecurity(None)),
     ("mosquitto_password_file", "plugin_opt_password_file", Format::Passwords),
     ("mosquitto_acl_file", "plugin_opt_acl_file", Format::Acl(Version::Since2_1)),
 ];
@@ -27,7 +27,8 @@ const PLUGINS: [(&str, &str, Format); 3] = [
 enum Format {
     Passwords,
     Acl(Version),
-    DynamicSecurity,
+    /// With the provider of the ACL file that decides what the plugin leaves open.
+    DynamicSecurity(Option<usize>),
     /// The users of two other providers, in the order in which Mosquitto asks them.
     Combined(usize, usize),
 }
@@ -78,8 +79,20 @@ impl Providers {
         let mut providers = Providers { all: Vec::new(), of_listeners, rule_budget: dynamic_security::rule_budget() };
         // The provider of each line, or `None` once the line is refused.
         let mut loaded = BTreeMap::new();
-        for (_, listener, line, format) in uses {
-            let index = loaded.entry(&line.place).or_insert_with(|| providers.load(conf, line, format, now, out));
+        let acl_files = uses.iter().enumerate().filter(|(_, (.., format))| matches!(format, Format::Acl(_)));
+        let acl_files: BTreeMap<_, _> =
+            acl_files.map(|(at, &(_, listener, line, format))| (listener, (at, line, format))).collect();
+        for (at, (_, listener, line, mut format)) in uses.into_iter().enumerate() {
+            let mut fallback = None;
+            if format == Format::DynamicSecurity(None)
+                && let Some(&(_, line, acl)) = acl_files.get(&listener).filter(|(later, ..)| *later > at)
+            {
+                fallback =
+                    *loaded.entry((&line.place, None)).or_insert_with(|| providers.load(conf, line, acl, now, out));
+                format = Format::DynamicSecurity(fallback);
+            }
+            let index =
+                loaded.entry((&line.place, fallback)).or_insert_with(|| providers.load(conf, line, format, now, out));
             if let Some(Err(cause)) = index.map(|index| providers.assign(conf, listener, index, out)) {
                 out.refuse(&line.place, cause);
                 *index = None;
@@ -106,9 +119,10 @@ impl Providers {
         let (users, acl) = match format {
             Format::Passwords => (Some(password_file::read(&file, &bytes, now, out)), None),
             Format::Acl(version) => (None, Some(acl_file::read(&file, &bytes, version, out))),
-            Format::DynamicSecurity => {
+            Format::DynamicSecurity(fallback) => {
+                let fallback = fallback.and_then(|index| self.all[index].acl.as_ref());
                 let ((users, others), acl) =
-                    dynamic_security::read(&file, &bytes, conf.version, now, &self.rule_budget, out);
+                    dynamic_security::read(&file, &bytes, fallback, conf.version, now, &self.rule_budget, out);
                 without_login = others;
                 (Some(users), Some(acl))
             }
@@ -118,7 +132,7 @@ impl Providers {
         Some(self.all.len() - 1)
     }
 
-    /// Refuses a second provider of the same kind, except for a password file beside dynamic security.
+    /// Refuses a second provider of the same kind, except for a password file beside dynamic security, and an ACL file behind it.
     fn assign(&mut self, conf: &Conf, listener: usize, index: usize, out: &mut Conversion) -> Result<(), String> {
         let Choice { users, acl } = self.of_listeners[listener];
         if self.all[index].users.is_some() {
@@ -126,7 +140,8 @@ impl Providers {
             let both = first.map(|first| self.combine(conf, first, index, out)).transpose()?;
             self.of_listeners[listener].users = both.or(Some(index));
         }
-        if self.all[index].acl.is_some() {
+        let is_fallback = acl.is_some_and(|first| self.all[first].format == Format::DynamicSecurity(Some(index)));
+        if self.all[index].acl.is_some() && !is_fallback {
             if let Some(other) = acl.filter(|other| *other != index) {
                 return Err(self.all[other].conflict("ACL"));
             }
@@ -143,8 +158,8 @@ impl Providers {
         }
         let (first, second) = (&self.all[first], &self.all[second]);
         let (passwords, dynamic) = match (first.format, second.format) {
-            (Format::Passwords, Format::DynamicSecurity) => (first, second),
-            (Format::DynamicSecurity, Format::Passwords) => (second, first),
+            (Format::Passwords, Format::DynamicSecurity(_)) => (first, second),
+            (Format::DynamicSecurity(_), Format::Passwords) => (second, first),
             _ => return Err(first.conflict("passwords")),
         };
         let (mut users, mut overridden) = (first.users.clone().unwrap_or_default(), 0);
@@ -165,10 +180,12 @@ impl Providers {
                 format!("users about whom {} decides first, as in Mosquitto: {overridden}", first.file),
             );
         }
-        out.note(
-            &passwords.file,
-            format!("a user that is not also in {} gets no topics, as in Mosquitto", dynamic.file),
-        );
+        if dynamic.format == Format::DynamicSecurity(None) {
+            out.note(
+                &passwords.file,
+                format!("a user that is not also in {} gets no topics, as in Mosquitto", dynamic.file),
+            );
+        }
         let file = passwords.file.clone();
         self.all.push(Provider { file, format, users: Some(users), without_login: WithoutLogin::new(), acl: None });
         Ok(self.all.len() - 1)

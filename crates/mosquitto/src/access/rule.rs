@@ -19,10 +19,24 @@ pub(super) struct Acl {
     pub anonymous: Vec<Rule>,
     /// The rules that follow those of each client, unless its names have a wildcard.
     pub patterns: Vec<Rule>,
+    /// Rules about SUBSCRIBE that must follow the patterns, because ours also apply at delivery.
+    pub last: Vec<(Clients, Vec<Rule>)>,
     /// False if each SUBSCRIBE is granted.
     pub checks_subscriptions: bool,
     /// False unless every client may join shared subscriptions.
     pub has_shared_subscriptions: bool,
+}
+
+impl Acl {
+    pub fn lists(&self) -> impl Iterator<Item = &Vec<Rule>> {
+        self.users.values().chain([&self.anonymous, &self.patterns]).chain(self.last.iter().map(|(_, rules)| rules))
+    }
+}
+
+pub(super) enum Clients {
+    All,
+    Anonymous,
+    User(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -138,3 +138,31 @@ fn each_kind_of_acl_is_indexed_beside_the_others() {
     assert_verdicts(&out, "1 c u7 write yes m/7\n2 c u7 write yes 7\n2 c u7 write no 8\n2 c u7 write yes w8");
     assert_verdicts(&out, "3 c u7 write yes a\n3 c u7 write no m/7\n1 c u7 write no a");
 }
+
+#[test]
+fn an_acl_file_decides_what_the_plugin_leaves_open() {
+    let plugin = "plugin mosquitto_dynamic_security.so\nplugin_opt_config_file d\n";
+    let acl = "user u\ntopic file/#\ntopic deny role\nuser other\ntopic read $x/a\npattern read own/%u/#";
+    let with = |conf: &str, entries: &[(&str, &str, bool)]| {
+        let (conf, json) = (format!("{OPEN}{conf}"), with_role(entries).to_string());
+        convert_from(Version::Before2_1, &[("mosquitto.conf", &conf), ("d", &json), ("a", acl)])
+    };
+    let entries = [
+        ("publishClientSend", "role", true),
+        ("publishClientSend", "file/no", false),
+        ("publishClientReceive", "own/u/no", false),
+        ("subscribeLiteral", "other", true),
+        ("subscribePattern", "#", false),
+    ];
+    let [open, strict] = [&entries[..4], &entries[..]].map(|entries| with(&format!("acl_file a\n{plugin}"), entries));
+    for (out, check) in [(&open, "delivery"), (&strict, "both")] {
+        assert_settings(out, &format!("acl_read_check = {check}"));
+        assert_verdicts(out, "1883 c u write yes role\n1883 c u write yes file/a\n1883 c u write no file/no");
+        assert_verdicts(out, "1883 c u read yes own/u/a\n1883 c u read no own/u/no\n1883 c u read no other");
+        assert_verdicts(out, "1883 c other read yes $x/a\n1883 c other read no $x/b\n1883 + u read no own/u/a");
+    }
+    assert_verdicts(&strict, "1883 c u subscribe yes other\n1883 c u subscribe no file/a\n1883 c u subscribe no $x/a");
+    assert_verdicts(&strict, "1883 c other subscribe yes #\n1883 c other subscribe yes $x/#");
+    let in_front = with(&format!("plugin mosquitto_acl_file.so\nplugin_opt_acl_file a\n{plugin}"), &entries);
+    assert_finding(&in_front.faults, "also takes its ACL from");
+}
