@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use config::{Environment, FrontEnd, Origin, Problem, Problems, Settings, Translated};
 
-use crate::entry::{Findings, Leftover, Reading};
+use crate::entry::{Findings, Leftover, PROBLEMS_MAX, Reading};
 use crate::layers::{self, Layers};
 use crate::translation::Translation;
 use crate::tree::Tree;
@@ -130,12 +130,15 @@ fn unknown_variables(layers: &Layers, leftovers: &[Leftover]) -> Vec<String> {
 pub(crate) fn judge_leftovers(findings: &mut Findings) {
     let mut sections = BTreeSet::new();
     for leftover in std::mem::take(&mut findings.leftovers) {
+        if findings.problems.len() >= PROBLEMS_MAX {
+            break;
+        }
         let Leftover { key, origin, .. } = &leftover;
         let section = key.split('.').next().unwrap_or_default();
         let why = match origin {
             _ if !layers::is_section(section) => {
-                let line = format!("{origin}: {section} has no effect, as EMQX 5 has no such section");
-                findings.warnings.extend(sections.insert(section.to_owned()).then_some(line));
+                let line = || format!("{origin}: {section} has no effect, as EMQX 5 has no such section");
+                findings.warnings.extend(sections.insert(section.to_owned()).then(line));
                 continue;
             }
             _ if leftover.is_empty => {
@@ -176,4 +179,17 @@ fn variable_warning(name: &str, layers: &Layers, unknown: &BTreeSet<String>) -> 
     Some(format!(
         "environment {name}: this variable of EMQ X 4.x has NO EFFECT with EMQX_COMPAT=5, as in EMQX 5. {advice}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_keys_count_against_the_limit_of_problems() {
+        let tree = hocon::parse(&format!("mqtt.a = [{}]", "1,".repeat(2 * PROBLEMS_MAX)), "file").unwrap();
+        let (_, mut findings) = translate(Reading::new(&tree, Path::new("."), &Environment::default()));
+        judge_leftovers(&mut findings);
+        assert_eq!(findings.problems.len(), PROBLEMS_MAX);
+    }
 }

@@ -15,7 +15,7 @@ use crate::tree::{Tree, Value, position};
 use crate::units;
 
 /// Maximum number of invalid values that one run reports.
-const PROBLEMS_MAX: usize = 1_000;
+pub(crate) const PROBLEMS_MAX: usize = 1_000;
 
 /// One run of translators over a tree.
 pub struct Reading<'a> {

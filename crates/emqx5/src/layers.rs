@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use config::{Environment, Origin, Problem};
 
@@ -30,7 +31,9 @@ const SECTIONS: &str = "actions alarm api_key authentication authentication_sett
 
 /// Returns whether EMQX 5 has a top-level key with this name.
 pub fn is_section(word: &str) -> bool {
-    SECTIONS.split_whitespace().any(|section| section == word)
+    // This runs for each unknown key of a file.
+    static ALL: LazyLock<BTreeSet<&str>> = LazyLock::new(|| SECTIONS.split_whitespace().collect());
+    ALL.contains(word)
 }
 
 /// The sources of a configuration, in the order in which they apply.

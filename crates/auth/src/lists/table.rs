@@ -362,6 +362,13 @@ impl<'a> CsvReader<'a> {
         let (mut cells, separator) = (Vec::new(), self.separator);
         let is_blank = |letter: char| letter.is_whitespace() && letter != '\n' && letter != separator;
         while cells.len() < CELLS_MAX {
+            // A spreadsheet may save thousands of empty columns.
+            if separator.is_ascii() && separator != ' ' {
+                let is_separator = |byte: &u8| char::from(*byte) == separator;
+                let empty = self.rest.bytes().take(CELLS_MAX - cells.len() - 1).take_while(is_separator).count();
+                cells.resize(cells.len() + empty, Cow::Borrowed(""));
+                self.rest = &self.rest[empty..];
+            }
             self.rest = self.rest.trim_start_matches(|letter| is_blank(letter) || letter == ' ');
             let quoted = if self.rest.starts_with('"') { Some(self.quoted_cell()?) } else { None };
             let (plain, after) = self.rest.split_at(self.rest.find([separator, '\n']).unwrap_or(self.rest.len()));
