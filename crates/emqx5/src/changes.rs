@@ -139,6 +139,15 @@ pub fn cluster_layer_values(settings: &Settings) -> ClusterValues {
     values
 }
 
+/// Returns the values that the files of this node would give if they switched a listener on.
+pub fn values_with_listener_on(settings: &Settings, kind: &str, name: &str) -> ClusterValues {
+    let Some(configuration) = Configuration::of(settings) else { return ClusterValues::new() };
+    let on = serde_json::json!({"listeners": {kind: {name: {"enable": true, "enabled": null}}}});
+    let mut tree = without_rules(configuration.tree.clone());
+    tree.merge(Tree::from_json(&on, &Origin::Default));
+    translate(Reading::new(&tree, &settings.root, &settings.layers.environment)).0.into_values()
+}
+
 fn differences(before: &Translation, after: &Translation) -> ClusterValues {
     let keys = before.values.keys().chain(after.values.keys()).filter(|key| before.value(key) != after.value(key));
     keys.map(|key| (key.clone(), after.value(key).unwrap_or_default().to_owned())).collect()

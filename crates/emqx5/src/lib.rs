@@ -23,7 +23,10 @@ mod tree;
 pub mod units;
 mod without_mode;
 
-pub use changes::{Changes, Overlay, RULE_SECTIONS, Trust, changes, cluster_layer_values, keep_files_of_connectors};
+pub use changes::{
+    Changes, Overlay, RULE_SECTIONS, Trust, changes, cluster_layer_values, keep_files_of_connectors,
+    values_with_listener_on,
+};
 pub use configuration::{Configuration, is_on, select_mode};
 pub use entry::{Entry, Findings, Leftover, Reading, translate_json};
 pub use general::{UNKNOWN_PASSWORD, to_document};

@@ -86,7 +86,7 @@ impl Stream {
         tls.psk_identity()
     }
 
-    /// Returns the host name that the client has asked for in its TLS handshake, until [`Stream::mark_authenticated`].
+    /// Returns the host name that the client has asked for in its TLS handshake.
     pub fn server_name(&mut self) -> Option<&str> {
         let Wire::Client(tls) = self.wire()? else { return None };
         tls.server_name.as_deref()
@@ -150,9 +150,6 @@ impl Stream {
     pub fn mark_authenticated(&mut self) {
         if let Stream::Web(web) = self {
             web.mark_authenticated();
-        }
-        if let Some(Wire::Client(tls)) = self.wire() {
-            tls.server_name = None;
         }
     }
 

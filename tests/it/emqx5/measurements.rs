@@ -134,11 +134,34 @@ fn a_client_shows_the_names_of_its_certificate() {
     let folder = authority(&node);
     issue(&folder, "pump", EC, "ca", "-days 9", "");
     let api = Api::admin(node.start());
-    let arguments = format!("s_client -quiet -connect 127.0.0.1:{} -cert pump.pem -key pump.key", node.port(2));
+    let arguments = format!(
+        "s_client -quiet -servername a.example -connect 127.0.0.1:{} -cert pump.pem -key pump.key",
+        node.port(2)
+    );
     let mut device =
         Command::new("openssl").args(arguments.split(' ')).current_dir(folder).stdin(Stdio::piped()).spawn().unwrap();
     device.stdin.as_mut().unwrap().write_all(b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01d").unwrap();
     becomes(json!([{"cn": "pump", "dn": "CN=pump"}]), || api.get("clients?fields=cn,dn").expect(200)["data"].take());
+    assert_eq!(api.get("clients/d").expect(200)["peersni"], "a.example");
     device.kill().unwrap();
     device.wait().unwrap();
+}
+
+#[test]
+fn an_answer_names_the_field_whose_value_is_not_kept() {
+    let (node, api) = started_with("");
+    let mut client = node.client("c");
+    client.subscribe("in", 1);
+    client.retain("out", "on");
+    until("the message is retained", || api.get("mqtt/retainer/message/out").status == 200);
+    for (paths, field) in [
+        ("subscriptions clients/c/subscriptions", Some("rh")),
+        ("mqtt/retainer/messages mqtt/retainer/message/out mqtt/delayed/messages", Some("from_username")),
+        ("clients", None),
+    ] {
+        for path in paths.split(' ') {
+            let head = api.get(path).head;
+            assert_eq!(head.lines().find_map(|line| line.strip_prefix("x-placeholder-fields: ")), field, "{path}");
+        }
+    }
 }

@@ -215,3 +215,34 @@ fn only_the_operator_sees_the_edition_that_it_evacuates() {
     until("the node takes clients", || availability() == 200);
     api.post("load_rebalance/no@127.0.0.1/start", json!({})).refused(404, "NOT_FOUND");
 }
+
+#[test]
+fn a_loaded_file_drops_no_restriction_of_a_listener() {
+    let mut node = installation::new();
+    let text = format!(r#"listeners.tcp.inner {{bind = "127.0.0.1:{}", enable = false}}"#, node.port(1));
+    installation::write(&node, "etc/emqx.conf", &text);
+    let api = Api::admin(node.start());
+    let load = |mode: &str, keys: &str| {
+        installation::write(&node, "more.hocon", &format!("listeners.tcp.inner {{{keys}}}"));
+        node.ctl(&["conf", "load", mode, "more.hocon"])
+    };
+    load("--merge", "enable = true").ok();
+    load("--merge", "enable = false").ok();
+    load("--merge", "mountpoint = in").has("its keys are not kept").ok();
+    load("--merge", "enable = true, mountpoint = in").ok();
+    for (mode, keys) in [("--merge", "enable = false"), ("--replace", "enable = false, mountpoint = in")] {
+        load(mode, keys).has("keeps only the settings of the files").fails();
+    }
+    assert_eq!(api.get("listeners/tcp:inner").expect(200)["mountpoint"], "in");
+}
+
+#[test]
+fn a_listener_needs_a_zone_that_exists() {
+    let (node, api) = started();
+    let body = json!({"type": "tcp", "name": "extra", "bind": format!("127.0.0.1:{}", node.port(1)), "zone": "slow"});
+    for reply in [api.post("listeners", body.clone()), api.put("listeners/tcp:default", json!({"zone": "slow"}))] {
+        assert_eq!(reply.refused(400, "BAD_REQUEST"), "{unknown_zone,slow}");
+    }
+    put_text(&api, "", "zones.slow.mqtt.max_inflight = 1").expect(200);
+    assert_eq!(api.post("listeners", body).expect(200)["zone"], "slow");
+}

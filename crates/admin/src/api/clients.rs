@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker::ProtocolVersion;
-use net::socket::SocketTraffic;
 use node::Node;
+use node::TransportDetails;
 use node::status::Denials;
 use platform::format::local_time;
 use schemars::JsonSchema;
@@ -97,6 +97,9 @@ pub struct Client {
     pub cn: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub dn: Option<String>,
+    /// The host name of its TLS handshake (SNI).
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub peersni: Option<String>,
     #[serde(flatten)]
     pub counts: ClientCounts,
 }
@@ -341,8 +344,8 @@ async fn read_clients(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
     let mut clients: Vec<Client> = infos
         .await
         .into_iter()
-        .map(|(info, traffic, denials)| {
-            client_json(node.name(), with_zone_limits(info, &settings.zones), traffic, denials)
+        .map(|(info, transport, denials)| {
+            client_json(node.name(), with_zone_limits(info, &settings.zones), transport, denials)
         })
         .collect();
     clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
@@ -359,7 +362,8 @@ fn with_zone_limits(mut info: broker::ClientInfo, zones: &config::Zones) -> brok
     info
 }
 
-fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials: Option<Denials>) -> Client {
+fn client_json(node: &str, info: broker::ClientInfo, transport: TransportDetails, denials: Option<Denials>) -> Client {
+    let TransportDetails { traffic, server_name: peersni } = transport;
     let (received, sent) = (info.messages_in, info.messages_out);
     let ([recv_qos0, recv_qos1, recv_qos2], [send_qos0, send_qos1, send_qos2]) = (received.by_qos, sent.by_qos);
     let (number, proto_ver_text) = match info.protocol.version {
@@ -398,6 +402,7 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
         auth_expire_at,
         cn,
         dn,
+        peersni,
         counts: ClientCounts {
             subscriptions_cnt: info.subscriptions as u64,
             max_subscriptions: info.subscriptions_max as u64,

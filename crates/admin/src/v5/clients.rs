@@ -75,7 +75,7 @@ fn client_json(client: &Client, settings: &Settings) -> Map<String, Value> {
         "client_attrs": client.client_attrs,
         "auth_expire_at": client.auth_expire_at,
         "enable_authn": authentication != Some("false"),
-        "peersni": null,
+        "peersni": client.peersni,
         "subscriptions_max": unless_zero(counts.max_subscriptions),
         "awaiting_rel_max": unless_zero(counts.max_awaiting_rel),
         // A client has no Erlang process. These are the nearest measures of its backlog, memory and work (ADR 0132).

@@ -114,11 +114,7 @@ async fn apply_text(admin: &Admin, request: &Request, overlay: Overlay) -> Resul
     } else if let Some(section) = READ_ONLY.iter().find(|section| layer.member(section).is_some()) {
         return Err(Error::bad_request(format!("{section} is read-only: remove it, or add ignore_readonly=true")));
     }
-    // The operator repeats all keys of a listener when it switches that on again.
-    if let Some(listeners) = layer.member("listeners").filter(|_| overlay == Overlay::Merge && !is_operator(request)) {
-        check_switched_off(admin, &listeners.to_json())?;
-    }
-    for note in apply(admin, request, layer, overlay).await? {
+    for note in apply_whole_text(admin, request, layer, overlay).await? {
         tracing::warn!(note, "a part of the new configuration is not in effect");
     }
     Ok(())
@@ -140,7 +136,18 @@ async fn load(admin: &Admin, request: Request) -> Result<Reply> {
     let LoadBody { file, text, replace } = request.body()?;
     let parsed = run_blocking(move || hocon::parse(&text, &file)).await?;
     let layer = parsed.map_err(|problem| Error::bad_request(problem.to_string()))?;
-    Reply::ok(&apply(admin, &request, layer, if replace { Overlay::Replace } else { Overlay::Merge }).await?)
+    Reply::ok(&apply_whole_text(admin, &request, layer, if replace { Overlay::Replace } else { Overlay::Merge }).await?)
+}
+
+/// Like [`apply`], for a text that may name any listener.
+async fn apply_whole_text(admin: &Admin, request: &Request, layer: Tree, overlay: Overlay) -> Result<Vec<String>> {
+    // The operator repeats all keys of a listener when it switches that on again.
+    let mut notes = match layer.member("listeners").filter(|_| !is_operator(request)) {
+        Some(listeners) => check_switched_off(admin, &listeners.to_json(), overlay)?,
+        None => Vec::new(),
+    };
+    notes.extend(apply(admin, request, layer, overlay).await?);
+    Ok(notes)
 }
 
 /// Applies a layer on all nodes, and returns the notes about it.

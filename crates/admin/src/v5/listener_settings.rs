@@ -28,6 +28,9 @@ pub(super) const ROUTES: &[Route] = route_table! {
     POST "listeners/{id}/restart" Administrator switch(ListenerChange::Restart), "Reloads the certificates of a listener, and reopens it.";
 };
 
+/// The spellings of the key that switches a listener on or off.
+const SWITCHES: [&str; 2] = ["enable", "enabled"];
+
 struct ListenerId {
     kind: String,
     name: String,
@@ -70,9 +73,13 @@ impl ListenerId {
     /// True if the listener has settings that the files lack.
     fn has_cluster_values(&self, admin: &Admin) -> bool {
         let (settings, own) = (admin.node.settings(), self.key());
+        let if_on = emqx5::values_with_listener_on(&settings, &self.kind, &self.name);
         settings.layers.cluster.iter().any(|(key, value)| {
             let of_files = settings.layers.files.entry(key).map(|(text, _)| text);
-            object_prefix(key) == Some(&own) && !value.is_empty() && of_files != Some(value)
+            object_prefix(key) == Some(&own)
+                && !value.is_empty()
+                && of_files != Some(value)
+                && if_on.get(key) != Some(value)
         })
     }
 
@@ -91,6 +98,13 @@ impl ListenerId {
         let differs = |field: &str, own: &str| body.get(field).is_some_and(|given| given != own);
         if differs("id", &self.text()) || differs("type", &self.kind) {
             return Err(bad_id("the path and the body name different listeners"));
+        }
+        // A mistyped zone would have the limits of the default one.
+        if let Some(zone) = body.get("zone").filter(|zone| !zone.is_null()) {
+            let name = zone.as_str().map_or_else(|| zone.to_string(), str::to_owned);
+            if name.is_empty() || !admin.node.settings().zones.contains_key(emqx5::key_word(&name).as_str()) {
+                return Err(Error::bad_request(format!("{{unknown_zone,{name}}}")));
+            }
         }
         let mut body = without(body, "id type name running current_connections");
         for word in ["cacertfile", "certfile", "keyfile"] {
@@ -127,17 +141,31 @@ pub(super) fn switched_off(admin: &Admin) -> Vec<(String, Value)> {
     all
 }
 
-/// Refuses a section `listeners` that switches a listener off whose settings would be lost.
-pub(super) fn check_switched_off(admin: &Admin, listeners: &Value) -> Result<()> {
+/// Refuses a section `listeners` that switches a listener off whose settings would be lost. Returns a note for each listener
+/// that gets keys while it is off.
+pub(super) fn check_switched_off(admin: &Admin, listeners: &Value, overlay: Overlay) -> Result<Vec<String>> {
+    let (mut notes, off, is_merge) = (Vec::new(), switched_off(admin), overlay == Overlay::Merge);
+    let running = &admin.node.settings().listeners;
     for (kind, of_kind) in listeners.as_object().into_iter().flatten() {
-        for (name, _) in of_kind.as_object().into_iter().flatten().filter(|(_, body)| switches_off(body)) {
+        for (name, body) in of_kind.as_object().into_iter().flatten() {
             let id = ListenerId { kind: kind.clone(), name: emqx5::key_word(name) };
-            if id.has_cluster_values(admin) {
+            let has_keys =
+                body.as_object().is_some_and(|keys| keys.keys().any(|key| !SWITCHES.contains(&key.as_str())));
+            let is_on = running.iter().any(|it| it.protocol.as_str() == kind.as_str() && *it.name == *id.name);
+            // A replacement without keys is meant to remove them.
+            if is_on && switches_off(body) && (is_merge || has_keys) && id.has_cluster_values(admin) {
                 return Err(Error::bad_request(format!("{}: {}", id.text(), would_forget_settings().message)));
+            }
+            let keeps_state = is_merge && SWITCHES.into_iter().all(|word| body[word].is_null());
+            if has_keys && (switches_off(body) || (keeps_state && off.iter().any(|(it, _)| *it == id.text()))) {
+                notes.push(format!(
+                    "the listener {} is off, so its keys are not kept: repeat them with enable = true",
+                    id.text()
+                ));
             }
         }
     }
-    Ok(())
+    Ok(notes)
 }
 
 fn bad_id(message: &str) -> Error {
@@ -145,7 +173,7 @@ fn bad_id(message: &str) -> Error {
 }
 
 fn switches_off(body: &Value) -> bool {
-    ["enable", "enabled"].into_iter().any(|word| body[word] == false || body[word] == "false")
+    SWITCHES.into_iter().any(|word| body[word] == false || body[word] == "false")
 }
 
 /// The listener would return without its restrictions, or not at all.

@@ -29,6 +29,10 @@ fn no_such_message() -> Error {
     Error::not_found("Viewed message doesn't exist")
 }
 
+fn without_username(reply: Reply) -> Reply {
+    reply.with_placeholder("from_username")
+}
+
 fn find_retained(admin: &Admin, namespace: &Namespace, topic: &str) -> Option<Message> {
     admin.node.retained().find(&namespace.qualify(topic)).map(|(message, _)| message)
 }
@@ -55,14 +59,15 @@ async fn retained(admin: &Admin, request: Request) -> Result<Reply> {
         .filter_map(|topic| find_retained(admin, &request.namespace, topic))
         .map(|it| retained_json(&request.namespace, &it));
     let listing = Listing { items: items.collect(), count: topics.count };
-    if filter.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }
+    let reply = if filter.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) };
+    reply.map(without_username)
 }
 
 async fn one_retained(admin: &Admin, request: Request) -> Result<Reply> {
     let message = find_retained(admin, &request.namespace, &request.path_part("topic")).ok_or_else(no_such_message)?;
     let mut json = retained_json(&request.namespace, &message);
     json["payload"] = base64::engine::general_purpose::STANDARD.encode(message.payload()).into();
-    Reply::ok(&json)
+    Reply::ok(&json).map(without_username)
 }
 
 async fn delete_retained(admin: &Arc<Admin>, request: Request) -> Result<Reply> {
@@ -94,7 +99,7 @@ fn delayed_json(message: DelayedMessage) -> Value {
 
 async fn delayed(admin: &Admin, request: Request) -> Result<Reply> {
     let page = request.page()?;
-    Reply::page(&delayed::collect(admin, &request.namespace, page).await?.map(delayed_json), page)
+    Reply::page(&delayed::collect(admin, &request.namespace, page).await?.map(delayed_json), page).map(without_username)
 }
 
 async fn delete_delayed(admin: &Arc<Admin>, request: Request) -> Result<Reply> {

@@ -11,6 +11,7 @@ use crate::rest::{Listing, Page};
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub status: StatusCode,
+    placeholder: Option<&'static str>,
     /// The content type and the bytes.
     body: Option<(&'static str, Vec<u8>)>,
 }
@@ -43,16 +44,20 @@ impl Reply {
 
     /// 200 without a body.
     pub fn empty() -> Result<Reply> {
-        Ok(Reply { status: StatusCode::OK, body: None })
+        Ok(Reply { status: StatusCode::OK, placeholder: None, body: None })
     }
 
     /// 204.
     pub fn no_content() -> Result<Reply> {
-        Ok(Reply { status: StatusCode::NO_CONTENT, body: None })
+        Ok(Reply { status: StatusCode::NO_CONTENT, placeholder: None, body: None })
     }
 
     pub fn json(status: StatusCode, body: &impl Serialize) -> Result<Reply> {
-        Ok(Reply { status, body: Some(("application/json", serde_json::to_vec(body).map_err(Error::internal)?)) })
+        Ok(Reply {
+            status,
+            placeholder: None,
+            body: Some(("application/json", serde_json::to_vec(body).map_err(Error::internal)?)),
+        })
     }
 
     /// 200 with plain text.
@@ -62,7 +67,7 @@ impl Reply {
 
     /// 200 with the content of a file.
     pub fn bytes(content_type: &'static str, bytes: Vec<u8>) -> Result<Reply> {
-        Ok(Reply { status: StatusCode::OK, body: Some((content_type, bytes)) })
+        Ok(Reply { status: StatusCode::OK, placeholder: None, body: Some((content_type, bytes)) })
     }
 
     /// 200 with `{"data":[…],"meta":{"page","limit","count","hasnext"}}`.
@@ -73,6 +78,11 @@ impl Reply {
     /// Like [`Reply::page`], but without `count`, as with a `like_` or `match_` filter.
     pub fn uncounted_page<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Reply> {
         Reply::page_with_count(listing, page, None)
+    }
+
+    /// Names a field in a header whose value the node does not know. The body keeps it for the readers that need it (ADR 0132).
+    pub fn with_placeholder(self, field: &'static str) -> Reply {
+        Reply { placeholder: Some(field), ..self }
     }
 
     /// The body as JSON; `null` if it is none.
@@ -97,8 +107,11 @@ impl Reply {
 
 impl IntoResponse for Reply {
     fn into_response(self) -> Response {
+        let placeholder = self.placeholder.map(|field| [("x-placeholder-fields", field)]);
         match self.body {
-            Some((content_type, bytes)) => (self.status, [(CONTENT_TYPE, content_type)], bytes).into_response(),
+            Some((content_type, bytes)) => {
+                (self.status, [(CONTENT_TYPE, content_type)], placeholder, bytes).into_response()
+            }
             None => self.status.into_response(),
         }
     }

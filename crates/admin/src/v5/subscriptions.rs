@@ -92,7 +92,8 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     };
     let is_counted = filter.match_topic.is_none();
     let listing = subscriptions::list(admin, request.scope(), page, filter).await?.map(subscription_json);
-    if is_counted { Reply::page(&listing, page) } else { Reply::uncounted_page(&listing, page) }
+    let reply = if is_counted { Reply::page(&listing, page) } else { Reply::uncounted_page(&listing, page) };
+    reply.map(|reply| reply.with_placeholder("rh"))
 }
 
 async fn of_client(admin: &Admin, request: Request) -> Result<Reply> {
@@ -103,7 +104,7 @@ async fn of_client(admin: &Admin, request: Request) -> Result<Reply> {
         ..SubscriptionFilter::default()
     };
     let found = subscriptions::list(admin, Scope::Node(client.node), EVERYTHING, filter).await?;
-    Reply::ok(&found.map(subscription_json).items)
+    Reply::ok(&found.map(subscription_json).items).map(|reply| reply.with_placeholder("rh"))
 }
 
 /// Checks all subscriptions, then makes them, and returns them.

@@ -53,7 +53,7 @@ pub struct InboundTls {
     is_drained: bool,
     /// The end of input or an error. A read reports it only after all plain text that came before it.
     end: Option<io::Result<()>>,
-    /// The host name that the client has asked for (SNI), until the client has logged in.
+    /// The host name that the client has asked for (SNI).
     pub(crate) server_name: Option<Box<str>>,
     /// `Some` until the list that the client's certificate names has cleared it. No plain text passes before that.
     revocation: Option<Box<PendingRevocation>>,

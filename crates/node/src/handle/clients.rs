@@ -5,17 +5,18 @@ use std::sync::Arc;
 use auth::{AccessControl, ClientProfile, Grant};
 use broker::ClientInfo;
 use mqtt::packet::SubscriptionOptions;
-use net::socket::SocketTraffic;
 
 use super::Node;
 use crate::control::recheck_acl;
 use crate::shard::history::PastEvent;
-use crate::shard::message::{ClientCommand, ClientLimitOverride, CongestedClient, Reply, ShardCommand};
+use crate::shard::message::{
+    ClientCommand, ClientLimitOverride, CongestedClient, Reply, ShardCommand, TransportDetails,
+};
 use crate::status::Denials;
 
 impl Node {
     /// Returns details, socket traffic and ACL denials of those listed clients that are on this node.
-    pub async fn client_details(&self, ids: Arc<[Arc<str>]>) -> Vec<(ClientInfo, SocketTraffic, Option<Denials>)> {
+    pub async fn client_details(&self, ids: Arc<[Arc<str>]>) -> Vec<(ClientInfo, TransportDetails, Option<Denials>)> {
         self.ask_all(|reply| ClientCommand::Clients { ids: ids.clone(), reply }).await.into_iter().flatten().collect()
     }
 
