@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use config::Origin;
+
 use crate::entry::Entry;
 
 /// Keys that restrict nobody, whatever their value is, and the reason why they have no effect.
@@ -57,6 +59,8 @@ pub(crate) fn judge(section: &Entry) {
         if let Some((_, defaults)) = PROTECTING.iter().find(|(pattern, _)| matches(pattern)) {
             if value.is_empty() || defaults.split(' ').any(|default| default == value) {
                 entry.ignore("these keys of EMQX 5.9 and later have their defaults");
+            } else if key.starts_with(".multi_tenancy.") || matches!(entry.origin(), Origin::Variable(_)) {
+                // EMQX 5.8 starts with unknown sections and variables, so these are judged like any other leftover.
             } else {
                 entry.refuse("this key of EMQX 5.9 or later cannot be applied here, and it may restrict access");
             }

@@ -26,7 +26,7 @@ const SEARCHED_PARTS_MAX: usize = 4;
 /// The top-level keys. EMQX 5 ignores a variable that begins with another word.
 const SECTIONS: &str = "actions alarm api_key authentication authentication_settings authorization auto_subscribe banned bridges broker cluster \
     conn_congestion connectors crl_cache dashboard delayed durable_sessions durable_storage exhook flapping_detect flockmq force_gc \
-    force_shutdown gateway license limiter listeners log mqtt multi_tenancy node opentelemetry overload_protection plugins prometheus \
+    force_shutdown gateway license limiter listeners log mqtt node opentelemetry overload_protection plugins prometheus \
     psk_authentication retainer rewrite rpc rule_engine slow_subs sources stats sys_topics sysmon telemetry topic_metrics trace zones";
 
 /// Returns whether EMQX 5 has a top-level key with this name.

@@ -158,8 +158,8 @@ fn a_key_of_a_later_version_is_a_note_unless_it_protects_something() {
         ("authentication.key_of_tomorrow", "\"\"", Some("x")),
         ("authorization.include_mountpoint", "false", Some("true")),
         ("zones.a.mqtt.namespace_as_mountpoint", "false", Some("true")),
-        ("multi_tenancy.allow_only_managed_namespaces", "false", Some("true")),
-        ("multi_tenancy.default_max_sessions", "infinity", Some("10")),
+        ("multi_tenancy.allow_only_managed_namespaces", "false", None),
+        ("multi_tenancy.default_max_sessions", "infinity", None),
         ("dashboard.default_mfa", "none", Some("{ mechanism = totp }")),
         ("dashboard.password_expired_time", "0", Some("30d")),
         ("dashboard.unsuccessful_login_max_attempts", "5", Some("3")),
@@ -175,9 +175,15 @@ fn a_key_of_a_later_version_is_a_note_unless_it_protects_something() {
             assert!(load(key, value).err().is_some_and(|why| why.contains(key)), "{key}");
         }
     }
-    assert!(load("schema_validation.validations", "[{ name = a }]").is_err());
-    assert!(Installation::with("").load("MULTI_TENANCY__ALLOW_ONLY_MANAGED_NAMESPACES=true").is_err());
-    assert!(Installation::with("").load("NODE__DEFAULT_LISTENER_ADDRESS=loopback").is_err());
+    // These start in EMQX 5.8 and in release 0.4.
+    for (settings, word) in [
+        (load("schema_validation.validations", "[{ name = a }]"), "schema_validation"),
+        (load("multi_tenancy.default_max_sessions", "10"), "multi_tenancy"),
+        (Installation::with("").load("NODE__DEFAULT_LISTENER_ADDRESS=loopback"), "DEFAULT_LISTENER_ADDRESS"),
+    ] {
+        let settings = settings.unwrap_or_else(|why| panic!("{why}"));
+        assert!(settings.warnings.iter().any(|it| it.contains(word)), "{word}");
+    }
 }
 
 #[test]

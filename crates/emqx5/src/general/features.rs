@@ -89,11 +89,10 @@ pub(super) fn translate(root: &Entry, out: &mut Translation) {
     WITHOUT_EFFECT.iter().for_each(|(paths, why)| root.ignore_keys(paths, why));
 }
 
-/// Stops the start for hook servers, validations and plugins that are on. Each may refuse something, and none runs here.
+/// Stops the start for hook servers and plugins that are on. Either may refuse clients, and neither runs here.
 fn refuse_extensions(root: &Entry) {
     let kinds = [
         ("exhook.servers", "the gRPC package emqx.exhook.v2 is not spoken here, and this server may check clients"),
-        ("schema_validation.validations", "messages are not validated here, and this validation may refuse some"),
         ("plugins.states", "plugins in Erlang do not run here, and this one may check clients"),
     ];
     for (path, why) in kinds {
