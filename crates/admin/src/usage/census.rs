@@ -14,6 +14,8 @@ pub const TENANT_RECORDS: &[RecordKind] = &[RecordKind(auth::TENANT)];
 const PAUSE_PER_SLOT: Duration = Duration::from_micros(10);
 /// Changes of tenants within this time are applied together.
 const CHANGE_PAUSE: Duration = Duration::from_millis(100);
+/// With many tenants that time grows, so that a long series of changes takes linear time.
+const PAUSE_PER_METER: Duration = Duration::from_micros(200);
 
 pub fn has_tenants(node: &Node) -> bool {
     node.access_control().lists().tenants().len() > 0
@@ -35,7 +37,7 @@ pub async fn count_sessions(node: Arc<Node>) {
 pub async fn apply_limits(node: Arc<Node>) {
     let (changed, mut applied) = (node.watch_records(TENANT_RECORDS), None);
     loop {
-        node.refresh_tenant_meters();
+        let meters = node.refresh_tenant_meters().len() as u32;
         let queues = has_tenants(&node).then(|| {
             let lists = node.access_control().lists();
             let all = lists.tenants().map(|(name, tenant)| (name.clone(), queue_limits(&tenant.limits)));
@@ -45,7 +47,7 @@ pub async fn apply_limits(node: Arc<Node>) {
             node.renew_tenant_queues().await;
             applied = queues;
         }
-        sleep(CHANGE_PAUSE).await;
+        sleep(CHANGE_PAUSE.max(PAUSE_PER_METER * meters)).await;
         changed.notified().await;
     }
 }
