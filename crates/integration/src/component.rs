@@ -83,3 +83,10 @@ pub struct ResultOrigin<'a> {
     /// The id of the record that is being encoded.
     pub record_id: RecordId,
 }
+
+impl ResultOrigin<'_> {
+    /// The tenant of the message, or else of the client.
+    pub fn tenant(&self) -> Option<&str> {
+        self.message.as_ref().and_then(|it| mqtt::tenant::of(it.topic)).or_else(|| mqtt::tenant::of(self.client_id))
+    }
+}

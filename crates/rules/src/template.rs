@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use mqtt::tenant;
+
 use crate::dialect::Dialect;
 use crate::fault::{BYTES_MAX, Budget, Fault};
 use crate::json::{self, Json, Tape};
@@ -40,7 +42,7 @@ pub enum Escape {
     HeaderName,
     /// The value of an HTTP header. Control characters are refused.
     HeaderValue,
-    /// The result must be an MQTT topic name. It begins with `$` only if the template does.
+    /// The result must be an MQTT topic name. It begins with `$`, or leads into a tenant, only if the template does.
     Topic,
 }
 
@@ -58,6 +60,8 @@ pub struct Template {
     dialect: Dialect,
     /// Whether a missing value is written as an empty text.
     hides_missing: bool,
+    /// Whether the constant text of a topic has the prefix of tenants.
+    names_tenant: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -121,6 +125,7 @@ impl Template {
             is_whole_result: escape == Escape::Body && text.is_empty(),
             dialect,
             hides_missing: false,
+            names_tenant: false,
         };
         if escape == Escape::Body {
             template.detect_json();
@@ -128,7 +133,8 @@ impl Template {
         }
         let sample: String =
             template.placeholders.iter().flat_map(|it| [&it.before, "1"]).chain([&*template.end]).collect();
-        template.check_rendered(sample.as_bytes())?;
+        template.names_tenant = tenant::reserved_target(&sample).is_some();
+        template.check_rendered(sample.as_bytes(), None)?;
         Ok(template)
     }
 
@@ -173,7 +179,13 @@ impl Template {
     }
 
     /// Renders the template for the result of a rule, and appends the text to `out`. An error leaves `out` unchanged.
+    #[inline]
     pub fn render(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+        self.render_for(None, result, out)
+    }
+
+    /// Like [`Template::render`], for an event of the tenant `owner`. A value may give a topic the prefix of that tenant.
+    pub fn render_for(&self, owner: Option<&str>, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         if self.placeholders.is_empty() {
             if self.is_whole_result {
                 result.write_json(out);
@@ -184,7 +196,7 @@ impl Template {
         }
         let start = out.len();
         let filled = self.fill_placeholders(result, out).map_err(|fault| fault.to_string());
-        filled.and_then(|()| Ok(self.check_rendered(&out[start..])?)).inspect_err(|_| out.truncate(start))
+        filled.and_then(|()| Ok(self.check_rendered(&out[start..], owner)?)).inspect_err(|_| out.truncate(start))
     }
 
     /// Returns the typed value if the template is a single placeholder, and otherwise the rendered text.
@@ -248,7 +260,7 @@ impl Template {
     }
 
     /// Validates the whole rendered text, because inserted values that are safe alone can be unsafe in combination.
-    fn check_rendered(&self, text: &[u8]) -> Result<(), &'static str> {
+    fn check_rendered(&self, text: &[u8], owner: Option<&str>) -> Result<(), &'static str> {
         match self.escape {
             Escape::Body if self.has_placeholder_in_number() && !split_json_values(text).all(json::is_valid) => {
                 Err("a value does not fit into a number of the JSON template")
@@ -264,12 +276,20 @@ impl Template {
             Escape::Topic if !is_topic(text) => {
                 Err("the topic is empty, too long or not UTF-8, or has a wildcard or a control character")
             }
-            Escape::Topic
-                if text.starts_with(b"$") && self.placeholders.first().is_some_and(|it| it.before.is_empty()) =>
-            {
-                Err("a value would begin the topic with \"$\"")
-            }
+            Escape::Topic if text.starts_with(b"$") => self.check_special_topic(&String::from_utf8_lossy(text), owner),
             _ => Ok(()),
+        }
+    }
+
+    /// Validates a topic that begins with `$`.
+    fn check_special_topic(&self, topic: &str, owner: Option<&str>) -> Result<(), &'static str> {
+        let is_own = |topic: &str| owner.and_then(|it| tenant::strip(it, topic)).is_some_and(|it| !it.starts_with('$'));
+        if self.placeholders.first().is_some_and(|it| it.before.is_empty()) && !is_own(topic) {
+            Err("a value would begin the topic with \"$\"")
+        } else if !self.names_tenant && tenant::reserved_target(topic).is_some_and(|target| !is_own(target)) {
+            Err("a value would lead the topic into another tenant")
+        } else {
+            Ok(())
         }
     }
 

@@ -214,6 +214,26 @@ fn bans_of_client_ids_and_flapping_stay_on_their_side() {
 }
 
 #[test]
+fn a_device_cannot_steer_a_republished_message_into_another_tenant() {
+    let nodes = cluster_with(1, crate::delayed::switch_on);
+    let node = &nodes[0];
+    add_users(node);
+    for (from, target) in [("now", "${topic}/out"), ("later", "$delayed/0/${payload}")] {
+        let actions = json!([{"name": "republish", "params": {"target_topic": target, "payload_tmpl": "${username}"}}]);
+        let sql = format!(r#"SELECT * FROM "{from}", "$tenants/+/{from}""#);
+        node.ctl(&["rules", "create", &sql, &actions.to_string()]).ok();
+    }
+    let mut bob = device(node, "bob", "d").open();
+    bob.subscribe("+/out", 0);
+    node.client("plain").publish("later", "$tenants/bolt/later/out", 1);
+    device(node, "ann", "d").open().publish("later", "$tenants/bolt/later/out", 1);
+    for topic in ["later", "now"] {
+        bob.publish(topic, "$tenants/bolt/later/out", 0);
+        assert_eq!(bob.message().text(), "bob");
+    }
+}
+
+#[test]
 fn published_events_of_rules_leave_out_the_clients_of_tenants() {
     let mut node = Node::new();
     crate::plugins::configure(&node, "emqx_rule_engine", "rule_engine.events.client_connected = on, qos1\n");

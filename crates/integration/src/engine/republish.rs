@@ -77,7 +77,7 @@ impl Republish {
         if is_direct {
             mark[1] = mark[1].to_ascii_uppercase();
         }
-        self.topic.render(result, scratch)?;
+        self.topic.render_for(origin.tenant(), result, scratch)?;
         let topic_bytes = scratch.len();
         self.payload.render(result, scratch)?;
         scratch.extend(id.bytes().chain(mark));

@@ -133,6 +133,21 @@ fn urls_headers_and_topics_escape_or_refuse() {
 }
 
 #[test]
+fn a_value_leads_a_topic_only_into_the_tenant_of_its_event() {
+    for (text, value, expected) in [
+        ("${v}/out", "$tenants/acme/a", [true, false, false]),
+        ("${v}", "$tenants/acme/$delayed/1/a", [false; 3]),
+        ("$delayed/1/${v}", "$tenants/acme/a", [true, false, false]),
+        ("$delayed/${v}/a", "1/$tenants/bolt", [false, true, false]),
+        ("$delayed/1/$tenants/${v}/a", "acme", [true; 3]),
+    ] {
+        let (template, result) = (Template::new(text, Escape::Topic).unwrap(), Value::object([("v", value.into())]));
+        let renders = |owner| template.render_for(owner, &result, &mut Vec::new()).is_ok();
+        assert_eq!([Some("acme"), Some("bolt"), None].map(renders), expected, "{text} with {value}");
+    }
+}
+
+#[test]
 fn the_output_has_a_limit() {
     let result = Value::object([("p", vec![0; 1 << 20].into())]);
     let error =

@@ -213,7 +213,7 @@ impl Encoder for MqttForwardEncoder {
     fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let original = origin.message.as_ref();
         match &self.topic {
-            Some(template) => template.render(result, out)?,
+            Some(template) => template.render_for(origin.tenant(), result, out)?,
             None => out.extend(original.ok_or("forward_topic is empty, and the event has no message")?.topic.bytes()),
         }
         let topic = &self.mountpoint.mount(&String::from_utf8_lossy(out)).ok_or("the topic is too long")?;
