@@ -219,7 +219,8 @@ fn a_device_cannot_steer_a_republished_message_into_another_tenant() {
     let node = &nodes[0];
     add_users(node);
     for (from, target) in [("now", "${topic}/out"), ("later", "$delayed/0/${payload}")] {
-        let actions = json!([{"name": "republish", "params": {"target_topic": target, "payload_tmpl": "${username}"}}]);
+        let params = json!({"target_topic": target, "target_qos": 0, "payload_tmpl": "${username}"});
+        let actions = json!([{"name": "republish", "params": params}]);
         let sql = format!(r#"SELECT * FROM "{from}", "$tenants/+/{from}""#);
         node.ctl(&["rules", "create", &sql, &actions.to_string()]).ok();
     }
