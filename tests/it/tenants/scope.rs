@@ -460,7 +460,7 @@ fn no_rewriting_leads_a_published_message_out_of_its_tenant() {
 fn a_misplaced_tenant_does_not_widen_a_request_to_the_platform() {
     let nodes = start(1, |_| {});
     let platform = Caller::with_token(&nodes[0], "admin:public");
-    let _client = plant(&nodes, &platform, "?_tenant=bolt", "MARKED");
+    let _others = [plant(&nodes, &platform, "?_tenant=bolt", "MARKED-b"), plant(&nodes, &platform, "", "MARKED-p")];
     let before = data_of_others(&platform);
     for (request, body) in [
         ("DELETE v5/mqtt/retainer/messages?tenant=acme", Value::Null),
