@@ -30,6 +30,7 @@ nav:
       - guide/migration.md
       - differences.md
       - guide/migration-5.md
+      - guide/emqx-operator.md
       - guide/migration-mosquitto.md
   - MQTT:
       - guide/mqtt-features.md
