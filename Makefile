@@ -135,8 +135,7 @@ bench-guard: ## instruction counts of the hot path against the table in the repo
 
 bench-guard-all: release ## the same with the cases of a whole node
 	@tools/setup.sh guard
-	$(CARGO) build --release --locked -p flockmq-bench
-	@. tools/lib.sh && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
+	@. tools/lib.sh && build_release_bench && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
 
 sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, SEED=routine without faults, FAILURES=n ends after so many, DENY=NAME withdraws an excuse, SESSION_GROUPS=1|12|division on up to nine hosts
 	$(CARGO) run --profile fuzz --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(addprefix --failures ,$(FAILURES)) $(addprefix --groups ,$(SESSION_GROUPS)) $(addprefix --deny ,$(DENY))

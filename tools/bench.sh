@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 . tools/lib.sh
 [[ -z ${EMQX44:-} || -f $EMQX44/releases/emqx_vars ]] || die "EMQX44=$EMQX44 is no installation of EMQ X: it lacks releases/emqx_vars"
 tools/release.sh
-$CARGO build --release --locked -p flockmq-bench ${JOBS:+-j "$JOBS"}
+build_release_bench
 if [[ ${ONLY:-} == durable ]]; then
 	peers=(--peer mosquitto)
 	for peer in flashmq nats-server; do
@@ -18,7 +18,7 @@ if [[ ${ONLY:-} == durable ]]; then
 		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
 fi
 if [[ ${ONLY:-} == operations ]]; then
-	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh)}
+	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh --optimised)}
 	exec "$(target_dir)/release/emqx_bench" operations --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} "$@"
 fi
 if [[ ${ONLY:-shipped} == shipped ]]; then

@@ -4,12 +4,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
 no_emqx_variables
-if [[ -z ${OLD:-} ]]; then
-	OLD=$(tools/released.sh)
-	say "$OLD is not optimised; a large fleet needs a release build as OLD"
-fi
+OLD=${OLD:-$(tools/released.sh --optimised)}
 if [[ -z ${BENCH:-} ]]; then
-	$CARGO build --release --locked -p flockmq-bench ${JOBS:+-j "$JOBS"}
+	build_release_bench
 	BENCH=$(target_dir)/release/emqx_bench
 fi
 # The user of PostgreSQL has to reach its directory.
