@@ -62,7 +62,7 @@ says "Bad User Name or Password" publish fan-1 wrong plant/fan-1/state
 prints "" publish oven "${oven[-1]}" users/oven/celsius
 
 echo "-- a named source for tokens"
-token=$(ssh s1 "cd emqx; $(example 'Back end JWT' sh)")
+token=$(ssh s1 "cd emqx; $(example 'Plugin for JWT' sh)")
 for h in s2 s3; do scp "$DIR/s1/emqx/etc/signer.pem" $h.emqx.io:emqx/etc; done
 eval "$(example 'JSON Web Tokens' sh)"
 prints "" publish pump-7 "$token" plant/pump-7/state

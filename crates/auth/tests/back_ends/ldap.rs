@@ -52,7 +52,7 @@ fn fill(dir: &Path, more_configuration: &str) {
         );
     }
     entries += "dn: uid=none,ou=device,dc=emqx,dc=io\nobjectClass: mqttDevice\nobjectClass: mqttUser\nuid: none\n\n";
-    entries += &documented("Back end LDAP", "ldif");
+    entries += &documented("Plugin for LDAP", "ldif");
     slapd::fill(dir, more_configuration, &entries);
 }
 
@@ -199,7 +199,7 @@ async fn settings_say_where_a_client_is() {
         assert_eq!(login(&*by_key, &client(name), Some("1234")).await, expected, "{name}");
     }
     // The example of the manual.
-    let lines = documented("Back end LDAP", "conf").replace("389", &port.to_string());
+    let lines = documented("Plugin for LDAP", "conf").replace("389", &port.to_string());
     let directory = back_end("emqx_auth_ldap", &lines);
     assert_eq!(login(&*directory, &client("pump-7"), Some("secret")).await, "in");
     assert_eq!(authorize(&*directory, &client("pump-7"), Operation::SUBSCRIBE, "plant/alarm").await, "allow");

@@ -286,12 +286,12 @@ async fn accounts_and_tls_are_used() {
 #[tokio::test]
 async fn the_example_of_the_manual_works() {
     let Some(server) = Server::new("") else { return };
-    for line in documented("Back end MongoDB", "js").lines().filter(|line| !line.is_empty()) {
+    for line in documented("Plugin for MongoDB", "js").lines().filter(|line| !line.is_empty()) {
         let (collection, rest) = line.strip_prefix("db.").unwrap().split_once(".insertOne(").unwrap();
         let document: Document = serde_json::from_str(rest.strip_suffix(')').unwrap()).unwrap();
         server.insert("mqtt", collection, vec![document]).await;
     }
-    let lines = documented("Back end MongoDB", "conf").replace("27017", &server.port.to_string());
+    let lines = documented("Plugin for MongoDB", "conf").replace("27017", &server.port.to_string());
     let (mongo, pump) = (back_end(PLUGIN, &lines), client("pump-7"));
     assert_eq!(login(&*mongo, &pump, Some("secret")).await, "in");
     assert_eq!(login(&*mongo, &pump, Some("other")).await, "NotAuthorized");

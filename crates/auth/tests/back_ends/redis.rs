@@ -198,9 +198,9 @@ async fn a_new_password_in_its_file_counts() {
 async fn the_example_of_the_manual_works() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let _server = server(dir.path(), port, "");
-    let commands = documented("Back end Redis", "sh").replace("redis-cli", &format!("redis-cli -p {port}"));
+    let commands = documented("Plugin for Redis", "sh").replace("redis-cli", &format!("redis-cli -p {port}"));
     assert!(Command::new("sh").args(["-ec", &commands]).output().unwrap().status.success());
-    let lines = documented("Back end Redis", "conf").replace("6379", &port.to_string());
+    let lines = documented("Plugin for Redis", "conf").replace("6379", &port.to_string());
     let (redis, pump) = (back_end("emqx_auth_redis", &lines), client("pump-7"));
     assert_eq!(login(&*redis, &pump, Some("secret")).await, "in");
     assert_eq!(login(&*redis, &pump, Some("other")).await, "NotAuthorized");

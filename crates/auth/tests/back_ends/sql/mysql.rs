@@ -321,8 +321,8 @@ async fn the_example_of_the_manual_works() {
 
 async fn check_example(server: &Server) {
     server.sql("drop database mqtt; drop user broker");
-    server.sql(&documented("Back end MySQL", "sql"));
-    let lines = documented("Back end MySQL", "conf").replace("3306", &server.port.to_string());
+    server.sql(&documented("Plugin for MySQL", "sql"));
+    let lines = documented("Plugin for MySQL", "conf").replace("3306", &server.port.to_string());
     let database = back_end(PLUGIN, &lines);
     let pump = client("pump-7");
     assert_eq!(login(&*database, &pump, Some("secret")).await, "in");

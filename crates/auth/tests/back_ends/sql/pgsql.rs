@@ -233,8 +233,8 @@ async fn pgbouncer_may_be_between() {
 async fn the_example_of_the_manual_works() {
     let server = Server::new();
     server.sql("drop table mqtt_user, mqtt_acl; drop role broker");
-    server.sql(&documented("Back end PostgreSQL", "sql"));
-    let lines = documented("Back end PostgreSQL", "conf").replace("5432", &server.port.to_string());
+    server.sql(&documented("Plugin for PostgreSQL", "sql"));
+    let lines = documented("Plugin for PostgreSQL", "conf").replace("5432", &server.port.to_string());
     let database = back_end(PLUGIN, &lines);
     let pump = client("pump-7");
     assert_eq!(login(&*database, &pump, Some("secret")).await, "in");

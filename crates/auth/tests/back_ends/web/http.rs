@@ -452,7 +452,7 @@ fn settings_without_a_sense_stop_the_start_and_are_named() {
 async fn the_example_of_the_manual_works() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let [program, lines] =
-        ["python", "conf"].map(|language| example("Back end HTTP", language).replace("8099", &port.to_string()));
+        ["python", "conf"].map(|language| example("Plugin for HTTP", language).replace("8099", &port.to_string()));
     std::fs::write(dir.path().join("service.py"), program).unwrap();
     let _service = Process::start("python3", &["service.py"], dir.path(), "service").listening(port);
     let back_end = open(dir.path(), &lines);

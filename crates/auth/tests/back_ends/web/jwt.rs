@@ -363,7 +363,7 @@ async fn the_source_of_a_key_set_needs_a_certificate_that_the_system_trusts() {
 async fn the_example_of_the_manual_works() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("etc")).unwrap();
-    let heading = "Back end JWT";
+    let heading = "Plugin for JWT";
     let script = Command::new("bash").arg("-ec").arg(example(heading, "sh")).current_dir(dir.path()).output();
     let token = String::from_utf8(script.unwrap().stdout).unwrap();
     let back_end = open(dir.path(), &example(heading, "conf"));
