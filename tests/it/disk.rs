@@ -145,6 +145,44 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     assert_eq!(node.retained(), ["after", "before", "lost"]);
 }
 
+/// Starts a node, and sends it SIGTERM while its syncs hang. They hang as long as the returned file exists.
+fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
+    let switch = node.root.join("hang");
+    node.preload("failing_sync");
+    node.env("HANGING_SYNC", switch.to_str().unwrap());
+    node.start();
+    fs::write(&switch, "").unwrap();
+    let mut client = node.client("p");
+    client.send_publish("last", b"words", 0, true, vec![]);
+    until("the node has the message", || node.retained() == ["last"]);
+    node.signal("TERM");
+    node.logs("the node stops");
+    switch
+}
+
+#[test]
+fn a_slow_disk_has_the_whole_stop_timeout() {
+    let mut node = Node::new();
+    node.set("node.stop_timeout", "10m");
+    let switch = stop_with_hanging_syncs(&mut node);
+    // The disk takes longer than the 9 s that a stop waits for other hosts.
+    std::thread::sleep(Duration::from_secs(11));
+    assert!(node.runs(), "{}", node.console());
+    fs::remove_file(&switch).unwrap();
+    node.logs("the node has stopped");
+    until("the process has ended", || !node.runs());
+    assert_eq!(node.start().retained(), ["last"]);
+}
+
+#[test]
+fn a_disk_that_hangs_does_not_hold_a_stop_beyond_its_timeout() {
+    let mut node = Node::new();
+    node.set("node.stop_timeout", "10s");
+    stop_with_hanging_syncs(&mut node);
+    until("the process has ended", || !node.runs());
+    node.logs("did not stop in time");
+}
+
 #[test]
 fn records_of_sessions_are_written_again_after_a_failed_sync_too() {
     let mut node = Node::new();

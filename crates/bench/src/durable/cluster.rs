@@ -217,13 +217,18 @@ impl Node {
         self.child.wait().map(drop)
     }
 
-    /// Runs `emqx stop`, and waits for the end of the process.
+    /// Runs `emqx stop`, and waits for the end of the process. Fails unless both end with status 0.
     pub fn stop(&mut self) -> Fallible<()> {
         let stop = Command::new(self.home.join("bin/emqx")).arg("stop").output()?;
         if !stop.status.success() {
             return Err(format!("emqx stop: {}", String::from_utf8_lossy(&[stop.stdout, stop.stderr].concat())).into());
         }
-        Ok(self.child.wait().map(drop)?)
+        let status = self.child.wait()?;
+        if status.success() {
+            Ok(())
+        } else {
+            Err(format!("the stop of {} has ended with {status}", self.home.display()).into())
+        }
     }
 
     pub fn replace_program(&self, new: &Path) -> Fallible<()> {

@@ -38,13 +38,20 @@ pub(super) async fn wait_for_consent(node: &impl LifecycleDriver, limit: Duratio
             last = announce_stop(node).await;
         }
     };
-    if node.timeout(limit, poll).await.is_none() {
+    let is_late = node.timeout(limit, poll).await.is_none();
+    let (_, risk) = last;
+    if is_late && risk == StopRisk::None {
+        tracing::warn!(
+            "the node stops before the other nodes have confirmed its last steps. Its replicated sessions keep what was \
+             acknowledged. If `emqx_ctl durable status` shows no quorum on a node that stays, start this node again"
+        );
+    } else if is_late {
         tracing::error!(
             "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
              start this node again and wait until they have caught up"
         );
     }
-    last.1
+    risk
 }
 
 /// Waits until no journal is left to import, and the replicas have moved. Returns `None` if that takes too long, if the node stops,

@@ -12,7 +12,7 @@ use super::hand_over::{FLUSH_LIMIT, flush, hand_over_clients, report_remaining_s
 use super::replicas::{announce_stop, replicate_before_mode_switch, wait_for_consent, wait_for_copies};
 use crate::NOTICE;
 
-/// Time limit for the last steps of a stop, after the handover of clients and replicas. It also applies if the stop never begins.
+/// Time limit for the last waits for other hosts, after the handover of clients and replicas. It also applies if the stop never begins.
 pub const LAST_STEPS: Duration = Duration::from_secs(9);
 /// Time for the links to send the last messages before control ends.
 pub const FAREWELL: Duration = Duration::from_millis(100);
@@ -112,7 +112,7 @@ pub async fn stop(
 
     let left = LAST_STEPS.min(node.until(deadline));
     show(TimeLimit(left));
-    // The last sixth of the time is reserved for telling the other members and for the disk.
+    // At least the last sixth of the time is left for telling the other members and for the disk.
     let send_until = node.after(left * 5 / 6);
     show(WaitsFor("clients to take their last messages"));
     for shard in 0..node.shard_count() {
@@ -140,6 +140,8 @@ pub async fn stop(
         tracing::error!("the stop leaves no more time for buffers: their records in memory are lost");
     }
 
+    // No further step waits for another host. To end the process early would only lose what a busy disk has not written yet.
+    show(TimeLimit(node.until(deadline)));
     show(WaitsFor("the other members to be told"));
     run(StopStep::TellMembers).await;
     show(WaitsFor("the disk"));
