@@ -190,6 +190,20 @@ until_ok 10 has_retained s1 kept "from the first version" || fail "removing the 
 apt purge emqx
 is_gone
 
+echo "-- a secure installation as a service, by the commands of the guide"
+"$INSTALLATION/bin/emqx" init --secure "$DIR/packages/plant" --hosts 127.0.0.1 >/dev/null
+inside sh -ec "$(sed -n '/^## Run it as a service/,/^```$/p' docs/guide/secure-cluster.md |
+	sed '1,/^```sh/d; $d; s|HOST|/packages/plant/127.0.0.1|; s|\./emqx_.*\.deb|-qq /packages/new.deb|')"
+prints active inside systemctl is-active emqx
+password=$(inside emqx_ctl users add pump-7 --generate)
+as_pump() { on s1 mosquitto_pub -h 127.0.0.1 -p 8883 --cafile "$DIR/packages/plant/ca.pem" -q 1 -u pump-7 -P "$password" -t users/pump-7/state -m on; }
+as_pump
+! anonymous || fail "the secure service admits anonymous clients"
+inside systemctl restart emqx
+as_pump
+apt purge emqx
+is_gone
+
 echo "-- after Mosquitto, whose files only root can read"
 old=$DIR/packages/mosquitto login=(-u joe -P secret -q 1)
 # mosquitto_conf DIR : writes the settings for a host that has the files in this directory.

@@ -49,16 +49,16 @@ fn the_commands_of_the_guide_work() {
         (
             "resources list -t web_hook",
             0,
-            r#"resource(id='backend', type='web_hook', config=#{<<"cacertfile">> => <<>>,"#,
+            r#"resource(id='webapp', type='web_hook', config=#{<<"cacertfile">> => <<>>,"#,
         ),
         ("rules delete presence", 0, "ok"),
-        ("resources delete backend", 1, r#"{dependent_rules_exists,[<<"readings">>]}"#),
+        ("resources delete webapp", 1, r#"{dependent_rules_exists,[<<"readings">>]}"#),
         ("rules update readings -e false", 0, "Rule readings updated"),
-        ("resources update backend --descr=shop", 0, "successfully"),
-        ("resources show backend", 0, "description='shop')"),
-        ("resources delete backend", 0, "ok"),
+        ("resources update webapp --descr=shop", 0, "successfully"),
+        ("resources show webapp", 0, "description='shop')"),
+        ("resources delete webapp", 0, "ok"),
         ("rules update readings -d kept", 0, "updated"),
-        ("rules update readings -e true", 1, "backend"),
+        ("rules update readings -e true", 1, "webapp"),
     ] {
         assert_eq!(ctl(&node, line).has(text).code, code, "{line}");
     }

@@ -30,7 +30,7 @@ const REMOVED: [&str; 7] = [
 const ACL: &str = r#"%% Who may publish and subscribe to what. The first rule that matches decides: docs/guide/acl.md.
 %% Rules from commands come first, and count on all nodes. This one lets a service use the topics of all users:
 %%
-%%   emqx_ctl acl add username backend 'users/#' pubsub allow
+%%   emqx_ctl acl add username app 'users/#' pubsub allow
 
 %% Each user has the topics below its name. A name with +, # or / has none.
 {allow, all, pubsub, ["users/${username}/#"]}.
