@@ -171,6 +171,7 @@ fn a_slow_disk_has_the_whole_stop_timeout() {
     fs::remove_file(&switch).unwrap();
     node.logs("the node has stopped");
     until("the process has ended", || !node.runs());
+    node.kill();
     assert_eq!(node.start().retained(), ["last"]);
 }
 

@@ -110,8 +110,9 @@ for (const [language, inLanguage, words] of LANGUAGES) {
       await click(words.stop);
       await hasWatches(0);
     });
-    const earlier = page.locator(".latest button").nth(5);
-    await earlier.click();
+    await page.locator(".latest button").nth(5).click();
+    // The last answer of the watch may still move the rows.
+    const earlier = page.locator(".latest li:nth-child(n+6) button[aria-current]");
     await payload(`"rpm": ${(await earlier.innerText()).match(/"rpm":(\d+)/)[1]}`);
   });
 
