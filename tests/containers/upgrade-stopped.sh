@@ -13,4 +13,5 @@ helm upgrade emqx $CHART >/dev/null
 scale 3
 expect_retained
 begin_traffic "$service:1883"
+change kubectl rollout restart statefulset emqx
 end_traffic
