@@ -145,11 +145,17 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     assert_eq!(node.retained(), ["after", "before", "lost"]);
 }
 
-/// Starts a node, and sends it SIGTERM while its syncs hang. They hang as long as the returned file exists.
-fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
+/// Prepares a node whose syncs hang while the returned file exists.
+pub fn with_hanging_syncs(node: &mut Node) -> PathBuf {
     let switch = node.root.join("hang");
     node.preload("failing_sync");
     node.env("HANGING_SYNC", switch.to_str().unwrap());
+    switch
+}
+
+/// Starts such a node, and sends it SIGTERM while its syncs hang.
+fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
+    let switch = with_hanging_syncs(node);
     node.start();
     fs::write(&switch, "").unwrap();
     let mut client = node.client("p");

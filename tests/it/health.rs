@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::alarms::request;
+use crate::disk::with_hanging_syncs;
 use crate::http_api::{API, send};
 use crate::node::{Node, cluster, cluster_with, status_line, until};
 
@@ -165,9 +166,7 @@ fn other_stopped_listeners_do_not_hide_the_one_that_clients_need() {
 fn a_node_whose_disk_hangs_sends_new_clients_to_the_others() {
     let mut nodes = cluster(1);
     let mut node = Node::new();
-    let switch = node.root.join("hang");
-    node.preload("failing_sync");
-    node.env("HANGING_SYNC", switch.to_str().unwrap());
+    let switch = with_hanging_syncs(&mut node);
     node.start().join(&nodes[0]);
     std::fs::write(&switch, "").unwrap();
     node.client("p").send_publish("t", b"retained", 0, true, vec![]);

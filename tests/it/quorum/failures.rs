@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use super::*;
-use crate::disk::with_failing_syncs;
+use crate::disk::{with_failing_syncs, with_hanging_syncs};
 use crate::http_api::{API, send};
 
 #[test]
@@ -96,9 +96,7 @@ fn an_absent_node_and_an_absent_client_do_not_keep_the_log() {
 fn a_disk_that_hangs_for_seven_seconds_refuses_neither_a_client_nor_the_api() {
     let stall = |mode: &str| {
         let mut node = Node::new();
-        let switch = node.root.join("hang");
-        node.preload("failing_sync");
-        node.env("HANGING_SYNC", switch.to_str().expect("text"));
+        let switch = with_hanging_syncs(&mut node);
         node.set("mqtt.session_durability", mode);
         node.start();
         device(&node, "device").subscribe("t", 1);
