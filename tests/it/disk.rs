@@ -153,14 +153,19 @@ pub fn with_hanging_syncs(node: &mut Node) -> PathBuf {
     switch
 }
 
-/// Starts such a node, and sends it SIGTERM while its syncs hang.
-fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
+/// Starts such a node, and gives it a retained message whose sync hangs.
+fn start_with_a_hanging_write(node: &mut Node) -> PathBuf {
     let switch = with_hanging_syncs(node);
     node.start();
     fs::write(&switch, "").unwrap();
     let mut client = node.client("p");
     client.send_publish("last", b"words", 0, true, vec![]);
     until("the node has the message", || node.retained() == ["last"]);
+    switch
+}
+
+fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
+    let switch = start_with_a_hanging_write(node);
     node.signal("TERM");
     node.logs("the node stops");
     switch
@@ -187,6 +192,15 @@ fn a_disk_that_hangs_does_not_hold_a_stop_beyond_its_timeout() {
     node.set("node.stop_timeout", "10s");
     stop_with_hanging_syncs(&mut node);
     until("the process has ended", || !node.runs());
+    node.logs("did not stop in time");
+}
+
+#[test]
+fn the_stop_command_fails_if_the_node_runs_out_of_time() {
+    let mut node = Node::new();
+    node.set("node.stop_timeout", "10s");
+    start_with_a_hanging_write(&mut node);
+    node.emqx(&["stop"]).has("before its stop was complete").fails();
     node.logs("did not stop in time");
 }
 

@@ -1,6 +1,6 @@
 //! The progress of a stop, which the node tells `emqx stop` through a file in the data directory. The API cannot do that, as
 //! it closes before the last steps. The file has the time limit in seconds on its first line, and a text for the operator on
-//! its second.
+//! its second. A node that completes its stop removes the file, or leaves a warning or a failure in it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 const NAME: &str = "stopping";
 /// The beginning of a last text that makes `emqx stop` fail.
 const FAILURE: &str = "ERROR: ";
+const WARNING: &str = "WARNING: ";
 /// The interval between writes of the progress file. A stop that is quicker than this shows no progress.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
@@ -31,6 +32,7 @@ impl ProgressWriter {
         let next = Arc::clone(&unwritten);
         let writing = move || {
             let write = |text: String| drop(fs::write(&path, format!("{}\n{text}\n", limit.as_secs())));
+            write(String::new());
             loop {
                 let text = match ended.recv_timeout(WRITE_EVERY) {
                     Err(RecvTimeoutError::Timeout) => next.lock().take(),
@@ -53,7 +55,7 @@ impl ProgressWriter {
 
     /// Removes the progress file, or leaves a warning and a failure in it. Only the first call counts.
     pub fn set_last_text(&self, warning: Option<String>, failure: Option<&str>) {
-        let texts = [failure.map(|text| format!("{FAILURE}{text}")), warning.map(|text| format!("WARNING: {text}"))];
+        let texts = [failure.map(|text| format!("{FAILURE}{text}")), warning.map(|text| format!("{WARNING}{text}"))];
         let _ = self.end.send(texts.into_iter().flatten().reduce(|first, second| format!("{first}. {second}")));
     }
 
@@ -93,6 +95,11 @@ impl ProgressReader {
     pub fn has_failed(&self) -> bool {
         self.last_text.starts_with(FAILURE)
     }
+
+    /// To be called after the process has ended and the last text was read. True if the stop did not reach its end.
+    pub fn was_cut_short(&self) -> bool {
+        !self.has_failed() && !self.last_text.starts_with(WARNING) && self.path.exists()
+    }
 }
 
 impl Drop for ProgressReader {
@@ -114,6 +121,7 @@ mod tests {
             ProgressWriter::start(&dir, Duration::from_secs(30)).end(Some("lost".into()), failure);
             assert_eq!(reader.read_changed_text(), Some(text));
             assert_eq!(reader.has_failed(), failure.is_some());
+            assert!(!reader.was_cut_short());
         }
         fs::remove_dir_all(dir).unwrap();
     }

@@ -332,6 +332,9 @@ pub(super) fn stop(install: &Installation) -> Result<(), String> {
     if progress.has_failed() {
         return Err("The hand-over is incomplete: do not remove this node".to_owned());
     }
+    if progress.was_cut_short() {
+        return Err("The node has ended before its stop was complete: see its log".to_owned());
+    }
     Ok(())
 }
 
