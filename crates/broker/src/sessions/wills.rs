@@ -28,7 +28,7 @@ use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
-use crate::shard::retained_wills::{is_retained_by_same_client, will_stamp};
+use crate::shard::retained_wills::{is_retained_by_same_client, value_of_later_connection, will_stamp};
 use crate::timing::replica::RETURN_SECS;
 use crate::timing::shard::LATE_WILL_MS;
 
@@ -82,10 +82,15 @@ impl Shard {
         // noticed, and may since have connected on the other side of a network split.
         let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
         let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
-        let time = ConnectionEnd::time_after(fx.retained_stamp(topic.as_deref().unwrap_or(will.topic)), alive);
-        let successor = claim.filter(|it| *it > client.stamp);
+        let will = MessageRef { topic: topic.as_deref().unwrap_or(will.topic), ..will };
+        let time = ConnectionEnd::time_after(fx.retained_stamp(will.topic), alive);
+        let mut successor = claim.filter(|it| *it > client.stamp).map(|claim| claim.time);
+        // A third node passes on the retained values of an unreachable one, but not its claims.
+        if successor.is_none() && self.sessions.registry.has_unreachable_peer() {
+            successor = value_of_later_connection(&will, client.stamp, fx).map(|value| value.time - 1);
+        }
         if let Some(will) = &mut self.clients[slot].will {
-            ConnectionEnd::Seen(successor.map_or(time, |claim| claim.time.min(time))).store_in_will(&mut will.message);
+            ConnectionEnd::Seen(successor.map_or(time, |at| at.min(time))).store_in_will(&mut will.message);
         }
     }
 

@@ -19,6 +19,18 @@ pub(super) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut imp
     fx.retained_stamp(will.topic).is_some_and(is_later) && is_retained_by_same_client(will, fx)
 }
 
+/// The stamp of the retained value of a will's topic, if its client has published that on another node since it `connected` here.
+#[cold]
+pub(crate) fn value_of_later_connection(
+    will: &MessageRef<'_>,
+    connected: Stamp,
+    fx: &mut impl Effects,
+) -> Option<Stamp> {
+    let own = fx.next_stamp().node;
+    let is_later = |known: &Stamp| known.time > connected.time && known.node != own && !is_will_stamp(*known);
+    fx.retained_stamp(will.topic).filter(is_later).filter(|_| is_retained_by_same_client(will, fx))
+}
+
 /// True if the retained value of a will's topic is from the same client id.
 pub(crate) fn is_retained_by_same_client(will: &MessageRef<'_>, fx: &mut impl Effects) -> bool {
     let (mut search, mut found) =

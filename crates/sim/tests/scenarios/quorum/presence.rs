@@ -113,6 +113,22 @@ fn a_will_whose_end_the_raft_log_has_missed_replaces_no_later_value() {
 }
 
 #[test]
+fn a_will_replaces_no_value_of_the_next_connection_that_has_come_through_a_third_node() {
+    for returns in [false, true] {
+        let nodes = Cluster::with(3, Config::undivided);
+        let [left, next] = [1, 2].map(|step| (nodes.leader() + step) % 3);
+        let old = online(&nodes[left], "device", 0);
+        nodes.cut_link(left, next);
+        nodes.until("the two have lost each other", || nodes[left].running_members() == 2);
+        let mut device = returns.then(|| nodes[next].connect("device").retained_will("state", "offline").open());
+        device.as_mut().unwrap_or(&mut nodes[next].client("back-end")).retain("state", "back");
+        nodes.until("the value has arrived", || watcher(&nodes[left], "state").message().text == "back");
+        drop(old);
+        all_show(&nodes, if returns { "back" } else { "offline" }, &format!("returns: {returns}"));
+    }
+}
+
+#[test]
 fn the_will_of_a_dead_node_replaces_an_earlier_value_from_another_node() {
     let nodes = Cluster::new(3);
     let _device = nodes[1].connect("device").retained_will("state", "offline").open();
