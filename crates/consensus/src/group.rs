@@ -142,6 +142,8 @@ pub struct Group<M: Machine, T> {
     torn_id: Option<ReplicaId>,
     /// True from the start on an undamaged copy of the journal until the other nodes are known.
     is_restoring: bool,
+    /// True if the journal was damaged or restored at the start, so that it may lack entries that this replica had confirmed.
+    has_lost_entries: bool,
     /// True if the journal was intact at the start, and the group had no other replica.
     was_only_copy: bool,
     /// True if this process had no replica of any group at its start or its join.
@@ -206,6 +208,7 @@ impl<M: Machine, T> Group<M, T> {
             countdown: None,
             torn_id: None,
             is_restoring: is_copy && !is_damaged,
+            has_lost_entries: is_damaged || (is_copy && stored.as_ref().is_some_and(|stored| stored.has_others)),
             was_only_copy: false,
             began_empty: stored.is_none(),
             contradicted: None,

@@ -124,6 +124,11 @@ impl<M: Machine, T> Group<M, T> {
         self.proposals.is_first_proposal_applied()
     }
 
+    /// True from a start with a damaged or restored journal until this node has caught up.
+    pub fn lacks_lost_entries(&self) -> bool {
+        self.has_lost_entries && !self.has_caught_up_since_start()
+    }
+
     /// True if the group has too few voters, and this node is not a voter yet.
     pub fn awaits_promotion(&self) -> bool {
         let voters = self.engine.as_ref().map(|engine| &engine.log().replicas.voters);

@@ -58,6 +58,20 @@ fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
 }
 
 #[test]
+fn a_node_that_starts_without_a_quorum_loses_no_message_for_a_subscription_that_it_has_missed() {
+    fails("A node that starts without a quorum lacks the subscriptions", "the message comes", || {
+        let nodes = undivided(3);
+        nodes[1].kill();
+        absent(&nodes[0], "device", "t", 1);
+        [0, 2].into_iter().for_each(|n| nodes[n].kill());
+        let answer = nodes[1].start().client("publisher").try_publish("t", "early", 1);
+        nodes.start_together(&[0, 2]);
+        nodes.is_healthy();
+        assert!(answer.is_error() || all_texts(&mut resumed(&nodes[0], "device")) == ["early"], "the message comes");
+    });
+}
+
+#[test]
 fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
     fails(defects::LOST_DISCONNECT.sentence, "no will comes", || {
         let nodes = undivided(3);

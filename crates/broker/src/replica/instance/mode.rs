@@ -134,10 +134,10 @@ impl Replica {
         let is_behind =
             self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
         let has_no_state = self.remote.guest.as_ref().map_or(self.group.applied_index() == 0, |it| it.routes.is_none());
-        let is_empty = self.mode != ReplicaMode::Off && (has_no_state || self.group.has_unapplied_salvage());
+        let is_partial = has_no_state || self.group.has_unapplied_salvage() || self.group.lacks_lost_entries();
         if has_no_state && self.remote.guest.is_some() && !self.feed.was_complete && now.at >= self.starts_until {
             RouteKnowledge::Unavailable
-        } else if is_empty || self.is_starting(now) {
+        } else if (is_partial && self.mode != ReplicaMode::Off) || self.is_starting(now) {
             RouteKnowledge::Awaited
         } else if is_behind {
             RouteKnowledge::Behind

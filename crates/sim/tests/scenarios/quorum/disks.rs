@@ -145,6 +145,26 @@ fn clients_wait_while_a_starting_node_writes_the_next_generation_of_its_log() {
 }
 
 #[test]
+fn a_damaged_node_without_a_quorum_acknowledges_no_message_for_a_subscription_that_it_has_lost() {
+    for count in [2, 3] {
+        let nodes = quorum_with(count, Config::undivided);
+        absent(&nodes[0], "early", "large", 1);
+        nodes[0].client("publisher").publish("large", "this record is damaged", 1);
+        absent(&nodes[0], "device", "t", 1);
+        nodes.is_healthy();
+        nodes.iter().for_each(Node::kill);
+        nodes[1].damage("this record is damaged");
+        nodes[1].start();
+        assert!(nodes[1].events().contains(&Event::Damaged));
+        assert_eq!(nodes[1].client("publisher").try_publish("t", "refused", 1), Reason::QuotaExceeded, "of {count}");
+        nodes.iter().filter(|node| !node.runs()).for_each(|node| _ = node.start());
+        nodes.is_healthy();
+        nodes[1].client("publisher").publish("t", "kept", 1);
+        resumed(&nodes[1], "device").lines_until("kept");
+    }
+}
+
+#[test]
 fn a_node_that_has_seen_a_voter_further_than_its_volume_snapshot_takes_its_vote() {
     let nodes = quorum(3);
     absent(&nodes[0], "device", "t", 1);
