@@ -98,6 +98,7 @@ pub mod defects {
         "dev/defects.md" {
             LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
             OLD_CONNECT_WINS: "A CONNECT that has waited through a short split can win over a newer one whose claim is still held up.",
+            SKEWED_CONNECT: "A CONNECT is also refused if it has waited through an election, and its node's clock is behind that of its previous node",
             EARLY_DELAYED: "A delayed message is early if a wall clock jumps ahead and its node restarts or dies",
             UNCOMMITTED_TWICE: "A subscription with QoS 0 can get a QoS 2 message twice if its first commit has failed, and the publisher repeats it.",
             QOS_0_TWICE: "A replicated session can get a message with QoS 0 again after a resume",

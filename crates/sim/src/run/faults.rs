@@ -150,7 +150,10 @@ impl Run<'_> {
                 let delay = [(1, 3), (1, 40), (20, 60), (50, 200)][world.rng.random_range(0..4)];
                 world.network.conditions = Conditions { delay, loss: [0, 20, 100][world.rng.random_range(0..3)] };
             }
-            Fault::BreakLinks => world.break_streams_between(|a, b| a == n || b == n),
+            Fault::BreakLinks => {
+                world.break_streams_between(|a, b| a == n || b == n);
+                self.troubles.frame_loss.note(world.now);
+            }
             Fault::SlowNetwork => {
                 world.network.conditions = Conditions { delay: (1, 40), loss: world.rng.random_range(0..20) }
             }
@@ -208,6 +211,7 @@ impl Run<'_> {
     }
 
     pub(super) fn heal(&mut self) {
+        self.world.log(|| "-- the network is healed".to_owned());
         self.world.network.conditions = Conditions::GOOD;
         self.world.hosts.iter_mut().for_each(|host| host.frame_loss = 0.0);
         self.world.end_cuts();

@@ -5,6 +5,7 @@ use broker::replica::{DivisionStage, SessionGroup, SessionGroups};
 use cluster::ClusterId;
 use consensus::{NodeKey, Role};
 
+use super::WATCH_MS;
 use super::periods::Periods;
 use crate::network::Conditions;
 use crate::process::Host;
@@ -14,6 +15,8 @@ use crate::world::World;
 pub(super) const SLOW_SYNC_MS: u64 = 100;
 /// "A node that stalls for a second disconnects no client." The others cannot tell a longer pause from a split.
 pub(super) const STALL_MS: u64 = 1_000;
+/// Milliseconds after which a node repeats a proposal whose frame was lost.
+const RESEND_MS: u64 = 500;
 const LONG_DIVISION_MS: u64 = 3_000;
 /// Milliseconds by which the wall clocks differ without a fault.
 pub(super) const SKEW_MS: u64 = 3;
@@ -35,7 +38,7 @@ pub(super) struct HostTroubles {
     pub apart: Vec<Periods>,
     /// By session group: the node does not reach a majority of the voters and their leader, or has no copy.
     pub no_quorum: [Periods; SessionGroup::SUBGROUPS + 1],
-    /// The node knows no running leader of some group.
+    /// The node cannot commit: it is frozen, knows no running leader of some group, or has not caught up since its start.
     pub no_leader: Periods,
     pub slow_division: Periods,
     pub snapshots: Periods,
@@ -45,6 +48,8 @@ pub(super) struct HostTroubles {
     pub is_removed: bool,
     /// Each offset that the wall clock has had, with the time of its end.
     pub former_skews: Vec<(u64, u64)>,
+    /// The time by which a run has seen the end of the last slow sync. That may be long after the disk was mended.
+    slow_disk_until: Option<u64>,
     dividing_since: Option<u64>,
     cluster: Option<ClusterId>,
 }
@@ -69,6 +74,8 @@ pub(super) struct Troubles {
     pub slow: Periods,
     /// The same, but not for a node that is only down.
     pub slow_commits: Periods,
+    /// Frames between the replicas get lost.
+    pub frame_loss: Periods,
     /// Messages between nodes may take long: the network is cut, slow or lossy, or a process pauses.
     pub delay: Periods,
     /// Any two hosts are apart.
@@ -111,7 +118,8 @@ impl Troubles {
         self.is_impaired |= is_delayed;
         (0..world.hosts.len()).for_each(|n| self.update_host(world, n));
         self.slow.note_if(self.is_impaired, now);
-        if self.is_impaired {
+        // A slow disk alone can cost the leader.
+        if self.slow.since(now) {
             let groups: SessionGroups =
                 world.hosts.iter().flat_map(|host| host.disk.journals.groups().iter()).collect();
             groups.iter().for_each(|group| self.update_quorums(world, group));
@@ -141,6 +149,7 @@ impl Troubles {
         let is_departing = world.is_departing(n);
         known.departing.note_if(is_departing, now);
         known.down.note_if(!world.admits_clients(n), now);
+        known.no_leader.note_if(known.frozen_until > now, now);
         if let Some(cluster) = host.process.as_ref().map(|process| process.identity().cluster)
             && known.cluster.replace(cluster).is_some_and(|former| former != cluster)
         {
@@ -157,10 +166,16 @@ impl Troubles {
         let since = known.dividing_since.or_else(|| world.hosts.iter().any(divides).then_some(now));
         known.dividing_since = since.filter(|_| is_behind);
         known.slow_division.note_if(known.dividing_since.is_some_and(|since| now >= since + LONG_DIVISION_MS), now);
-        let is_slow = host.sync_ms.1 >= SLOW_SYNC_MS || host.disk.journals.busy_until > now + SLOW_SYNC_MS;
+        let busy_until = host.disk.journals.busy_until;
+        if host.sync_ms.1 >= SLOW_SYNC_MS || busy_until > now + SLOW_SYNC_MS {
+            known.slow_disk_until = Some(busy_until.max(now) + WATCH_MS);
+        }
+        let is_slow = known.slow_disk_until.is_some_and(|until| now < until);
         let is_slow = is_slow || divides(host) || own.is_some_and(|own| own.turn_ends_at > now + 1);
         self.slow.note_if(is_slow, now);
-        self.slow_commits.note_if(is_slow || host.frame_loss > 0.0 || self.delay.since(now), now);
+        self.frame_loss.note_if(host.frame_loss > 0.0, now);
+        let awaits_resend = self.frame_loss.ends().last().is_some_and(|end| now <= end + RESEND_MS);
+        self.slow_commits.note_if(is_slow || awaits_resend || self.delay.since(now), now);
         self.clocks_differ.note_if(host.skew.abs_diff(world.hosts[0].skew) > SKEW_MS, now);
         let budget = host.process.as_ref().map(|it| it.memory.budget()).unwrap_or_default();
         let disk = host.disk_space.size.map(|_| host.disk.journals.capacity(host.disk_space));
@@ -208,7 +223,7 @@ impl Troubles {
             });
             let followers = voters(n).filter(|it| all[*it].group.leader == all[n].group.leader).count();
             let is_deposed = 2 * followers <= all[n].group.voters.len();
-            known.no_leader.note_if(is_cut_off || lacks_leader || is_unlinked || is_deposed, now);
+            known.no_leader.note_if(is_cut_off || lacks_leader || all[n].is_waiting || is_unlinked || is_deposed, now);
         }
     }
 }

@@ -53,7 +53,13 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
             .any(|own| own.no_leader.since(from) || own.is_apart(from, now));
     // A node also refuses a message whose connection has ended meanwhile. Its publisher does not hear of that.
     let answered_at = message.acknowledged_at.unwrap_or(now);
-    let has_waited = |wait: Duration| answered_at >= from + wait.as_millis() as u64 && troubles.slow.during(from, now);
+    // The oldest request of a connection sets the deadline for all that wait behind it.
+    let is_open = |it: &&Published| {
+        it.attempt == message.attempt && it.qos > QoS::AtMostOnce && it.acknowledged_at.is_none_or(|at| at > from)
+    };
+    let oldest = run.history.messages.iter().filter(is_open).fold(from, |oldest, it| oldest.min(it.sent_at));
+    let has_waited =
+        |wait: Duration| answered_at >= oldest + wait.as_millis() as u64 && troubles.slow.during(from, now);
     let is_refused = is_repeated
         && (message.was_refused || message.has_ended_connection || run.plan.quorum_wait.is_some_and(has_waited));
     // A member in memory leaves its messages to the rest of its group.

@@ -28,7 +28,8 @@ pub fn is_kept(run: &Run<'_>) -> Verdict {
             OverflowPolicy::DropOldest => queued.iter().filter(|it| may_still_be_relayed(run, it)).count(),
         };
     let merged = history.forks.explain(0, u64::MAX, &run.troubles, excuses::MERGED_SESSION);
-    let merged = merged.filter(|_| queued.len() <= max * (1 + history.counts.merges as usize));
+    // Each side may bring a queue that an earlier merge has enlarged.
+    let merged = merged.filter(|_| queued.len() <= max << history.counts.merges);
     let explanation = (queued.len() <= max).then_some(excuses::BEYOND_LIMIT).or(merged);
     violated(Check::QueueLimit, explanation, format!("a queue has kept {} messages with {limit:?}", queued.len()))
 }

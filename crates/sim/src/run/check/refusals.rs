@@ -49,8 +49,8 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
         }),
         Refusal::Connection(Cause::NoQuorum) => for_quorum(run, n, &pending).or_else(|| {
             let has_will = run.devices[n].client.will.is_some();
-            // The node hears only with its next snapshot that the others have ended its connections.
-            let since = connection.sent_at.max(now.saturating_sub(2 * AGREE_MS));
+            // The node hears only when it has caught up that the others have ended its connections. Slow commits put that off.
+            let since = connection.sent_at.max(troubles.slow_commits.began_at(now.saturating_sub(2 * AGREE_MS), 0));
             let group = SessionGroup::for_key(run.devices[n].client.id.as_bytes(), run.is_divided());
             first_of([
                 (has_will && own.is_apart(since, now), excuses::FALSE_WILL),
@@ -80,10 +80,13 @@ fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
         let waits = run.is_replicated(n) && own.accepted_at.is_none() && rival.accepted_at.is_none();
         let judged_at = if waits { run.world.now } else { own.read_at.unwrap_or(own.sent_at) };
         let is_split = troubles.split.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
+        let has_election = troubles.hosts[own.host].no_leader.since(own.sent_at);
+        let is_skewed = rival.host != own.host && troubles.clocks_differ.during(read_at, judged_at);
         first_of([
             (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),
             (is_split && troubles.clocks_differ.during(read_at, judged_at), excuses::CLOCKS_DECIDE),
             (has_waited, defects::OLD_CONNECT_WINS),
+            (waits && has_election && is_skewed, defects::SKEWED_CONNECT),
         ])
     })
 }

@@ -58,6 +58,7 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     };
     // A DISCONNECT has no acknowledgement, so it is lost with a node that has not committed it.
     let (own, until) = (&run.troubles.hosts[connection.host], run.troubles.slow.over_at(ended_at + COPY_MS, COPY_MS));
+    let until = run.troubles.slow_commits.over_at(until, 0);
     let stalled_until = run.troubles.slow_commits.over_at(own.no_leader.over_at(ended_at, 0), 0);
     let is_elsewhere = |next: &Connection| {
         next.device == connection.device
