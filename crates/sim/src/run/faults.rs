@@ -159,6 +159,8 @@ impl Run<'_> {
             }
             _ => world.hosts.iter_mut().for_each(|host| host.frame_loss = 0.15),
         }
+        let cuts = self.world.network.cuts.clone();
+        self.world.log(|| format!("-- the cuts are {cuts:?}"));
         self.troubles.is_impaired = true;
         self.troubles.delay.note(self.world.now);
         // With the shipped times, only a long split lets a node go on alone.

@@ -207,8 +207,16 @@ impl Troubles {
             let has_majority =
                 |n| 2 * voters(n).filter(|it| !self.are_apart(world, n, *it)).count() > all[n].group.voters.len();
             // The voters do not replace a leader for the sake of a node that it does not reach.
-            let is_unreached_leader =
-                |it: usize| self.are_apart(world, n, it) && all[it].group.role == Role::Leader && has_majority(it);
+            // A cut in one direction may leave it the majority that its voters report.
+            let is_followed = |it: usize| {
+                let followers = voters(it).filter(|voter| all[*voter].group.leader == keys[it]).count();
+                all[n].group.leader.is_none() && 2 * followers > all[it].group.voters.len()
+            };
+            let is_unreached_leader = |it: usize| {
+                self.are_apart(world, n, it)
+                    && all[it].group.role == Role::Leader
+                    && (has_majority(it) || is_followed(it))
+            };
             let lacks_copy = all[n].group.role == Role::Waiting || !all[n].has_routes;
             let is_cut_off = lacks_copy || !has_majority(n) || voters(n).any(is_unreached_leader);
             let (known, lacks_leader) = (&mut self.hosts[n], all[n].group.leader.as_ref().and_then(running).is_none());
