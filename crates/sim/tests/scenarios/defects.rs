@@ -58,8 +58,8 @@ fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
 }
 
 #[test]
-fn a_node_that_starts_without_a_quorum_loses_no_message_for_a_subscription_that_it_has_missed() {
-    fails("A node that starts without a quorum lacks the subscriptions", "the message comes", || {
+fn a_node_that_starts_without_a_quorum_loses_no_message_for_the_first_session_of_its_cluster() {
+    fails("if its copy has no session at all", "the message comes", || {
         let nodes = undivided(3);
         nodes[1].kill();
         absent(&nodes[0], "device", "t", 1);

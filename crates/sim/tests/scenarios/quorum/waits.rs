@@ -151,6 +151,33 @@ fn nodes_that_start_with_outdated_voters_admit_clean_sessions_without_a_quorum()
 }
 
 #[test]
+fn a_node_that_starts_without_a_quorum_acknowledges_no_message_that_may_miss_a_subscription() {
+    let nodes = quorum_with(3, Config::undivided);
+    absent(&nodes[0], "early", "other", 1);
+    nodes.is_healthy();
+    nodes[1].kill();
+    absent(&nodes[0], "device", "t", 1);
+    [0, 2].into_iter().for_each(|n| nodes[n].kill());
+    let (mut clean, mut publisher) = (watcher(nodes[1].start(), "t"), nodes[1].client("publisher"));
+    assert_eq!(publisher.try_publish("t", "refused", 1), Reason::QuotaExceeded);
+    publisher.publish("t", "at most once", 0);
+    assert_eq!(clean.texts(2), ["refused", "at most once"]);
+    nodes.start_together(&[0, 2]);
+    nodes.is_healthy();
+    publisher.publish("t", "kept", 1);
+    resumed(&nodes[0], "device").lines_until("kept");
+}
+
+#[test]
+fn a_node_that_starts_without_a_quorum_serves_a_cluster_with_only_clean_sessions() {
+    let nodes = quorum_with(3, Config::undivided);
+    nodes.iter().for_each(Node::kill);
+    let mut clean = watcher(nodes[1].start(), "t");
+    nodes[1].client("publisher").publish("t", "served", 1);
+    assert_eq!(clean.message().text, "served");
+}
+
+#[test]
 fn a_node_that_was_frozen_reads_its_clients_before_their_keep_alive_ends() {
     let nodes = quorum(1);
     let mut client = nodes[0].connect("device").keep_alive(2).open();
