@@ -20,37 +20,34 @@ const WRITE_EVERY: Duration = Duration::from_secs(1);
 
 /// Writes the progress file of a stop on its own thread, as the disk may hang. The stop continues if a write fails.
 pub struct ProgressWriter {
-    unwritten: Arc<Mutex<Option<String>>>,
+    text: Arc<Mutex<String>>,
     end: mpsc::Sender<Option<String>>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
 impl ProgressWriter {
     pub fn start(data_dir: &Path, limit: Duration) -> ProgressWriter {
-        let (path, unwritten) = (data_dir.join(NAME), Arc::new(Mutex::new(None)));
+        let (path, text) = (data_dir.join(NAME), Arc::new(Mutex::new(String::new())));
         let (end, ended) = mpsc::channel::<Option<String>>();
-        let next = Arc::clone(&unwritten);
+        let next = Arc::clone(&text);
         let writing = move || {
             let write = |text: String| drop(fs::write(&path, format!("{}\n{text}\n", limit.as_secs())));
-            write(String::new());
+            let mut text = String::new();
             loop {
-                let text = match ended.recv_timeout(WRITE_EVERY) {
-                    Err(RecvTimeoutError::Timeout) => next.lock().take(),
+                // An unchanged text is written too, as a reader that comes late removes the file.
+                write(text);
+                match ended.recv_timeout(WRITE_EVERY) {
+                    Err(RecvTimeoutError::Timeout) => text = next.lock().clone(),
                     Ok(Some(last)) => return write(last),
                     _ => return drop(fs::remove_file(&path)),
-                };
-                text.into_iter().for_each(&write);
+                }
             }
         };
-        ProgressWriter {
-            unwritten,
-            end,
-            thread: thread::Builder::new().name("stop-progress".into()).spawn(writing).ok(),
-        }
+        ProgressWriter { text, end, thread: thread::Builder::new().name("stop-progress".into()).spawn(writing).ok() }
     }
 
     pub fn set_text(&self, text: String) {
-        *self.unwritten.lock() = Some(text);
+        *self.text.lock() = text;
     }
 
     /// Removes the progress file, or leaves a warning and a failure in it. Only the first call counts.
@@ -123,6 +120,21 @@ mod tests {
             assert_eq!(reader.has_failed(), failure.is_some());
             assert!(!reader.was_cut_short());
         }
+        fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn a_reader_that_comes_late_sees_whether_the_stop_has_reached_its_end() {
+        let dir = std::env::temp_dir().join(format!("stop-progress-late-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let writer = ProgressWriter::start(&dir, Duration::from_secs(30));
+        let is_written =
+            || (0..2_000).inspect(|_| thread::sleep(Duration::from_millis(10))).any(|_| dir.join(NAME).exists());
+        assert!(is_written());
+        let reader = ProgressReader::new(&dir);
+        assert!(is_written() && reader.was_cut_short());
+        writer.end(None, None);
+        assert!(!reader.was_cut_short());
         fs::remove_dir_all(dir).unwrap();
     }
 }
