@@ -86,7 +86,7 @@ impl Shard {
         let time = ConnectionEnd::time_after(fx.retained_stamp(will.topic), alive);
         let mut successor = claim.filter(|it| *it > client.stamp).map(|claim| claim.time);
         // A third node passes on the retained values of an unreachable one, but not its claims.
-        if successor.is_none() && self.sessions.registry.has_unreachable_peer() {
+        if successor.is_none() && self.sessions.registry.has_absent_peer() {
             successor = value_of_later_connection(&will, client.stamp, fx).map(|value| value.time - 1);
         }
         if let Some(will) = &mut self.clients[slot].will {

@@ -115,6 +115,11 @@ impl ClaimRegistry {
         !self.out_of_reach.is_empty()
     }
 
+    /// True if a peer is unreachable or has ended. One that has ended may have started again out of reach.
+    pub(crate) fn has_absent_peer(&self) -> bool {
+        !self.masked.is_empty()
+    }
+
     /// True if the peer has claimed the client id before its last return, and so perhaps during a split.
     pub(crate) fn precedes_return(&self, peer: Destination, client: &str) -> bool {
         let hash = self.hasher.hash_one(client);

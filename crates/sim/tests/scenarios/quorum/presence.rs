@@ -114,17 +114,23 @@ fn a_will_whose_end_the_raft_log_has_missed_replaces_no_later_value() {
 
 #[test]
 fn a_will_replaces_no_value_of_the_next_connection_that_has_come_through_a_third_node() {
-    for returns in [false, true] {
+    for (returns, restarts) in [(false, false), (true, false), (true, true)] {
         let nodes = Cluster::with(3, Config::undivided);
         let [left, next] = [1, 2].map(|step| (nodes.leader() + step) % 3);
         let old = online(&nodes[left], "device", 0);
+        if restarts {
+            nodes[next].stop();
+        }
         nodes.cut_link(left, next);
         nodes.until("the two have lost each other", || nodes[left].running_members() == 2);
+        if restarts {
+            nodes[next].start();
+        }
         let mut device = returns.then(|| nodes[next].connect("device").retained_will("state", "offline").open());
         device.as_mut().unwrap_or(&mut nodes[next].client("back-end")).retain("state", "back");
         nodes.until("the value has arrived", || watcher(&nodes[left], "state").message().text == "back");
         drop(old);
-        all_show(&nodes, if returns { "back" } else { "offline" }, &format!("returns: {returns}"));
+        all_show(&nodes, if returns { "back" } else { "offline" }, &format!("{returns}, restarts: {restarts}"));
     }
 }
 
