@@ -43,8 +43,6 @@ use troubles::Troubles;
 
 /// Milliseconds in which a cluster without faults has to be whole, and clients have to have all their messages.
 const PATIENCE_MS: u64 = 30_000;
-/// Interval of [`Timer::Watch`].
-const WATCH_MS: u64 = 100;
 
 enum Timer {
     Act(usize),

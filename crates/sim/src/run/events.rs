@@ -1,6 +1,7 @@
 //! The passing of time in a run: its timers, the reports of the world, and the checks that run all the time.
 
-use super::{PATIENCE_MS, Run, Timer, WATCH_MS, check};
+use super::periods::WATCH_MS;
+use super::{PATIENCE_MS, Run, Timer, check};
 use crate::violation::{Check, Verdict, require};
 use crate::world::Report;
 

@@ -4,8 +4,9 @@ use broker::replica::{DivisionRefusal, DivisionStage};
 use rand::RngExt;
 
 use super::check::{placement, sharing};
+use super::periods::WATCH_MS;
 use super::plan::Layout;
-use super::{Phase, Run, Timer, WATCH_MS};
+use super::{Phase, Run, Timer};
 use crate::process::Host;
 
 /// Messages for the workers in each step of [`Run::check_sharing`]. Half of them are more than two inflight windows.

@@ -1,6 +1,8 @@
 //! The times at which a condition has held.
 
-/// A run looks at its conditions more often than this, in milliseconds. Closer observations make one period.
+/// Milliseconds between two looks of a run at its conditions.
+pub(super) const WATCH_MS: u64 = 100;
+/// Closer observations make one period.
 const GAP_MS: u64 = 150;
 /// Milliseconds after a split or a start in which all nodes agree again, by the manual.
 pub(super) const AGREE_MS: u64 = 3_000;

@@ -4,9 +4,10 @@ use super::check::{
     acked, converged, delayed, exclusive, owner, placement, presence, queue_limit, replicas, retained, wills,
 };
 use super::history::Counts;
+use super::periods::WATCH_MS;
 use super::plan::Layout;
 use super::troubles::Troubles;
-use super::{Phase, Run, Timer, WATCH_MS};
+use super::{Phase, Run, Timer};
 use crate::violation::{Verdict, unexplained};
 
 /// Milliseconds for which a run of full size watches the cluster at its end, for late wills and moves.

@@ -5,8 +5,7 @@ use broker::replica::{DivisionStage, SessionGroup, SessionGroups};
 use cluster::ClusterId;
 use consensus::{NodeKey, Role};
 
-use super::WATCH_MS;
-use super::periods::Periods;
+use super::periods::{Periods, WATCH_MS};
 use crate::network::Conditions;
 use crate::process::Host;
 use crate::world::World;
@@ -173,7 +172,7 @@ impl Troubles {
         let is_slow = known.slow_disk_until.is_some_and(|until| now < until);
         let is_slow = is_slow || divides(host) || own.is_some_and(|own| own.turn_ends_at > now + 1);
         self.slow.note_if(is_slow, now);
-        self.frame_loss.note_if(host.frame_loss > 0.0, now);
+        self.frame_loss.note_if(host.frame_loss > 0.0 || !world.network.cuts.is_empty(), now);
         let awaits_resend = self.frame_loss.ends().last().is_some_and(|end| now <= end + RESEND_MS);
         self.slow_commits.note_if(is_slow || awaits_resend || self.delay.since(now), now);
         self.clocks_differ.note_if(host.skew.abs_diff(world.hosts[0].skew) > SKEW_MS, now);
