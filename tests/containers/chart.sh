@@ -32,7 +32,18 @@ scale() {
 	await_pods "$1"
 }
 
-delete_all_pods() { change kubectl delete pods --all; }
+delete_all_pods() { change replace_pods; }
+# The wait of `kubectl delete` can miss the end of a pod whose successor has the same name, and then never ends.
+replace_pods() {
+	local old
+	old=$(pods .metadata.uid)
+	kubectl delete pods --all --wait=false
+	patiently are_gone "$old"
+}
+are_gone() {
+	local present
+	present=$(pods .metadata.uid) && ! grep -qxF "$1" <<<"$present"
+}
 
 # await_pods N : waits until exactly N pods are up to date, ready, and members of one cluster. No container may have failed.
 await_pods() {
