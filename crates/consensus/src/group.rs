@@ -298,6 +298,13 @@ impl<M: Machine, T> Group<M, T> {
         self.proposals.push(Some(tag), self.seen_index(), bytes, is_for_client);
     }
 
+    /// Proposes a statement about the present Raft history. It has no effect if another history has begun before it is committed.
+    pub fn propose_in_this_history(&mut self, tag: T, bytes: Vec<u8>) {
+        if let Some(history) = self.id() {
+            self.proposals.push_for_history(history, tag, self.seen_index(), bytes);
+        }
+    }
+
     /// Returns the proposals that are not applied yet. If the caller edits one, all replicas apply the same version.
     pub fn unconfirmed_proposals(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Bytes)> {
         let waiting = self.proposals.waiting.iter_mut();

@@ -24,6 +24,14 @@ pub(crate) struct PendingProposal<T> {
     pub seen: u64,
     pub bytes: Bytes,
     is_for_client: bool,
+    /// The only Raft history in which the proposal holds. Any other one gets it without its bytes.
+    only_in: Option<GroupId>,
+}
+
+impl<T> PendingProposal<T> {
+    fn new(tag: Option<T>, seen: u64, bytes: Vec<u8>, is_for_client: bool) -> PendingProposal<T> {
+        PendingProposal { tag, seen, bytes: bytes.into(), is_for_client, only_in: None }
+    }
 }
 
 /// A leader, as the receiver of proposals. They are sent again when any of this changes.
@@ -58,7 +66,7 @@ pub(crate) struct Proposals<T> {
 
 impl<T> Proposals<T> {
     pub fn new(salvaged: Vec<Vec<u8>>) -> Proposals<T> {
-        let waiting = [PendingProposal { tag: None, seen: 0, bytes: Bytes::new(), is_for_client: false }].into();
+        let waiting = [PendingProposal::new(None, 0, Vec::new(), false)].into();
         Proposals {
             waiting,
             confirmed: Vec::new(),
@@ -74,7 +82,12 @@ impl<T> Proposals<T> {
     }
 
     pub fn push(&mut self, tag: Option<T>, seen: u64, bytes: Vec<u8>, is_for_client: bool) {
-        self.waiting.push_back(PendingProposal { tag, seen, bytes: bytes.into(), is_for_client });
+        self.waiting.push_back(PendingProposal::new(tag, seen, bytes, is_for_client));
+    }
+
+    pub fn push_for_history(&mut self, history: GroupId, tag: T, seen: u64, bytes: Vec<u8>) {
+        let proposal = PendingProposal::new(Some(tag), seen, bytes, false);
+        self.waiting.push_back(PendingProposal { only_in: Some(history), ..proposal });
     }
 
     pub fn has_client_proposals(&self) -> bool {
@@ -87,7 +100,7 @@ impl<T> Proposals<T> {
             (self.sent, self.last_salvaged) = (0, self.applied + self.salvaged.len() as u64);
         }
         for bytes in self.salvaged.drain(..).rev() {
-            self.waiting.push_front(PendingProposal { tag: None, seen: 0, bytes: bytes.into(), is_for_client: true });
+            self.waiting.push_front(PendingProposal::new(None, 0, bytes, true));
         }
     }
 
@@ -113,7 +126,11 @@ impl<T> Proposals<T> {
         if self.sent == 0 || self.leader != Some(leader) || now >= self.resend_at {
             (self.leader, self.sent, self.sent_bytes, self.resend_at) = (Some(leader), 0, 0, now + RESEND_MS);
         }
-        let next = self.waiting.get(self.sent).filter(|_| self.sent_bytes < WINDOW_BYTES && self.sent < count_max)?;
+        let next =
+            self.waiting.get_mut(self.sent).filter(|_| self.sent_bytes < WINDOW_BYTES && self.sent < count_max)?;
+        if next.only_in.is_some_and(|history| history != leader.history) {
+            next.bytes = Bytes::new();
+        }
         self.sent += 1;
         self.sent_bytes += next.bytes.len();
         Some((self.applied + self.sent as u64, next))
@@ -160,9 +177,25 @@ mod tests {
     use super::*;
     use crate::NodeKey;
 
+    fn history(generation: u32) -> GroupId {
+        GroupId { generation, founded_at: Default::default(), founder: NodeKey::NONE }
+    }
+
+    #[test]
+    fn a_proposal_for_one_history_is_empty_in_the_next() {
+        let mut proposals = Proposals::new(Vec::new());
+        proposals.confirm(1, 0);
+        proposals.push_for_history(history(1), (), 0, vec![7]);
+        proposals.push(None, 0, vec![8], true);
+        for (generation, first) in [(1, vec![7]), (2, vec![])] {
+            let leader = LeaderLink { history: history(generation), term: 2, is_up: true };
+            let mut next = || proposals.next_to_send(leader, usize::MAX, 0).map(|(n, it)| (n, it.bytes.to_vec()));
+            assert_eq!([next(), next()], [Some((2, first)), Some((3, vec![8]))]);
+        }
+    }
+
     #[test]
     fn proposals_are_repeated_for_a_new_history_with_the_same_term_and_for_a_new_link() {
-        let history = |generation| GroupId { generation, founded_at: Default::default(), founder: NodeKey::NONE };
         let mut proposals = Proposals::<()>::new(Vec::new());
         for (generation, is_up) in [(1, false), (1, true), (2, true)] {
             let leader = LeaderLink { history: history(generation), term: 2, is_up };

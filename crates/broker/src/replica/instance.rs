@@ -424,13 +424,16 @@ impl Replica {
             self.scrubbing = (!blobs.is_empty()).then(|| self.group.load_blobs(None, blobs));
         }
         self.offer_work_queues(now);
-        let mut requests = self.sweep.step(self.group.machine(), now);
+        let requests = self.sweep.step(self.group.machine(), now);
         let is_busy = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Replica));
         if self.group.leader(now) != Some(self.node) || !self.sessions().supports_extensions() || is_busy {
             return;
         }
         if self.sessions().counters.forked_until == u64::MAX && !self.group.is_alone() {
-            Extension::Reunited.encode_into(&mut requests);
+            // This node may be alone again before the request is committed.
+            let mut reunited = Vec::new();
+            Extension::Reunited.encode_into(&mut reunited);
+            self.group.propose_in_this_history(ProposalOrigin::Replica, reunited);
         }
         if !requests.is_empty() {
             self.group.propose(ProposalOrigin::Replica, requests);
