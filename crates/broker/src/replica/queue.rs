@@ -197,9 +197,9 @@ impl Queue {
     /// Gives old unacknowledged messages later queue positions, so they do not block newer messages at the `HORIZON` limit.
     /// They move by whole cycles of packet identifiers, and the backlog skips their new positions. The client has
     /// acknowledged the message at `acknowledged`, so it has received the earlier ones. Returns true if any message has
-    /// moved.
+    /// moved. With `spares_pubrels`, the last of them stay if they only await a PUBCOMP and block nothing.
     #[inline]
-    pub fn renumber_before(&mut self, acknowledged: u64) -> bool {
+    pub fn renumber_before(&mut self, acknowledged: u64, spares_pubrels: bool) -> bool {
         let Some(first) = self.window.front().map(|first| first.position).filter(|first| *first < acknowledged) else {
             return false;
         };
@@ -210,6 +210,10 @@ impl Queue {
             _ if acknowledged == u64::MAX => return false,
             _ => (self.count_before(acknowledged.saturating_sub(HORIZON / 2)), 1),
         };
+        let is_spared = |item: &&QueueItem| {
+            spares_pubrels && item.stored.is_none() && item.position + HORIZON > self.next_backlog_position()
+        };
+        let count = count - self.window.range(..count).rev().take_while(is_spared).count();
         let moves = count > 0 && self.window.range(..count).all(|item| item.qos() > 0);
         if moves {
             // Clear the shared group of a renumbered QoS 2 message. The message was sent and must not return to its group,
@@ -226,6 +230,14 @@ impl Queue {
             self.next += skipped;
         }
         moves
+    }
+
+    /// True if [`Queue::renumber_before`] may move messages although the next one does not need their packet identifiers yet.
+    #[inline]
+    pub fn would_renumber_early(&self, acknowledged: u64) -> bool {
+        self.window.front().is_some_and(|first| {
+            first.position + HORIZON / 2 < acknowledged && self.next_backlog_position() < first.position + HORIZON
+        })
     }
 
     /// The position of the next message for the window.
@@ -458,7 +470,7 @@ mod tests {
 
     #[test]
     fn a_message_that_stays_in_flight_keeps_its_identifier_and_stops_nothing() {
-        for dropped in [0, 65_534, 200_000] {
+        for (dropped, is_sparing) in [0, 65_534, 200_000].into_iter().flat_map(|it| [(it, false), (it, true)]) {
             let (mut queue, flow, mut taken) = (Queue::default(), FlowControl::Windowed(0), 0);
             queue.limits.in_flight = 4;
             push(&mut queue, 4, 1, 9);
@@ -469,13 +481,28 @@ mod tests {
             while let Some(id) = in_flight.pop_front() {
                 assert_ne!(id, 1);
                 let position = queue.remove_by_packet_id(id).expect("it is in flight");
-                queue.renumber_before(position);
+                if !(is_sparing && queue.would_renumber_early(position)) {
+                    queue.renumber_before(position, is_sparing);
+                }
                 in_flight.extend(handed(&mut queue, flow));
                 taken += 1;
             }
             assert_eq!((taken, queue.len()), (140_003, 1));
             assert!(queue.remove_by_packet_id(1).is_some());
         }
+    }
+
+    #[test]
+    fn an_imported_pubrel_draws_no_message_to_the_identifiers_behind_its_own() {
+        let (mut queue, flow) = (Queue { next: 40_000, ..Queue::default() }, FlowControl::Windowed(0));
+        push(&mut queue, 1, 1, 9);
+        queue.next = position_of(10, queue.next);
+        queue.push(QueueItem { options: 2, ..QueueItem::default() }, FlowControl::Stopped);
+        queue.next = position_of(40_002, queue.next);
+        push(&mut queue, 1, 1, 9);
+        assert_eq!(handed(&mut queue, flow), [40_001, 10]);
+        assert!(queue.renumber_before(u64::MAX, true));
+        assert_eq!(handed(&mut queue, flow), [40_002]);
     }
 
     #[test]

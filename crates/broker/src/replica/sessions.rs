@@ -19,6 +19,7 @@ mod readers;
 mod relayed;
 mod relays;
 mod release;
+mod renumbering;
 mod silence;
 #[cfg(test)]
 mod tests;
@@ -263,6 +264,12 @@ impl Sessions {
 
     pub fn has_version_4(&self) -> bool {
         self.counters.machine_version >= MACHINE_VERSION_4
+    }
+
+    /// True if messages in flight keep their packet identifiers for as long as possible, see [`renumbering`].
+    #[inline]
+    fn renumbers_sparingly(&self) -> bool {
+        self.counters.forked_until > 0 && self.has_version_4()
     }
 
     pub fn supports_extensions(&self) -> bool {

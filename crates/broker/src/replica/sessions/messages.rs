@@ -8,6 +8,7 @@ use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
+use super::renumbering::Renumbering;
 use super::{DueWill, FanOut, Sessions};
 use crate::base::queue_step::QueueStepKind;
 use crate::base::session_group::SessionGroup;
@@ -121,29 +122,31 @@ impl Sessions {
 
     /// Removes messages that have reached their client, by their packet identifiers.
     pub(super) fn remove_acknowledged(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
-        let (renumbers, mut has_moved) = (self.has_version_3(), false);
+        let mut renumbering = Renumbering::new(self);
         self.remove_and_refill(slot, |queue| {
             for id in ids {
-                has_moved |=
-                    queue.remove_by_packet_id(id).is_some_and(|position| renumbers && queue.renumber_before(position));
+                if let Some(position) = queue.remove_by_packet_id(id) {
+                    renumbering.apply(queue, position);
+                }
             }
         });
-        self.notify_renumbered(has_moved.then_some(slot));
+        self.finish_renumbering(slot, renumbering);
     }
 
     /// Removes the QoS 0 messages before position `end`, which the connection has sent.
     pub(super) fn remove_sent_qos0(&mut self, slot: u32, end: u64) {
-        let (renumbers, mut has_moved) = (self.has_version_3(), false);
+        let mut renumbering = Renumbering::new(self);
         self.remove_and_refill(slot, |queue| {
             queue.remove_qos0(end);
-            has_moved = renumbers && queue.renumber_before(end.min(queue.handed));
+            renumbering.apply(queue, end.min(queue.handed));
         });
-        self.notify_renumbered(has_moved.then_some(slot));
+        self.finish_renumbering(slot, renumbering);
     }
 
-    fn notify_renumbered(&mut self, slot: Option<u32>) {
-        self.work.needs_new_version |= slot.is_some();
-        if let Some(slot) = slot {
+    #[inline]
+    fn finish_renumbering(&mut self, slot: u32, renumbering: Renumbering) {
+        self.work.needs_new_version |= renumbering.has_moved || renumbering.has_waited;
+        if renumbering.has_moved {
             self.notify_connection(slot, |session, address| Notice::Moved(address, session.queue().handed));
         }
     }

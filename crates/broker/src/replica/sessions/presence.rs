@@ -56,7 +56,10 @@ impl Sessions {
         let known = self.table.find(terms.id);
         // A CONNECT that was delayed by a network split must not take the session from a later CONNECT.
         if let Some(rival) = known.map(|slot| &self.table[slot]).filter(|rival| rival.attached_in > seen) {
-            return AttachAnswer::AskAgain { rival_at: connected_at(&rival.facts) };
+            // Another CONNECT to the same node is an earlier one, whatever its clock says: a later one would have ended this one.
+            let rival_at = connected_at(&rival.facts);
+            let is_earlier = rival.node == node && rival_at != connected_at(terms.facts.0);
+            return AttachAnswer::AskAgain { rival_at: if is_earlier { Some(Epoch(0)) } else { rival_at } };
         }
         // The client had left its old connection when it sent this CONNECT, which may have been delayed for a long time.
         if let Some(old) = known.filter(|old| self.table[*old].is_attached() && self.table[*old].will.is_some())
@@ -98,7 +101,8 @@ impl Sessions {
         });
         if self.has_version_3() {
             // Renumber old inflight messages, as the queue may have used up a whole cycle of packet ids while offline.
-            self.work.needs_new_version |= self.table[slot].queue_mut().renumber_before(u64::MAX);
+            let spares_pubrels = self.renumbers_sparingly();
+            self.work.needs_new_version |= self.table[slot].queue_mut().renumber_before(u64::MAX, spares_pubrels);
         }
         let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
         let queue = session.queue();

@@ -8,6 +8,7 @@
 //! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
 //! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
 //! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
+//! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
 
 use consensus::NodeKey;
 

@@ -140,3 +140,27 @@ fn a_will_that_the_losing_side_reports_after_the_merge_still_comes() {
     assert_eq!(client.ended(), Some(Reason::ServerBusy));
     assert_eq!(resumed(&nodes[0], "monitor").message().text, "gone");
 }
+
+#[test]
+fn a_message_that_awaits_its_pubcomp_brings_back_no_packet_identifier_from_before_a_split() {
+    for side in [0, 1] {
+        let nodes = undivided_pair();
+        let mut client = device(&nodes[0], "device");
+        client.subscribe("t", 2).acknowledge_by_hand();
+        nodes[0].client("publisher").publish("t", "held", 2);
+        let held = client.message().id;
+        client.close();
+        nodes.wait(500);
+        nodes.cut(&[1]);
+        nodes.iter().for_each(goes_on_alone);
+        let (mut client, mut publisher) = (resumed(&nodes[side], "device"), nodes[side].client("publisher"));
+        client.acknowledge_by_hand();
+        assert_eq!(client.message().id, held);
+        publisher.publish("t", "first", 1);
+        let first = client.message().id;
+        client.ack(mqtt::packet::AckKind::Puback, first);
+        nodes.wait(500);
+        publisher.publish("t", "second", 1);
+        assert_eq!(client.message().id, first + 1, "node {side}");
+    }
+}

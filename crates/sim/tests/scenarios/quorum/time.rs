@@ -143,3 +143,16 @@ fn a_removed_node_ends_a_connection_before_its_session_expires() {
     nodes.wait(20_000);
     lasting.ping();
 }
+
+#[test]
+fn a_connect_that_waits_through_an_election_follows_an_earlier_one_on_its_node_although_the_clock_is_set_back() {
+    let nodes = Cluster::with(3, Config::undivided);
+    let (leader, node) = (nodes.leader(), &nodes[(nodes.leader() + 1) % 3]);
+    absent(node, "device", "t", 1);
+    node.set_clock_ahead(30_000);
+    nodes[leader].freeze();
+    let _earlier = node.connect("device").keep().send();
+    nodes.wait(100);
+    node.set_clock_ahead(0);
+    assert_eq!(node.connect("device").keep().answer(), Reason::Success);
+}
