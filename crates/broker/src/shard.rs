@@ -34,6 +34,7 @@ mod features;
 mod forward;
 mod gateway;
 mod in_place;
+mod late_input;
 mod observe;
 mod pass_over;
 mod publish;

@@ -9,7 +9,7 @@ pub struct NodeId(pub [u8; 16]);
 
 impl NodeId {
     /// The first eight bytes as a number, to break ties between stamps.
-    pub(crate) fn prefix_u64(self) -> u64 {
+    pub fn prefix_u64(self) -> u64 {
         let mut head = [0; 8];
         head.copy_from_slice(&self.0[..8]);
         u64::from_be_bytes(head)

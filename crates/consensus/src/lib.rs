@@ -58,7 +58,7 @@ pub use peers::MemberState;
 pub use placed::{Continuity, Position, StopRisk, Transfers};
 pub use proposals::ProposalTag;
 pub use recovery::Recovery;
-pub use timing::PACE_MS;
+pub use timing::{PACE_MS, RESEND_MS};
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;

@@ -80,7 +80,7 @@ pub(crate) const LAST_ENTRY_MS: u64 = 1_000;
 /// The shipped value of [`crate::Setup::pace_ms`]. The proposals of this time share an entry and its sync.
 pub const PACE_MS: u64 = 2;
 /// Time without progress after which a node sends its proposals again, as frames may be lost.
-pub(crate) const RESEND_MS: u64 = 500;
+pub const RESEND_MS: u64 = 500;
 
 // Moves and snapshots.
 

@@ -7,7 +7,7 @@ use broker::routing::routes::{Change, Destination, GroupCount, RouteDemand};
 use broker::sessions::handoff::owners::OwnerTable;
 use broker::sessions::handoff::registry::AbsenceReason;
 use broker::{InterestChange, RouteSyncScope, Shard, Stamp, Ticket};
-use cluster::Incarnation;
+use cluster::{Incarnation, NodeId};
 use foldhash::fast::FixedState;
 use mqtt::Now;
 
@@ -30,8 +30,8 @@ pub enum ShardInput {
     ClaimsKnown(Destination),
     /// Follows `Unmasked` if the peer has release 0.4.
     EarlierRelease(Destination),
-    /// Sets the name of the peer.
-    Named(Destination, String),
+    /// Sets the name and the id of the peer.
+    Named(Destination, String, NodeId),
     /// The peer has left the cluster.
     Forgotten(Destination),
     /// Asks for [`ShardNotification::LanesFlushed`] with this number once peers have received all frames sent so far.
@@ -65,7 +65,8 @@ impl ShardInput {
             Self::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
             Self::Exclusive { ticket, ref granted } => shard.exclusive_answered(ticket, granted, now, fx),
             Self::ExclusiveEnded { ticket, ref filter } => shard.end_exclusive_subscription(ticket, filter, fx),
-            Self::Named(..) | Self::AwaitFlush(_) | Self::AskAlive(_) => {}
+            Self::Named(peer, _, id) => shard.identify_peer(peer, id.prefix_u64()),
+            Self::AwaitFlush(_) | Self::AskAlive(_) => {}
         }
     }
 }

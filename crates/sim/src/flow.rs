@@ -13,6 +13,8 @@ pub struct Flow {
     pub passing: Option<AllowedPackets>,
     /// The next packet waits until the memory is less short.
     pub awaits_memory: bool,
+    /// The time at which the last bytes have reached the host.
+    pub received_at: u64,
     /// The client has closed its side. The node notices that behind the last packet.
     pub has_eof: bool,
     /// The client does not read, and the buffers of the kernels are full.

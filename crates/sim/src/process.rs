@@ -1,11 +1,13 @@
 //! A host, and one run of a node on it: the cluster machine, control, the shards and the replica.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
 
 use broker::access::AllowAll;
 use broker::replica::Replicas;
+use broker::replica::SessionGroup;
 use broker::routing::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
 use cluster::{Identity, NodeName, Now, Origin, Records, Setup, Stamp};
@@ -62,6 +64,8 @@ pub struct Host {
     pub stop: StopSettings,
     /// The texts of the last orderly stop for the operator.
     pub last_stop: Option<StopOutcome>,
+    /// The batches that were unconfirmed when a process ended: their groups, and the time from each to that end.
+    pub lost_batches: Vec<(SessionGroup, RangeInclusive<u64>)>,
     /// Number of the current or last run of the node.
     pub run: u64,
     /// The process is suspended until then.
@@ -101,6 +105,7 @@ impl Host {
                 will_delay: Duration::from_secs(10),
             },
             last_stop: None,
+            lost_batches: Vec::new(),
             run: 0,
             paused_until: 0,
             skew,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use broker::access::{Operation, WillQuery};
+use broker::replica::SessionGroup;
 use broker::retained::RetainedSearch;
 use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
@@ -90,6 +91,8 @@ pub struct ShardIo {
     pub acl_queries: Vec<(WillQuery, Vec<(Operation, String)>)>,
     pub rule: Option<Rule>,
     pub actions: crate::actions::Actions,
+    /// The group, the number and the time of each batch that the shard has sent, and that is not confirmed yet.
+    pub unconfirmed: Vec<(SessionGroup, u64, u64)>,
     /// Forwarded frames that a full lane has refused.
     pub refused: u64,
 }
@@ -105,6 +108,7 @@ impl ShardIo {
             last_hold: OUTPUT_HOLD,
             to_control: Vec::new(),
             to_siblings: Vec::new(),
+            unconfirmed: Vec::new(),
             retained: Vec::new(),
             storing: Vec::new(),
             delayed: Vec::new(),
@@ -139,7 +143,7 @@ impl ShardIo {
         ticket
     }
 
-    fn socket(&mut self, conn: ConnId) -> &mut Socket {
+    pub(crate) fn socket(&mut self, conn: ConnId) -> &mut Socket {
         let socket = self.sockets.get_mut(conn.0 as usize).and_then(Option::as_mut);
         socket.expect("a shard names only connections that it was given and that have not ended")
     }

@@ -49,6 +49,12 @@ impl Notices {
         Notices::new(source, vec![Notice::Refusing(RelayLimit::Full.filter(target).into(), is_full)])
     }
 
+    /// For tests: the number of the last batch that these notices confirm.
+    #[doc(hidden)]
+    pub fn last_confirmed(&self) -> Option<u64> {
+        self.list.iter().filter_map(|it| if let Notice::Confirmed(batch) = it { Some(*batch) } else { None }).max()
+    }
+
     /// For tests: loses the answers `AskAgain`, as a snapshot does that replaces their entries. A look-up has no entry.
     #[doc(hidden)]
     pub fn remove_ask_again(&mut self) {

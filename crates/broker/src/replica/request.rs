@@ -48,6 +48,11 @@ impl RequestBatch {
         self.group
     }
 
+    /// The number that confirms the batch; 0 if it has no requests.
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
     /// Records the last entry that this node has applied in each group, for the messages that will be relayed.
     pub(super) fn prepend_seen(&mut self, seen_in: impl Fn(SessionGroup) -> u64) {
         let (mut seen, mut requests) =

@@ -9,6 +9,7 @@ pub(super) mod delivery;
 mod packets;
 pub(super) mod publish;
 mod routes;
+mod splits;
 mod steps;
 mod timers;
 mod tracing;

@@ -84,11 +84,9 @@ impl Shard {
         let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
         let will = MessageRef { topic: topic.as_deref().unwrap_or(will.topic), ..will };
         let time = ConnectionEnd::time_after(fx.retained_stamp(will.topic), alive);
-        let mut successor = claim.filter(|it| *it > client.stamp).map(|claim| claim.time);
-        // A third node passes on the retained values of an unreachable one, but not its claims.
-        if successor.is_none() && self.sessions.registry.has_absent_peer() {
-            successor = value_of_later_connection(&will, client.stamp, fx).map(|value| value.time - 1);
-        }
+        let successor = claim.filter(|it| *it > client.stamp).map(|claim| claim.time).or_else(|| {
+            value_of_later_connection(&will, client.stamp, &self.sessions.registry, fx).map(|value| value.time - 1)
+        });
         if let Some(will) = &mut self.clients[slot].will {
             ConnectionEnd::Seen(successor.map_or(time, |at| at.min(time))).store_in_will(&mut will.message);
         }

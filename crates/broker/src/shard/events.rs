@@ -25,7 +25,7 @@ const FILTERS_MAX: usize = 20;
 /// Maximum number of buffered acknowledgements that are scanned ahead to see whether an observer wants them.
 const ACKS_MAX: usize = 64;
 
-/// Details of the message that is being published. Only the events and records of observers need them.
+/// Details of the message that is being published, for its retained copy and the events and records of observers.
 #[derive(Default)]
 pub(crate) struct PublishSource {
     /// The DUP flag and the QoS of the last PUBLISH.
@@ -34,6 +34,7 @@ pub(crate) struct PublishSource {
     /// The client that the will belongs to, if the message is a will.
     pub(crate) will_of: Option<OwnedProfile>,
     pub(crate) recording: RecordingOutcome,
+    pub(super) late_input: Option<super::late_input::LateInput>,
 }
 
 impl PublishSource {

@@ -377,7 +377,8 @@ impl Shard {
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) -> (Option<Ticket>, Option<Stamp>) {
-        let (ticket, stamp) = self.retain(message, None, cache, fx);
+        let at = self.stamp_of_late_input(slot, message.topic, fx);
+        let (ticket, stamp) = self.retain(message, at, cache, fx);
         if let (QoS::ExactlyOnce, Some(stamp)) = (self.source.qos, stamp) {
             self.keep_retained_with_packet_id(slot, cache.shared_message(message), stamp);
         }

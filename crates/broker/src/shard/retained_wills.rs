@@ -6,6 +6,7 @@ use mqtt::MessageRef;
 use crate::base::will_time::{ConnectionEnd, is_will_stamp};
 use crate::effects::Effects;
 use crate::retained::RetainedSearch;
+use crate::sessions::handoff::registry::ClaimRegistry;
 
 /// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
 pub(crate) fn will_stamp(will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {
@@ -19,16 +20,17 @@ pub(super) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut imp
     fx.retained_stamp(will.topic).is_some_and(is_later) && is_retained_by_same_client(will, fx)
 }
 
-/// The stamp of the retained value of a will's topic, if its client has published that on another node since it `connected` here.
-#[cold]
+/// The stamp of the retained value of a will's topic, if its client has published that since it `connected` here, on a node whose
+/// claims are missing. A third node passes on the retained values of an unreachable one, but not its claims.
 pub(crate) fn value_of_later_connection(
     will: &MessageRef<'_>,
     connected: Stamp,
+    claims: &ClaimRegistry,
     fx: &mut impl Effects,
 ) -> Option<Stamp> {
-    let own = fx.next_stamp().node;
-    let is_later = |known: &Stamp| known.time > connected.time && known.node != own && !is_will_stamp(*known);
-    fx.retained_stamp(will.topic).filter(is_later).filter(|_| is_retained_by_same_client(will, fx))
+    let known = fx.retained_stamp(will.topic).filter(|known| known.time > connected.time && !is_will_stamp(*known))?;
+    let is_unheard = known.node != fx.next_stamp().node && !claims.has_claims_of_writer(known);
+    (is_unheard && is_retained_by_same_client(will, fx)).then_some(known)
 }
 
 /// True if the retained value of a will's topic is from the same client id.

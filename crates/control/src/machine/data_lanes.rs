@@ -62,7 +62,7 @@ impl<D: Driver> Tables<D> {
         self.announce_has_peers();
         self.queue_route(Change::NodeKey { destination, key });
         self.holders.set_node_key(destination, key);
-        self.tell_shards(&ShardInput::Named(destination, name.to_string()));
+        self.tell_shards(&ShardInput::Named(destination, name.to_string(), node));
         for shard in 0..self.shards {
             self.driver.execute(Effect::DialLane { node, name: name.clone(), shard, pause: Duration::ZERO });
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::ConnectionEndCause;
+use broker::replica::SessionGroup;
 use cluster::Stamp;
 use consensus::Event;
 use mqtt::QoS;
@@ -153,6 +154,8 @@ pub(super) struct Published {
 pub(super) struct Connection {
     pub device: usize,
     pub host: usize,
+    /// The subgroup of its client id.
+    pub group: SessionGroup,
     pub is_clean: bool,
     /// The times at which the device has sent the CONNECT, the node has read it, and the CONNACK has come.
     pub sent_at: u64,

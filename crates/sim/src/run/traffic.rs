@@ -110,8 +110,9 @@ impl Run<'_> {
             let (payload, retain) = (format!("will {attempt}").into_bytes(), role != Role::Mortal);
             device.client.will = will_topic.map(|topic| LastWill { topic, payload, retain, delay_secs });
             let (will_delay, is_clean) = (u64::from(delay_secs) * 1_000, is_clean || !device.client.persistent);
+            let group = SessionGroup::subgroup_for(device.client.id.as_bytes());
             let connection =
-                Connection { device: n, host, is_clean, sent_at: now, will_delay, ..Connection::default() };
+                Connection { device: n, host, group, is_clean, sent_at: now, will_delay, ..Connection::default() };
             self.history.connections.insert(attempt, connection);
             device.attempts.push(attempt);
             device.client.connect(attempt, host, is_clean)

@@ -3,7 +3,7 @@
 use broker::Pressure;
 use broker::replica::{DivisionStage, SessionGroup, SessionGroups};
 use cluster::ClusterId;
-use consensus::{NodeKey, Role};
+use consensus::{NodeKey, RESEND_MS, Role};
 
 use super::periods::{Periods, WATCH_MS};
 use crate::network::Conditions;
@@ -14,8 +14,6 @@ use crate::world::World;
 pub(super) const SLOW_SYNC_MS: u64 = 100;
 /// "A node that stalls for a second disconnects no client." The others cannot tell a longer pause from a split.
 pub(super) const STALL_MS: u64 = 1_000;
-/// Milliseconds after which a node repeats a proposal whose frame was lost.
-const RESEND_MS: u64 = 500;
 const LONG_DIVISION_MS: u64 = 3_000;
 /// Milliseconds by which the wall clocks differ without a fault.
 pub(super) const SKEW_MS: u64 = 3;
@@ -33,6 +31,8 @@ pub(super) struct HostTroubles {
     pub down: Periods,
     /// The pause of the process is longer than a stall until then.
     pub frozen_until: u64,
+    /// The process pauses, for however short a time.
+    pub paused: Periods,
     /// By other host: the network is cut between the two, or one of them is frozen.
     pub apart: Vec<Periods>,
     /// By session group: the node does not reach a majority of the voters and their leader, or has no copy.
@@ -149,6 +149,7 @@ impl Troubles {
         known.departing.note_if(is_departing, now);
         known.down.note_if(!world.admits_clients(n), now);
         known.no_leader.note_if(known.frozen_until > now, now);
+        known.paused.note_if(host.paused_until > now, now);
         if let Some(cluster) = host.process.as_ref().map(|process| process.identity().cluster)
             && known.cluster.replace(cluster).is_some_and(|former| former != cluster)
         {

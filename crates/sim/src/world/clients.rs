@@ -8,6 +8,7 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Packet, Version};
 
 use super::{ClientStream, Event, EventKey, Report, World};
+use crate::flow::Flow;
 use crate::process::Worker;
 use crate::shard_io::Socket;
 
@@ -98,12 +99,15 @@ impl World {
                 self.accept(attempt);
             }
             Some(shard) => {
-                let Some((process, _)) = self.process(host) else { return };
+                let Some((process, now)) = self.process(host) else { return };
                 let io = &mut process.workers[shard].io;
                 let Some(conn) = io.conn_of(attempt) else { return };
                 if let Some(socket) = &mut io.sockets[conn.0 as usize] {
                     socket.input.extend_from_slice(bytes);
                     socket.flow.has_eof |= end;
+                    if !bytes.is_empty() {
+                        socket.flow.received_at = now.at;
+                    }
                 }
                 if bytes.first() == Some(&(mqtt::packet::kind::PINGREQ << 4)) {
                     let call =
@@ -177,7 +181,7 @@ impl World {
             input: greeting[frame.length..].to_vec(),
             out: OutputBuffer::default(),
             paused: false,
-            flow: Default::default(),
+            flow: Flow { received_at: now.at, ..Flow::default() },
             blocked_since: None,
             quorum_wait: zone.session_quorum_wait,
             ended: None,
@@ -279,6 +283,8 @@ impl World {
         let PacketInput { bytes, packet: mut used } = input;
         let Some((process, now)) = self.process(host) else { return used };
         let is_refused = process.shard_input(shard, now, |shard, now, fx| {
+            let received_at = fx.io.socket(conn).flow.received_at;
+            shard.note_late_input(conn, || now.0 - received_at, fx);
             let refused = shard.stats().durable_refused;
             used += shard.handle_packets(conn, packet, input, now, fx);
             shard.stats().durable_refused > refused

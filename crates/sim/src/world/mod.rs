@@ -245,9 +245,10 @@ impl World {
 
     /// Ends a node at once. If the host loses power too, nobody notices that its streams have ended.
     pub fn crash(&mut self, host: usize, loses_power: bool) {
-        if self.hosts[host].process.take().is_none() {
-            return;
-        }
+        let Some(process) = self.hosts[host].process.take() else { return };
+        let unconfirmed = process.workers.iter().flat_map(|it| &it.io.unconfirmed);
+        self.hosts[host].lost_batches.extend(unconfirmed.map(|(group, _, at)| (*group, *at..=self.now)));
+        drop(process);
         self.disturb(format!("n{host} {}", if loses_power { "loses power" } else { "crashes" }));
         self.hosts[host].has_no_power = loses_power;
         self.hosts[host].paused_until = 0;

@@ -75,6 +75,9 @@ impl World {
             ShardMessage::Stored(ticket) => process
                 .shard_input(shard, now, |shard, now, fx| shard.release_hold(ticket, mqtt::Reason::Success, now, fx)),
             ShardMessage::Notices(notices) => {
+                let confirmed = notices.last_confirmed();
+                let unconfirmed = &mut process.workers[shard].io.unconfirmed;
+                unconfirmed.retain(|(group, number, _)| *group != notices.group() || Some(*number) > confirmed);
                 process.shard_input(shard, now, |shard, now, fx| shard.receive_notices(notices, now, fx))
             }
             ShardMessage::DisconnectAll => {

@@ -108,7 +108,13 @@ impl World {
                 any |= process.shard_input(shard, now, |shard, now, fx| shard.open_next_session(now, fx));
             }
             let batches = std::iter::from_fn(|| process.workers[shard].shard.take_batch(mqtt::Now(now.at)));
-            for batch in batches.collect::<Vec<_>>() {
+            let batches = Vec::from_iter(batches);
+            let numbered = batches.iter().filter(|batch| batch.number() > 0);
+            process.workers[shard]
+                .io
+                .unconfirmed
+                .extend(numbered.map(|batch| (batch.group(), batch.number(), self.now)));
+            for batch in batches {
                 match shard {
                     0 => self.replica_message(host, ReplicaMessage::Batch(batch)),
                     _ => self.tell_replica(host, shard, ReplicaMessage::Batch(batch)),

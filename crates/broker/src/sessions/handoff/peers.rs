@@ -246,6 +246,11 @@ impl Shard {
         self.serve_group_backlog(now, fx);
     }
 
+    /// Tells the shard which stamps a peer makes: those with `writer` as their [`Stamp::node`].
+    pub fn identify_peer(&mut self, peer: Destination, writer: u64) {
+        self.sessions.registry.set_writer(peer, writer);
+    }
+
     /// All claims that a peer had at its return have arrived, or the peer is down again.
     pub fn handle_peer_claims_known(&mut self, peer: Destination, fx: &mut impl Effects) {
         self.sessions.registry.finish_return(peer);

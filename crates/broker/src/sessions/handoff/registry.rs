@@ -48,6 +48,8 @@ pub struct ClaimRegistry {
     reunited: Stamp,
     /// The peers that are back, and whose claims from the time of the split may still arrive.
     returning: BTreeSet<Destination>,
+    /// The [`Stamp::node`] of each peer that this process has reached.
+    writers: BTreeMap<Destination, u64>,
     /// The last known owners on the peers that are down or returning.
     pub(super) absent_owners: BTreeMap<Destination, Arc<OwnerTable>>,
 }
@@ -71,6 +73,7 @@ impl ClaimRegistry {
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
             reunited: Stamp::default(),
             returning: BTreeSet::new(),
+            writers: BTreeMap::new(),
             absent_owners: BTreeMap::new(),
         }
     }
@@ -110,14 +113,24 @@ impl ClaimRegistry {
         }
     }
 
+    pub(crate) fn is_out_of_reach(&self, peer: Destination) -> bool {
+        self.out_of_reach.contains(&peer)
+    }
+
     /// True if a peer that may still run is unreachable.
     pub fn has_unreachable_peer(&self) -> bool {
         !self.out_of_reach.is_empty()
     }
 
-    /// True if a peer is unreachable or has ended. One that has ended may have started again out of reach.
-    pub(crate) fn has_absent_peer(&self) -> bool {
-        !self.masked.is_empty()
+    /// Records the [`Stamp::node`] of a peer.
+    pub(crate) fn set_writer(&mut self, peer: Destination, writer: u64) {
+        self.writers.insert(peer, writer);
+    }
+
+    /// True if the node that has made a stamp is a peer whose claims are all here.
+    pub(crate) fn has_claims_of_writer(&self, stamp: Stamp) -> bool {
+        let is_current = |peer: Destination| self.is_reachable(peer) && !self.returning.contains(&peer);
+        self.writers.iter().any(|(peer, writer)| *writer == stamp.node && is_current(*peer))
     }
 
     /// True if the peer has claimed the client id before its last return, and so perhaps during a split.
@@ -180,6 +193,7 @@ impl ClaimRegistry {
     /// Removes the claims of a peer that has left the cluster.
     pub fn remove_peer(&mut self, destination: Destination) {
         self.returning.remove(&destination);
+        self.writers.remove(&destination);
         self.absent_owners.remove(&destination);
         self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
         self.masked.retain(|p| *p != destination);

@@ -189,6 +189,8 @@ impl Worker {
         }
         if std::mem::take(&mut conn.input_deferred) {
             self.stalled.remove(&at);
+            let silence_ms = || conn.stream.socket().map_or(0, |socket| socket.silence_ms());
+            self.shard.note_late_input(ConnId(at), silence_ms, &self.effects);
             self.process_buffered_input(at, now);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };

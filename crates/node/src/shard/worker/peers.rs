@@ -8,7 +8,7 @@ impl Worker {
         match *input {
             ShardInput::Masked(peer, absence) => fx.lanes.handle_peer_down(peer, absence),
             ShardInput::Unmasked(peer, incarnation) => fx.lanes.handle_peer_up(peer, incarnation),
-            ShardInput::Named(peer, ref name) => fx.lanes.set_peer_name(peer, name.clone()),
+            ShardInput::Named(peer, ref name, _) => fx.lanes.set_peer_name(peer, name.clone()),
             ShardInput::AskAlive(peer) => fx.lanes.probe_liveness(peer),
             ShardInput::AwaitFlush(query) => fx.lanes.await_flush(query),
             ShardInput::RoutesIn(ticket) => {

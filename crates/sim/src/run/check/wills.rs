@@ -1,6 +1,7 @@
 //! The will of a lost or silent client arrives, once and not before its delay. A DISCONNECT removes it.
 
 use broker::ConnectionEndCause;
+use broker::replica::SessionGroup;
 
 use super::{expiry, presence};
 use crate::excuses::{self, Quote, defects, first_of};
@@ -81,32 +82,35 @@ fn is_uncopied(run: &Run<'_>, connection: &Connection, time: u64) -> bool {
     own.down.during(time, own.no_leader.over_at(time + COPY_MS, 2 * COPY_MS))
 }
 
+/// True if a trouble has held up the copy of a will until its node has ended. Either a pause or a missing leader has kept the copy in
+/// the shard, or the node has ended with an unconfirmed batch for its group from before the copy was due. A group keeps their order.
+fn has_slow_copy(run: &Run<'_>, connection: &Connection, accepted_at: u64) -> bool {
+    let own = &run.troubles.hosts[connection.host];
+    let later = |at: &u64| {
+        let next = own.no_leader.over_at(own.paused.over_at(*at, COPY_MS), 2 * COPY_MS);
+        (next > *at).then_some(next)
+    };
+    let due_at = std::iter::successors(Some(accepted_at + COPY_MS), later).last().unwrap_or(accepted_at);
+    let latest = own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS);
+    let groups = [SessionGroup::UNDIVIDED, connection.group];
+    let is_ahead = |(group, lost): &(SessionGroup, std::ops::RangeInclusive<u64>)| {
+        groups.contains(group) && *lost.start() <= due_at && (accepted_at..=latest).contains(lost.end())
+    };
+    let is_troubled = [&run.troubles.slow, &run.troubles.slow_commits].iter().any(|it| it.during(accepted_at, due_at));
+    (is_troubled && run.world.hosts[connection.host].lost_batches.iter().any(is_ahead))
+        || own.down.during(accepted_at, due_at.min(latest))
+}
+
 pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
     run.history.connections.iter().filter_map(|(attempt, connection)| {
         let is_owed = run.devices[connection.device].role == Role::Mortal && !connection.has_disconnected;
         let accepted_at = connection.accepted_at.filter(|_| is_owed && connection.will_packet_id.is_none())?;
         let explanation = match run.plan.is_quorum() {
-            true => {
-                let own = &run.troubles.hosts[connection.host];
-                // Slow commits and times without a leader may follow each other.
-                let later = |at: &u64| {
-                    let next = own.no_leader.over_at(run.troubles.slow_commits.over_at(*at, 2 * COPY_MS), 2 * COPY_MS);
-                    (next > *at).then_some(next)
-                };
-                // The run notices a division only at its next look.
-                let look =
-                    if run.troubles.slow_commits.during(accepted_at, accepted_at + 2 * COPY_MS) { COPY_MS } else { 0 };
-                let copied_at = std::iter::successors(Some(accepted_at + COPY_MS + look), later).last()?;
-                let is_slow = own.down.during(
-                    accepted_at,
-                    copied_at.min(own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS)),
-                );
-                first_of([
-                    (is_uncopied(run, connection, accepted_at), excuses::UNCOPIED_WILL),
-                    (is_slow, defects::SLOW_WILL_COPY),
-                ])
-                .filter(|_| connection.is_clean)
-            }
+            true => first_of([
+                (is_uncopied(run, connection, accepted_at), excuses::UNCOPIED_WILL),
+                (has_slow_copy(run, connection, accepted_at), defects::SLOW_WILL_COPY),
+            ])
+            .filter(|_| connection.is_clean),
             false => explain_loss_in_memory(run, connection),
         };
         Some(violated(Check::Wills, explanation, format!("the will of attempt {attempt} never came")))

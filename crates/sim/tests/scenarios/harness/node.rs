@@ -459,15 +459,24 @@ impl Node {
 
     /// Publishes a message of its own with QoS 0, as it does below `$SYS/`.
     pub fn report(&self, topic: &str, text: &str) {
+        self.publish_own("", topic, text, false);
+    }
+
+    /// Retains a message under a client id, as the REST API does.
+    pub fn retain_as(&self, id: &str, topic: &str, text: &str) {
+        self.publish_own(id, topic, text, true);
+    }
+
+    fn publish_own(&self, id: &str, topic: &str, text: &str, retain: bool) {
         let mut message = Some(mqtt::MessageRef {
             topic,
             payload: text.as_bytes(),
             properties: mqtt::Properties::NONE,
             qos: mqtt::QoS::AtMostOnce,
-            retain: false,
+            retain,
             created: mqtt::Epoch(0),
             expiry: None,
-            publisher: b"",
+            publisher: id.as_bytes(),
         });
         self.each_shard(|shard, _, fx| message.take().inspect(|message| shard.publish_local(message, fx)));
     }

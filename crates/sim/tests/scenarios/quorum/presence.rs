@@ -97,6 +97,23 @@ fn two_nodes_that_have_both_crashed_show_only_the_devices_as_online_that_have_re
 }
 
 #[test]
+fn a_will_replaces_no_value_that_a_lane_brings_before_its_node_counts_as_back() {
+    for (expiry, split_ms) in [0, 600].into_iter().flat_map(|it| (2_000..8_000).step_by(250).map(move |ms| (it, ms))) {
+        let nodes = surviving(2);
+        let _monitor = watcher(&nodes[1], "state");
+        let _first = online(&nodes[0], "device", expiry);
+        nodes.wait(500);
+        nodes.cut(&[0]);
+        nodes.wait(1_300);
+        let mut second = nodes[0].connect("device").send();
+        second.retain_at_most_once("state", "back");
+        nodes.wait(split_ms);
+        nodes.heal();
+        all_show(&nodes, "back", &format!("expiry {expiry}, {split_ms} ms"));
+    }
+}
+
+#[test]
 fn a_will_whose_end_the_raft_log_has_missed_replaces_no_later_value() {
     for new_at in [1, 2] {
         let nodes = Cluster::new(3);
@@ -132,6 +149,53 @@ fn a_will_replaces_no_value_of_the_next_connection_that_has_come_through_a_third
         drop(old);
         all_show(&nodes, if returns { "back" } else { "offline" }, &format!("{returns}, restarts: {restarts}"));
     }
+}
+
+#[test]
+fn a_will_replaces_no_value_of_the_next_connection_on_a_node_that_its_own_has_never_reached() {
+    let nodes = Cluster::with(3, Config::undivided);
+    let [left, next] = [1, 2].map(|step| (nodes.leader() + step) % 3);
+    nodes[left].kill();
+    nodes.cut_link(left, next);
+    nodes[left].start();
+    let old = online(&nodes[left], "device", 0);
+    let mut device = nodes[next].connect("device").retained_will("state", "offline").open();
+    device.retain("state", "back");
+    nodes.until("the value has arrived", || watcher(&nodes[left], "state").message().text == "back");
+    drop(old);
+    all_show(&nodes, "back", "");
+}
+
+#[test]
+fn a_will_replaces_a_value_with_its_client_id_from_a_node_whose_claims_are_known() {
+    let nodes = Cluster::new(3);
+    nodes[2].kill();
+    let device = online(&nodes[0], "device", 0);
+    nodes[1].retain_as("device", "state", "set by the API");
+    nodes.until("the value has arrived", || watcher(&nodes[0], "state").message().text == "set by the API");
+    drop(device);
+    all_show(&nodes, "offline", "");
+}
+
+#[test]
+fn an_announcement_that_a_cut_off_node_reads_late_replaces_no_later_one() {
+    let nodes = Cluster::with(3, Config::undivided);
+    let (leader, other) = (nodes.leader(), (nodes.leader() + 1) % 3);
+    absent(&nodes[other], "monitor", "state", 1);
+    let _first = online(&nodes[leader], "device", 600);
+    // The connection is not read until all nodes have applied the will of the first one.
+    nodes.delay_frames(other, leader);
+    let mut second = nodes[leader].connect("device").expiry(600).retained_will("state", "offline").open();
+    second.retain_at_most_once("state", "old");
+    nodes.cut(&[leader]);
+    nodes.wait(300);
+    let mut third = nodes[other].client("device-again");
+    third.retain("state", "new");
+    nodes.wait(SETTLE_MS);
+    assert_eq!(watcher(&nodes[leader], "state").message().text, "old");
+    nodes.release_frames();
+    nodes.heal();
+    all_show(&nodes, "new", "");
 }
 
 #[test]
