@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Test: a queue outgrows the disk of one node. That node frees its disk, and gets a new copy when the consumer has returned.
 # Takes: 40 s
+# Alone: its nodes replicate a flood of 80 MB beside the traffic.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3 zone.external.mqueue_overflow=refuse

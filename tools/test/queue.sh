@@ -15,9 +15,9 @@ enqueue() {
 	mapfile -t queue < <(for f; do ! is_test "$f" || echo "$(takes "$f") $f"; done | sort -k 1,1nr -k 2 -u | cut -d ' ' -f 2-)
 }
 
-# runs_alone SCRIPT : succeeds if the script always has twelve session groups. Its nodes take more than one core. With the share of
-# an ordinary script their commits would take longer than the clients wait.
-runs_alone() { grep -qE '^SESSION_GROUPS=12( |$)' "$1"; }
+# runs_alone SCRIPT : succeeds if the script always has twelve session groups, or a line `# Alone:` with another reason. Its nodes take
+# more than one core. With the share of an ordinary script their commits would take longer than the clients wait.
+runs_alone() { grep -qE '^SESSION_GROUPS=12( |$)|^# Alone: ' "$1"; }
 
 # run_lone_scripts : takes those scripts out of the queue, and runs them one at a time.
 run_lone_scripts() {
