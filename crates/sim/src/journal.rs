@@ -27,12 +27,14 @@ pub struct Journal {
     pub is_torn: bool,
     /// The node can tell that these are not the files which it has written.
     pub is_copy: bool,
+    /// A snapshot has replaced the state of the replica, which can confirm no entry until a checkpoint has that state.
+    pub awaits_checkpoint: bool,
 }
 
 impl Journal {
     pub fn recover(&mut self, shards: usize, seed: u64) -> Recovery<Sessions> {
         // Opening the journal syncs it.
-        self.synced = self.end();
+        (self.synced, self.awaits_checkpoint) = (self.end(), false);
         let mut recovery = Recovery::new(Sessions::new(shards, seed), self.synced);
         if !self.checkpoint.is_empty() {
             let first = recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");

@@ -18,7 +18,7 @@ use crate::base::info::ConnId;
 use crate::clients::client::{LatestConnection, LoginAttributes};
 use crate::clients::counts::Counts;
 use crate::clients::will::Will;
-use crate::timing::shard::LOGIN_MS;
+use crate::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]
@@ -110,7 +110,12 @@ impl PendingConn {
         now.0.saturating_sub(self.arrived_at.0 + LOGIN_MS)
     }
 
-    /// Dates a new stamp back by that time, so that the claims which were made meanwhile are later.
+    /// The time at which the CONNECT has arrived, by the wall clock that now shows `epoch`.
+    pub(crate) fn arrival(&self, epoch: Epoch, now: Now) -> Epoch {
+        Epoch(epoch.0.saturating_sub(now.since(self.arrived_at).min(CONNECT_AGE_MAX_MS)))
+    }
+
+    /// Dates a new stamp back by the overdue time, so that the claims which were made meanwhile are later.
     pub(crate) fn backdate(&self, stamp: Stamp, epoch: Epoch, now: Now) -> Stamp {
         // Stamps stand still while they are ahead of the wall clock, so they do not show the wait.
         if stamp.unix_millis() > epoch.0 + LOGIN_MS {

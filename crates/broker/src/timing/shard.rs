@@ -27,6 +27,8 @@ const _: () = {
 
 /// Maximum time by which the claim of a client id is dated later than the arrival of its CONNECT. It also allows for unequal clocks.
 pub(crate) const LOGIN_MS: u64 = 1_000;
+/// Longest wait of a CONNECT that its date in the Raft log shows. A member of a shared group must still count as new there.
+pub(crate) const CONNECT_AGE_MAX_MS: u64 = replica::NEW_MEMBER_MS / 2;
 /// Time that a connection waits for its session, or for the owner of its client id.
 pub(crate) const FETCH_LIMIT_MS: u64 = 15_000;
 /// Maximum time that the old node keeps a session after it has sent it. The new node gives up first.

@@ -82,7 +82,6 @@ impl Run<'_> {
             Report::Group { host, event, .. } => {
                 self.history.count(&event);
                 self.troubles.hosts[host].merges.note_if(matches!(event, consensus::Event::Merged), now);
-                self.troubles.hosts[host].snapshots.note_if(matches!(event, consensus::Event::Installed { .. }), now);
                 self.history.forks.note_event(host, &event, now);
                 if matches!(event, consensus::Event::Alone { .. }) && self.has_devices(host) {
                     self.history.forks.note_service(host);

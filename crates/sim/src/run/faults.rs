@@ -104,6 +104,7 @@ impl Run<'_> {
             let usual = self.world.hosts[n].sync_ms;
             if usual.1 < SLOW_SYNC_MS {
                 self.world.hosts[n].sync_ms = (sync_ms, sync_ms);
+                self.world.log(|| format!("-- n{n} takes {sync_ms} ms for a sync until {until}"));
                 self.at(until, Timer::MendDisk(n, usual));
             }
         }

@@ -40,7 +40,6 @@ pub(super) struct HostTroubles {
     /// The node cannot commit: it is frozen, knows no running leader of some group, or has not caught up since its start.
     pub no_leader: Periods,
     pub slow_division: Periods,
-    pub snapshots: Periods,
     /// The history of the other node has replaced its own.
     pub merges: Periods,
     /// An operator has removed the node, which may not have heard of that yet.
@@ -203,9 +202,12 @@ impl Troubles {
                 .filter_map(running)
                 .filter(|it| matches!(all[*it].group.role, Role::Leader | Role::Voter))
         };
+        let has_copy_on_disk = |n: usize| !world.hosts[n].disk.journals[group].awaits_checkpoint;
         for n in hosts.filter(|n| world.hosts[*n].disk.journals.groups().contains(group)) {
-            let has_majority =
-                |n| 2 * voters(n).filter(|it| !self.are_apart(world, n, *it)).count() > all[n].group.voters.len();
+            let has_majority = |n| {
+                let reached = voters(n).filter(|it| !self.are_apart(world, n, *it));
+                2 * reached.filter(|it| has_copy_on_disk(*it)).count() > all[n].group.voters.len()
+            };
             // The voters do not replace a leader for the sake of a node that it does not reach.
             // A cut in one direction may leave it the majority that its voters report.
             let is_followed = |it: usize| {

@@ -97,7 +97,8 @@ impl World {
                 ReplicaMessage::Synced(group, address)
             }
             DiskJob::Read(group, ticket, read) => ReplicaMessage::WasRead(group, ticket, journals[group].read(&read)),
-            DiskJob::Checkpoint { group, ticket, is_done, .. } => {
+            DiskJob::Checkpoint { group, ticket, is_done, is_end } => {
+                journals[group].awaits_checkpoint &= !(is_done && is_end);
                 ReplicaMessage::CheckpointWritten(group, ticket, is_done)
             }
             DiskJob::ReadSubgroups => {

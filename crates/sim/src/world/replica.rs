@@ -195,6 +195,9 @@ impl World {
                 ReplicaEffect::Send(to, frame) => self.send_replica_frame(host, to, &frame),
                 ReplicaEffect::Event(group, event) => {
                     self.log(|| format!("n{host} g{group}: {event:?}"));
+                    if matches!(event, consensus::Event::Installed { .. }) {
+                        self.hosts[host].disk.journals[group].awaits_checkpoint = true;
+                    }
                     self.reports.push_back(Report::Group { host, group, event });
                 }
                 ReplicaEffect::Journal(group, all) => {

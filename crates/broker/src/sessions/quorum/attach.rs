@@ -102,7 +102,9 @@ impl Shard {
         fx.pause(pending.conn);
         self.clients.bind_conn(pending.conn, slot);
         let client = &mut self.clients[slot];
-        (client.info, client.zone) = (pending.latest_connection(fx.epoch()), Arc::clone(&pending.info.zone));
+        // The Raft log orders rivals by this time, and the CONNECT may have waited for a cut-off node.
+        let arrival = pending.arrival(fx.epoch(), now);
+        (client.info, client.zone) = (pending.latest_connection(arrival), Arc::clone(&pending.info.zone));
         (client.names, client.expiry) = (pending.login_attributes().map(Box::new), pending.expiry_secs());
         client.will = pending.will(client.mountpoint(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };

@@ -129,3 +129,20 @@ fn a_connect_that_has_waited_gives_way_only_to_a_newer_one() {
         }
     }
 }
+
+#[test]
+fn a_connect_that_waits_for_a_cut_off_node_gives_way_to_one_that_this_node_has_got_meanwhile() {
+    for is_leader in [false, true] {
+        let nodes = Cluster::with(3, Config::undivided);
+        let home = (nodes.leader() + usize::from(!is_leader)) % 3;
+        let _first = device(&nodes[home], "device");
+        nodes.cut(&[home]);
+        let _second = nodes[(home + 1) % 3].connect("device").expiry(600).send();
+        nodes.wait(SILENT_MIN_MS / 2);
+        let mut last = nodes[home].connect("device").expiry(600).send();
+        nodes.wait(2 * SILENT_MS);
+        nodes.heal();
+        assert_eq!(last.packet(), Packet::Connack { is_present: true, reason: Reason::Success }, "leader: {is_leader}");
+        last.ping();
+    }
+}
