@@ -1,5 +1,7 @@
 //! The will of a lost or silent client arrives, once and not before its delay. A DISCONNECT removes it.
 
+use std::ops::RangeInclusive;
+
 use broker::ConnectionEndCause;
 use broker::replica::SessionGroup;
 
@@ -68,10 +70,13 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     };
     let is_overtaken = run.plan.quorum_wait.is_some_and(|wait| stalled_until >= ended_at + wait.as_millis() as u64)
         && run.history.connections.values().any(is_elsewhere);
+    let is_lost = own.lost.during(ended_at, until)
+        || (own.lost.during(ended_at, ended_at + SLOW_COPY_MS)
+            && has_lost_batch(run, connection, ended_at + COPY_MS, ended_at..=ended_at + SLOW_COPY_MS));
     let explanation = first_of([
         (own.is_apart(ended_at, until), excuses::FALSE_WILL),
         (connection.is_clean && is_uncopied(run, connection, ended_at), excuses::UNCOPIED_WILL),
-        (run.plan.is_quorum() && (own.lost.during(ended_at, until) || is_overtaken), defects::LOST_DISCONNECT),
+        (run.plan.is_quorum() && (is_lost || is_overtaken), defects::LOST_DISCONNECT),
     ]);
     violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
 }
@@ -83,7 +88,7 @@ fn is_uncopied(run: &Run<'_>, connection: &Connection, time: u64) -> bool {
 }
 
 /// True if a trouble has held up the copy of a will until its node has ended. Either a pause or a missing leader has kept the copy in
-/// the shard, or the node has ended with an unconfirmed batch for its group from before the copy was due. A group keeps their order.
+/// the shard, or the node has ended with an unconfirmed batch from before the copy was due.
 fn has_slow_copy(run: &Run<'_>, connection: &Connection, accepted_at: u64) -> bool {
     let own = &run.troubles.hosts[connection.host];
     let later = |at: &u64| {
@@ -92,13 +97,19 @@ fn has_slow_copy(run: &Run<'_>, connection: &Connection, accepted_at: u64) -> bo
     };
     let due_at = std::iter::successors(Some(accepted_at + COPY_MS), later).last().unwrap_or(accepted_at);
     let latest = own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS);
+    has_lost_batch(run, connection, due_at, accepted_at..=latest) || own.down.during(accepted_at, due_at.min(latest))
+}
+
+/// True if the node of a connection has ended in `period` with an unconfirmed batch for its group, which was sent by `due_at` and
+/// has met a trouble. A group keeps the order of its batches.
+fn has_lost_batch(run: &Run<'_>, connection: &Connection, due_at: u64, period: RangeInclusive<u64>) -> bool {
     let groups = [SessionGroup::UNDIVIDED, connection.group];
-    let is_ahead = |(group, lost): &(SessionGroup, std::ops::RangeInclusive<u64>)| {
-        groups.contains(group) && *lost.start() <= due_at && (accepted_at..=latest).contains(lost.end())
+    let is_ahead = |(group, lost): &(SessionGroup, RangeInclusive<u64>)| {
+        groups.contains(group) && *lost.start() <= due_at && period.contains(lost.end())
     };
-    let is_troubled = [&run.troubles.slow, &run.troubles.slow_commits].iter().any(|it| it.during(accepted_at, due_at));
-    (is_troubled && run.world.hosts[connection.host].lost_batches.iter().any(is_ahead))
-        || own.down.during(accepted_at, due_at.min(latest))
+    let troubles = [&run.troubles.slow, &run.troubles.slow_commits];
+    troubles.iter().any(|it| it.during(*period.start(), due_at))
+        && run.world.hosts[connection.host].lost_batches.iter().any(is_ahead)
 }
 
 pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
