@@ -46,6 +46,8 @@ impl Sessions {
                 }
                 (Some(slot), change) => self.apply_session_update(slot, change, others.proposal),
                 (None, SessionUpdate::Detach { will: Some(will), .. }) => self.correct_will_end(from, handle, will),
+                // A shard that does not know the connection has no position for it, and knows nothing of its will.
+                (None, SessionUpdate::Detach { sent, .. }) if sent < u64::MAX => self.remove_waiting_will(from, handle),
                 (None, _) => {}
             },
             Request::Attach(attach) => self.attach(from, seen, attach),

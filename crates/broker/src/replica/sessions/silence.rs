@@ -58,6 +58,22 @@ impl Sessions {
         }
     }
 
+    /// Removes a waiting will, as its lost node has ended the connection without one, such as for a DISCONNECT.
+    pub(super) fn remove_waiting_will(&mut self, from: NodeKey, handle: AttachmentToken) {
+        use DetachReason::{NodeLost, NodeSilent};
+        // The division has given the sessions other slots.
+        let has_slot = handle.attachment > self.division.last_inherited_attachment();
+        let is_same = self.table.pages.get(handle.slot).is_some_and(|session| {
+            (session.node, session.attached_in) == (from, handle.entry_index())
+                && matches!(session.presence, SessionPresence::Detached { how: NodeLost | NodeSilent, .. })
+                && session.will.is_some()
+        });
+        if has_slot && is_same && self.has_version_4() {
+            self.work.needs_new_version = true;
+            self.update_session(handle.slot, |session| session.will = None);
+        }
+    }
+
     /// Marks a session that was loaded from an image. Returns `None` if the image has no such detached session.
     pub(in crate::replica) fn restore_silence(&mut self, slot: u32) -> Option<()> {
         let session = self.table.pages.get(slot)?;

@@ -99,6 +99,23 @@ fn a_node_that_returns_in_time_keeps_its_clients_and_their_wills() {
 }
 
 #[test]
+fn a_disconnect_from_behind_a_split_removes_a_will_that_still_waits() {
+    let nodes = quorum(3);
+    let open =
+        |id: &str, delay| nodes[0].connect(id).expiry(600).will(&format!("wills/{id}"), "").will_delay(delay).open();
+    let (_sign, polite, dropped, _staying) =
+        (open("sign", 0), open("polite", 6), open("dropped", 6), open("staying", 6));
+    let mut wills = watcher(&nodes[1], "wills/#");
+    nodes.cut(&[0]);
+    polite.close();
+    drop(dropped);
+    // This will shows that the log has lost the node.
+    assert_eq!(wills.message().topic, "wills/sign");
+    nodes.heal();
+    assert_eq!(topics(&mut wills, 2), ["wills/dropped", "wills/staying"]);
+}
+
+#[test]
 fn wills_and_the_end_of_a_session_come_once_although_their_node_is_dead() {
     let nodes = quorum(3);
     absent(&nodes[0], "durable", "t", 1);
