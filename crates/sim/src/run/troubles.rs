@@ -202,11 +202,15 @@ impl Troubles {
                 .filter_map(running)
                 .filter(|it| matches!(all[*it].group.role, Role::Leader | Role::Voter))
         };
-        let has_copy_on_disk = |n: usize| !world.hosts[n].disk.journals[group].awaits_checkpoint;
+        // Only a slow disk may take long to write a snapshot.
+        let is_writing = |(host, known): (&Host, &HostTroubles)| {
+            known.slow_disk_until.is_some_and(|until| now < until) && host.disk.journals[group].awaits_checkpoint
+        };
+        let writes_snapshot: Vec<_> = world.hosts.iter().zip(&self.hosts).map(is_writing).collect();
         for n in hosts.filter(|n| world.hosts[*n].disk.journals.groups().contains(group)) {
             let has_majority = |n| {
                 let reached = voters(n).filter(|it| !self.are_apart(world, n, *it));
-                2 * reached.filter(|it| has_copy_on_disk(*it)).count() > all[n].group.voters.len()
+                2 * reached.filter(|it| !writes_snapshot[*it]).count() > all[n].group.voters.len()
             };
             // The voters do not replace a leader for the sake of a node that it does not reach.
             // A cut in one direction may leave it the majority that its voters report.
