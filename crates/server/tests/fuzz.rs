@@ -73,7 +73,7 @@ fn handshakes() {
         incarnation: 1,
         cluster: ClusterId { born_at: 9, id: NodeId([byte; 16]) },
         cookies: vec![b"cookie".to_vec()],
-        capabilities: 7,
+        capabilities: control::wire_ids::CAPABILITIES,
         standing: Default::default(),
     };
     let accept = || Handshake::accept(local(2), [2; 32], Now::new(0, 0));

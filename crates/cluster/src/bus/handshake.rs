@@ -12,8 +12,8 @@
 //! neither replayed nor reflected. The dialler proves first, so an unverified peer learns nothing that helps to guess the
 //! cookie. Confidentiality is left to TLS; [`Handshake::bind_to_tls_channel`] binds the proofs to its channel.
 //!
-//! Nodes before release 0.4 announce the same protocol version, but are refused (ADR 0078, 0099). The HELLO of 0.1 and 0.2
-//! lacks the age of the cluster, and that of 0.3 is known by its capabilities.
+//! Nodes before release 0.5 announce the same protocol version, but are refused (ADR 0078, 0099, 0144). The HELLO of 0.1 and
+//! 0.2 lacks the age of the cluster, and those of 0.3 and 0.4 are known by their capabilities.
 
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
@@ -38,7 +38,8 @@ const MESSAGE_BYTES_MAX: usize = 4_096;
 /// Maximum number of cookies tried.
 pub const COOKIES_MAX: usize = 8;
 
-const CAPABILITIES_OF_0_3: u64 = 0b11;
+/// The capabilities that the releases 0.3 and 0.4 announce. A probe before a start announces none in any release.
+const OLD_CAPABILITIES: [u64; 2] = [0b11, 0b111];
 
 const HELLO: u8 = 1;
 const PROOF: u8 = 2;
@@ -185,7 +186,7 @@ pub struct Handshake {
     /// The wall clock at the start.
     began_unix: u64,
     binding: Vec<u8>,
-    /// True if the HELLO is that of a release before 0.4.
+    /// True if the HELLO is that of a release before 0.5.
     is_peer_old: bool,
     refused_old_peer: Option<NodeName>,
 }
@@ -301,7 +302,7 @@ impl Handshake {
         (!matches!(self.step, HandshakeStep::Over(_))).then_some(self.give_up_at)
     }
 
-    /// The name of the other node, if the handshake has failed because that node runs a release before 0.4.
+    /// The name of the other node, if the handshake has failed because that node runs a release before 0.5.
     pub fn refused_old_peer(&self) -> Option<&NodeName> {
         self.refused_old_peer.as_ref()
     }
@@ -423,7 +424,7 @@ impl Handshake {
             return Err(Cause::Myself);
         }
         let purpose = if self.dialled_name.is_some() { Some(self.purpose) } else { purpose };
-        self.is_peer_old = age.is_none() || capabilities == CAPABILITIES_OF_0_3;
+        self.is_peer_old = age.is_none() || OLD_CAPABILITIES.contains(&capabilities);
         standing.birth_shift = age.map_or(0, |age| cluster.creation_time_correction(age, self.began_unix));
         let peer = Peer {
             id,

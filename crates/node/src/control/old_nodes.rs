@@ -1,4 +1,4 @@
-//! Nodes of releases before 0.4, which the handshake refuses (ADR 0099): their alarms, and their effect on clients.
+//! Nodes of releases before 0.5, which the handshake refuses (ADR 0144): their alarms, and their effect on clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::alarms::Alarms;
 
 /// The advice in each message about an old node.
-pub const UPGRADE_ADVICE: &str = "Upgrade all nodes to 0.4 first, or stop all nodes and start them with this version";
+pub const UPGRADE_ADVICE: &str = "Upgrade all nodes to 0.5 first, or stop all nodes and start them with this version";
 
 /// Maximum number of old nodes that are remembered.
 const OLD_NODES_MAX: usize = 64;
@@ -83,7 +83,7 @@ impl OldNodes {
 }
 
 pub(super) fn old_node_message(name: &NodeName) -> String {
-    format!("{name} runs a release before 0.4, which cannot be in a cluster with this version. {UPGRADE_ADVICE}")
+    format!("{name} runs a release before 0.5, which cannot be in a cluster with this version. {UPGRADE_ADVICE}")
 }
 
 #[cfg(test)]

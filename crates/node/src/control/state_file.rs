@@ -17,8 +17,8 @@ const COPY_FILE: &str = "cluster.copy";
 /// Header of the eight-byte checksum field, which earlier releases skip. The field is at the start of the file, so that a
 /// truncated file still has it.
 const CHECKSUM_FIELD: [u8; 5] = [0xC5, 0, 0, 0, 8];
-/// The field after the checksum, with the release that has written the file. Releases before 0.5 skip it, and write none.
-const RELEASE_FIELD: [u8; 7] = [0xC6, 0, 0, 0, 2, 0, 5];
+/// The field after the checksum, with the release that has written the file. Releases before 0.5 write none.
+const RELEASE_FIELD: [u8; 7] = [0xC6, 0, 0, 0, 2, 0, 6];
 
 /// The membership state as it was found on disk at startup.
 #[derive(Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl SavedState {
     }
 }
 
-/// Returns the membership state if an earlier release has written it.
+/// Returns the membership state if an earlier release has written it. That includes 0.5, whose cluster may have members of 0.4.
 pub(super) fn read_if_of_earlier_release(data_dir: &Path) -> Option<Vec<u8>> {
     let bytes = std::fs::read(data_dir.join(STATE_FILE)).ok()?;
     verify_checksum(&bytes).filter(|state| !state.starts_with(&RELEASE_FIELD)).map(<[u8]>::to_vec)
@@ -113,4 +113,22 @@ pub(super) fn write(data_dir: &Path, state: &[u8]) -> io::Result<()> {
     let (new, mut options) = (path.with_extension("new"), std::fs::OpenOptions::new());
     options.write(true).create(true).truncate(true).mode(0o600).open(&new)?.write_all(&bytes)?;
     std::fs::rename(&new, data_dir.join(COPY_FILE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_0_4_and_0_5_are_of_an_earlier_release() {
+        let data = tempfile::tempdir().unwrap();
+        for release_field in [&[][..], &[0xC6, 0, 0, 0, 2, 0, 5]] {
+            let state = [release_field, b"members"].concat();
+            let bytes = [&CHECKSUM_FIELD[..], &checksum(&state), &state].concat();
+            std::fs::write(data.path().join(STATE_FILE), bytes).unwrap();
+            assert_eq!(read_if_of_earlier_release(data.path()), Some(state));
+        }
+        write(data.path(), b"members").unwrap();
+        assert_eq!(read_if_of_earlier_release(data.path()), None);
+    }
 }

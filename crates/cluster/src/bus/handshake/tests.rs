@@ -7,7 +7,7 @@ fn local(name: &str, byte: u8, cookies: &[&str]) -> HandshakeIdentity {
         incarnation: u64::from(byte),
         cluster: ClusterId { born_at: 9, id: NodeId([byte; 16]) },
         cookies: cookies.iter().map(|c| c.as_bytes().to_vec()).collect(),
-        capabilities: 7,
+        capabilities: 0b1_1111,
         standing: RankFactors::default(),
     }
 }
@@ -64,11 +64,23 @@ fn a_wrong_cookie_is_reported_on_both_sides() {
 }
 
 #[test]
-fn a_node_of_0_3_is_refused_in_both_directions() {
-    let (old, new) = (HandshakeIdentity { capabilities: 0b11, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
-    let refused = [(); 2].map(|()| HandshakeProgress::Close(Cause::IncompatibleVersion)).into();
-    assert_eq!(run(old.clone(), new.clone(), "b@h", 100), refused);
-    assert_eq!(run(new, old, "a@h", 100), refused);
+fn nodes_of_0_3_and_0_4_are_refused_in_both_directions() {
+    for capabilities in [0b11, 0b111] {
+        let (old, new) = (HandshakeIdentity { capabilities, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
+        let refused = [(); 2].map(|()| HandshakeProgress::Close(Cause::IncompatibleVersion)).into();
+        assert_eq!(run(old.clone(), new.clone(), "b@h", 100), refused);
+        assert_eq!(run(new, old, "a@h", 100), refused);
+    }
+}
+
+#[test]
+fn a_node_of_0_5_and_the_probe_before_its_start_are_accepted() {
+    for capabilities in [0b1_1111, 0] {
+        let (old, new) = (HandshakeIdentity { capabilities, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
+        for ends in [run(old.clone(), new.clone(), "b@h", 100), run(new, old, "a@h", 100)] {
+            assert!(matches!(ends, (HandshakeProgress::Done { .. }, HandshakeProgress::Done { .. })), "{ends:?}");
+        }
+    }
 }
 
 #[test]
