@@ -58,6 +58,7 @@ use readers::AbsentReader;
 /// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
 const MACHINE_VERSION_3: u8 = 3;
 const MACHINE_VERSION_4: u8 = 4;
+const MACHINE_VERSION_5: u8 = 5;
 /// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
@@ -192,7 +193,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`].
-    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_4;
+    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_5;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
     pub const SLICE: u64 = 8_192;
@@ -264,6 +265,11 @@ impl Sessions {
 
     pub fn has_version_4(&self) -> bool {
         self.counters.machine_version >= MACHINE_VERSION_4
+    }
+
+    /// True while the rules of release 0.6 apply, which they do only if no member has 0.5.
+    pub fn has_version_5(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_5
     }
 
     /// True if messages in flight keep their packet identifiers for as long as possible, see [`renumbering`].

@@ -34,6 +34,7 @@ mod splits;
 mod stopping;
 mod switching_back;
 mod time;
+mod versions;
 mod waits;
 mod wills;
 

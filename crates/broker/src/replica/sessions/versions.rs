@@ -4,11 +4,15 @@
 //! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
 //! messages (ADR 0060 to 0062, 0094).
 //!
-//! Version 4 keeps that layout too, so that release 0.4 can read its checkpoints.
+//! Version 4, of release 0.5, keeps that layout too.
 //! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
 //! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
 //! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
 //! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
+//!
+//! Version 5, of release 0.6, has the rules of version 4 (ADR 0144). Release 0.5 must be able to read its checkpoints, and replays
+//! its entries as version 4. So a rule that depends on [`Sessions::has_version_5`] sets `work.needs_new_version` when it changes
+//! the outcome, and [`Sessions::change_machine_version`] drops the state of that rule when the version falls.
 
 use consensus::NodeKey;
 
