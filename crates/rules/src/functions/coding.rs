@@ -36,7 +36,7 @@ rows! {
     "hexstr2bin(text[, prefix])": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, decode_hex;
     "base64_encode(bytes)": "Base64 with padding.", "base64_encode('OK')" => r#""T0s=""#, |call| Ok(BASE64.encode(call.bytes(0)?).into());
     "base64_decode(text)": "The reverse. White space is ignored.", "base64_decode('T0s=')" => r#""OK""#, base64_decode;
-    "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 0.5])" => r#""[1,0.5]""#, |call| Ok(call.value(0).to_json().into());
+    "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 2.5])" => r#""[1,2.5]""#, |call| Ok(call.value(0).to_json().into());
     "json_decode(text)": "The value of a JSON text.", "json_decode(payload)" => r#"{"msg":"hello"}"#, json_decode;
     "gzip(bytes)": "Compresses to the gzip format.", "subbits(gzip('OK'), 8)" => "31",
         |call| read_all(call, &mut flate2::GzBuilder::new().operating_system(UNIX).buf_read(call.bytes(0)?, LEVEL));
@@ -48,7 +48,7 @@ rows! {
         |call| read_all(call, &mut ZlibEncoder::new(call.bytes(0)?, LEVEL));
     "zip_uncompress(bytes)": "The reverse.", "zip_uncompress(zip_compress('OK'))" => r#""OK""#, |call| read_all(call, &mut ZlibDecoder::new(call.bytes(0)?));
     "term_encode(x)": "The value in Erlang's external term format.", "bin2hexstr(term_encode(200))" => r#""8361C8""#, |call| Ok(term::encode(call.value(0)).into());
-    "term_decode(bytes)": "The reverse. Tuples become arrays, and atoms become texts.", "term_decode(term_encode([0.5, 'OK']))" => r#"[0.5,"OK"]"#,
+    "term_decode(bytes)": "The reverse. Tuples become arrays, and atoms become texts.", "term_decode(term_encode([2.5, 'OK']))" => r#"[2.5,"OK"]"#,
         |call| term::decode(call.bytes(0)?, call.budget);
     "uuid_v4()": "A random UUID.", "length(split(uuid_v4(), '-'))" => "5", |call| Ok(uuid(call, b"-"));
     "uuid_v4_no_hyphen()": "The same as 32 digits.", "substr(uuid_v4_no_hyphen(), 12, 1)" => r#""4""#, |call| Ok(uuid(call, b""));

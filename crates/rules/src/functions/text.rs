@@ -31,7 +31,7 @@ rows! {
     "concat(a, b)": "Two texts joined, as by `+`.", "concat('pump', '-17')" => r#""pump-17""#, |call| Ok([call.text(0)?, call.text(1)?].concat().into());
     "concat(array)": "The texts of all elements, joined.", "concat(['pump-', 17])" => r#""pump-17""#, |call| join(call, b"", call.array(0)?);
     "join_to_string(array)": "The same with `, ` between them.", "join_to_string([7, 'x'])" => r#""7, x""#, |call| join(call, b", ", call.array(0)?);
-    "join_to_string(separator, array)": "The same with this separator.", "join_to_string('/', [7, 0.5])" => r#""7/0.5""#,
+    "join_to_string(separator, array)": "The same with this separator.", "join_to_string('/', [7, 2.5])" => r#""7/2.5""#,
         |call| join(call, call.bytes(0)?, call.array(1)?);
     "unescape(text)": r"Replaces the escapes of C, such as `\n`, `\t` and `\x41`.", r"unescape('\x41\tB')" => r#""A\tB""#, |call| unescape(call.str(0)?).map(Value::from);
     "split(text, separator)": "The parts that are not empty.", "split('x;;y;z', ';')" => r#"["x","y","z"]"#, |call| split(call, (Side::Both, EmptyParts::Drop));
