@@ -163,8 +163,6 @@ pub struct Node {
     ran_for_persisted: u64,
     /// Whether the layers above this crate hold data that a join would delete.
     has_data: bool,
-    /// See [`Node::require_capabilities`].
-    required_capabilities: u64,
     /// See [`Node::set_expects_records`].
     expects_records: bool,
     tick_at: u64,
@@ -245,7 +243,6 @@ impl Node {
             ran_counted_at: now.at,
             ran_for_persisted: 0,
             has_data: false,
-            required_capabilities: 0,
             expects_records: false,
             tick_at: now.at + TICK,
             digests_at: now.at + DIGEST_INTERVAL,

@@ -41,7 +41,7 @@ pub(crate) enum Frame<'a> {
     Dismiss(Dismissal),
     /// The undivided log has ended with this committed entry.
     Ended(LogEnd),
-    /// Precedes each status to the receiver of a snapshot. The answer is `Received` or `Lost`. Release 0.4 ignores it.
+    /// Precedes each status to the receiver of a snapshot. The answer is `Received` or `Lost`.
     Sent(SentParts),
     /// The receiver lacks a part of this attempt, or has dropped it.
     Lost {
@@ -153,31 +153,22 @@ pub(crate) struct Status {
     /// True if the node asks the leader to free memory, see [`crate::Group::overflow`].
     pub overflows_memory: bool,
     pub regard: Option<ReceiverInfo>,
-    /// The longest duration of the node's recent disk syncs. The status of release 0.3 ends before this field.
-    #[serde(deserialize_with = "codec::or_default")]
+    /// The longest duration of the node's recent disk syncs.
     pub sync_ms: Option<u64>,
-    #[serde(deserialize_with = "codec::or_default")]
     pub rack: Option<Rack>,
     /// [`crate::Capacity::memory_free`] without the reserve.
-    #[serde(deserialize_with = "codec::or_default")]
     pub memory_free: Option<u64>,
     /// True if the node can still take some data although it is short of disk or memory.
-    #[serde(deserialize_with = "codec::or_default")]
     pub has_reserve: bool,
     /// True if the node asks the leader to free disk space.
-    #[serde(deserialize_with = "codec::or_default")]
     pub overflows_disk: bool,
-    #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
     /// Set if no client has used this node's Raft history: the history that it continues, with its commit index.
-    #[serde(deserialize_with = "codec::or_default")]
     pub parent: Option<(GroupId, u64)>,
     /// True if the disk of the node is stuck with errors, and not only slow.
-    #[serde(deserialize_with = "codec::or_default")]
     pub is_failing: bool,
     /// All proposals that the node made before this time are applied. The time is in milliseconds since 1970, and is 0 until
-    /// the node's first proposal is applied.
-    #[serde(deserialize_with = "codec::or_default")]
+    /// the node's first proposal is applied. It is never `None`, but release 0.5 decodes an option.
     pub settled: Option<u64>,
     /// [`Frame::PlacedStatus`] has this field beside the status, so that the status of an undivided log does not.
     #[serde(skip)]
@@ -186,17 +177,13 @@ pub(crate) struct Status {
     pub tail: StatusTail,
 }
 
-/// The fields of a status that release 0.4 lacks. They end the frame, so that release overlooks them.
+/// The fields of a status that end its frame. A new field goes last, where release 0.5 overlooks it, and needs [`codec::or_default`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusTail {
-    #[serde(deserialize_with = "codec::or_default")]
     pub lacks_memory: bool,
-    #[serde(deserialize_with = "codec::or_default")]
     pub room: RoomStatus,
-    #[serde(deserialize_with = "codec::or_default")]
     pub is_replicant: bool,
     /// The bytes that the node can store before its disk is short; `None` from a guest.
-    #[serde(deserialize_with = "codec::or_default")]
     pub disk_above_reserve: Option<u64>,
 }
 
@@ -375,14 +362,15 @@ mod tests {
     }
 
     #[test]
-    fn the_status_of_release_0_3_has_defaults_for_the_later_fields() {
-        let bytes = [crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9, 2, 8, 2, 0, 1, 1, 5, 6, 1];
-        let Some(Frame::Status(status, StatusTail { lacks_memory: false, .. })) = codec::decode(&bytes) else {
-            panic!("a status")
-        };
+    fn the_status_of_release_0_5_keeps_its_encoding() {
+        let head = [crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9, 2, 8, 4, 0, 1, 1, 5, 6, 1];
+        let (from_sync_ms, tail) = ([1, 3, 0, 0, 0, 0, 0, 0, 0, 1, 50], [0, 0, 0, 0, 1, 0]);
+        let bytes = [&head[..], &from_sync_ms, &tail].concat();
+        let Some(Frame::Status(status, tail)) = codec::decode(&bytes) else { panic!("a status") };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (2, 8)));
         let regard = ReceiverInfo { replica: ReplicaId(5), applied: 6, consent: StopConsent::Heard };
-        assert_eq!((status.machine_version, status.lacks_memory(), status.regard), (2, true, Some(regard)));
-        assert_eq!((status.sync_ms, status.usage, status.settled), (None, Usage::Served, None));
+        assert_eq!((status.machine_version, status.lacks_memory(), status.regard), (4, true, Some(regard)));
+        assert_eq!((status.sync_ms, status.settled, tail.is_replicant), (Some(3), Some(50), true));
+        assert_eq!(codec::encode(&Frame::Status(status, tail)), bytes);
     }
 }

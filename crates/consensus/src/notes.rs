@@ -41,8 +41,7 @@ pub(crate) struct ReplicaProgress {
     pub machine_version: u8,
 }
 
-/// The value of [`ReplicaProgress::applied`] for a node that is written off. Release 0.4 discards the entry with those of all
-/// other nodes that are no members.
+/// The value of [`ReplicaProgress::applied`] for a node that is written off.
 const WRITTEN_OFF: u64 = u64::MAX;
 /// The same for a retired member. The entry names no history, so no release compares this number with a log.
 const RETIRED: u64 = u64::MAX - 1;

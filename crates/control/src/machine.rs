@@ -120,7 +120,7 @@ impl<D: Driver> Control<D> {
         }
         self.flush_client_moves(now);
         let events = std::mem::take(&mut self.fx.deferred.events);
-        events.iter().for_each(|event| self.fx.handle_event(event, &self.node));
+        events.iter().for_each(|event| self.fx.handle_event(event));
         let is_replaced = self.node.replaced_member().is_some();
         let members_may_differ = is_periodic || !events.is_empty() || self.admission.waits_for_join != is_replaced;
         Turn { events, is_periodic, members_may_differ }

@@ -28,8 +28,6 @@ pub enum ShardInput {
     Unmasked(Destination, Incarnation),
     /// Follows `Unmasked` and `Interrupted`, behind all claims that the peer had then.
     ClaimsKnown(Destination),
-    /// Follows `Unmasked` if the peer has release 0.4.
-    EarlierRelease(Destination),
     /// Sets the name and the id of the peer.
     Named(Destination, String, NodeId),
     /// The peer has left the cluster.
@@ -60,7 +58,6 @@ impl ShardInput {
             Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, now, fx),
             Self::Unmasked(peer, _) => shard.handle_peer_back(peer, now, fx),
             Self::ClaimsKnown(peer) => shard.handle_peer_claims_known(peer, fx),
-            Self::EarlierRelease(peer) => shard.handle_peer_of_0_4(peer),
             Self::Forgotten(peer) => shard.handle_peer_left(peer, now, fx),
             Self::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
             Self::Exclusive { ticket, ref granted } => shard.exclusive_answered(ticket, granted, now, fx),

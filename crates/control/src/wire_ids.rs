@@ -15,7 +15,7 @@ pub const EXCLUSIVE: TableId = TableId(4);
 pub const PERSISTENT_GROUPS: TableId = TableId(5);
 /// Persistent sessions and their subscriptions: see [`broker::sessions::handoff::holders`].
 pub const HOLDERS: TableId = TableId(6);
-/// Owners of the sessions that are not replicated: see [`broker::sessions::handoff::owners`]. Release 0.4 ignores it.
+/// Owners of the sessions that are not replicated: see [`broker::sessions::handoff::owners`].
 pub const OWNERS: TableId = TableId(7);
 /// All owned tables.
 pub const TABLES: [TableId; 7] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS, OWNERS];
@@ -27,18 +27,19 @@ pub const PERSISTENT: &[u8] = &[1];
 pub const RETAINED: MapId = MapId(1);
 /// Bans, users, ACL rules and the records of features.
 pub const ACCESS: MapId = MapId(2);
-/// Registrations of devices. Releases before 0.4 ignore this map.
+/// Registrations of devices.
 pub const REGISTRATIONS: MapId = MapId(3);
 
-/// The capabilities of this node in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
-/// answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
-pub const CAPABILITIES: u64 = 0b11 | CAN_DIVIDE | AFTER_0_4 | KNOWS_TENANTS;
-/// The node keeps tenants apart. A cluster with a tenant takes no node without it (ADR 0136).
-pub const KNOWS_TENANTS: u64 = 0b1_0000;
-/// The node is of a later release than 0.4.
-pub const AFTER_0_4: u64 = 0b1000;
-/// The capability to take part in twelve session groups. A divided cluster takes no node without it (ADR 0091).
-pub const CAN_DIVIDE: u64 = 0b100;
+/// The capabilities of this node in a handshake. Every member has all of them, but release 0.5 still looks for the last three.
+///
+/// | bit | the node |
+/// |---|---|
+/// | 0 | takes part in replicated sessions |
+/// | 1 | answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer |
+/// | 2 | can take part in twelve session groups (ADR 0091) |
+/// | 3 | is of a later release than 0.4 |
+/// | 4 | keeps tenants apart (ADR 0136) |
+pub const CAPABILITIES: u64 = 0b1_1111;
 
 /// One-way message that carries a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;

@@ -33,7 +33,7 @@ pub trait Node: 'static {
     fn query_cluster_rank(&self, name: NodeName) -> impl Future<Output = Result<ClusterRank, Cause>>;
 
     /// Tells the node with this name that this one has found it, if it has the same `cluster.name`. Returns `None` if it does
-    /// not answer, or runs release 0.4.
+    /// not answer.
     fn introduce(&self, name: NodeName, cluster_name: &str) -> impl Future<Output = Option<JoinFacts>>;
 
     /// Raises the alarm for a join that only an operator can make, as the joiner and its target. `None` ends it.

@@ -100,7 +100,7 @@ impl Field {
             }
             FieldKind::Flag => (text.and_then(parse_flag).map(Value::from), "true or false".into()),
             FieldKind::Duration => {
-                // Adds the unit, so that a node of release 0.3 and EMQ X 4.4 read the same duration.
+                // Adds the unit, so that EMQ X 4.4 reads the same duration.
                 let with_unit = text.and_then(parse_unitless_seconds).map(|seconds| format!("{seconds}s").into());
                 let checked = with_unit.or_else(|| same(text.and_then(parse_duration).is_some()));
                 (checked, "a time such as 5s, up to a year".into())

@@ -10,7 +10,7 @@ use sso::{Claims, Failure, Person, mapping_digest};
 use crate::http::sessions::{SessionOwner, digest};
 use crate::state::Admin;
 
-/// The start of an owner's name that holds a [`Grant`] of format 1. Release 0.4 passes the name on, and finds no such account.
+/// The start of an owner's name that holds a [`Grant`] of format 1.
 const MARK: &str = "\0sso1";
 
 /// The rights of a person, and the facts on which they rest.

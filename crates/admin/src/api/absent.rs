@@ -44,7 +44,7 @@ pub struct Ended {
     pub bytes: u64,
     /// The client ids of up to ten of them.
     pub examples: Vec<String>,
-    /// Members whose sessions are missing here: they are down, run an earlier release, or have no quorum.
+    /// Members whose sessions are missing here: they are down, or have no quorum.
     pub unfinished: Vec<String>,
 }
 

@@ -62,7 +62,7 @@ pub struct Client {
     pub username: Option<String>,
     pub proto_name: String,
     pub proto_ver: ProtoVer,
-    /// Between nodes a text travels here, because release 0.3 expects `proto_ver` as a number.
+    /// Between nodes a text travels here, and `proto_ver` is a number. Release 0.5 sends it in this way.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     #[schemars(skip)]
     proto_ver_text: Option<String>,
@@ -122,7 +122,7 @@ pub enum ProtoVer {
     Text(String),
 }
 
-/// The metrics of a client. An older node sends fewer.
+/// The metrics of a client.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ClientCounts {

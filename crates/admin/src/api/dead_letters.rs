@@ -48,11 +48,6 @@ query_table! {
     "SkipHead" SkipHead(name: String, is_rule: bool) -> bool =
         |admin| queue_with_oldest_record(admin, &name, is_rule).await.is_some_and(|(_, queue)| queue.reject_oldest_record());
     "WebHookDeadLetters" ListOfWebHook(part: ListRange) -> ListSlice<RefusedRecord> = |admin| local_dead_letters(admin, queues_by_name(admin, WEB_HOOK).await, part, usize::MAX).await;
-    /// Only release 0.3 sends this query and the following ones.
-    "ResendWebHookDeadLetters" ResendOfWebHook -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, WEB_HOOK).await, Queue::resend_dead_letters).await;
-    "DeleteWebHookDeadLetters" DeleteOfWebHook -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, WEB_HOOK).await, Queue::delete_dead_letters).await;
-    "BridgeDeadLetters" ListOfBridge(name: String, part: ListRange) -> ListSlice<RefusedRecord> =
-        |admin| local_dead_letters(admin, queues_by_name(admin, &format!("bridge:{name}")).await, part, TEXT_CHARS_MAX).await;
 }
 
 /// The kind of object whose dead letters a request path names.

@@ -101,7 +101,7 @@ async fn divide(admin: &Admin, _: Request) -> Result<Answer> {
                 "{node} still imports its earlier sessions: try again when `emqx_ctl durable status` shows no import"
             ));
         }
-        // An earlier release would not answer this query, and prevents the division in any case.
+        // Any other refusal has priority, and needs no query.
         if admin.node.division_refusal().await.is_none() {
             let disks = query::ask_scope(admin, Scope::Cluster, LacksDiskToDivide).await?;
             if let Some((node, _)) = disks.iter().find(|(_, is_short)| *is_short) {

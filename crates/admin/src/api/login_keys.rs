@@ -18,7 +18,7 @@ const WRITE_PAUSE: Duration = Duration::from_millis(100);
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
 /// Maximum number of digests that one sweep removes for each cause.
 const SWEPT_MAX: usize = 20_000;
-/// A node of release 0.4 does not reply.
+/// Time limit for the reply of a node.
 const QUERY_LIMIT: Duration = Duration::from_secs(2);
 
 /// The fingerprint of a node's key, or the reason why it cannot use the file.

@@ -163,7 +163,6 @@ async fn fetch_missing_samples(admin: &Admin) {
         let pending: Vec<_> =
             due.map(|peer| (query::send(&admin.node, &peer, query::TIMEOUT, &CountTicks), peer)).collect();
         for (reply, peer) in pending {
-            // A peer of an earlier release does not reply.
             if let Some(Ok(counts)) = reply.await
                 && fetch_longer_timelines(admin, &peer, counts).await.is_some()
             {

@@ -91,7 +91,7 @@ pub struct RunningNode {
     pub live_connections: u64,
 }
 
-/// A running member with further facts. Release 0.3 does not tell them.
+/// A running member with further facts.
 #[derive(Serialize, Deserialize)]
 pub struct NodeDetails {
     pub info: RunningNode,
@@ -101,7 +101,6 @@ pub struct NodeDetails {
     pub root: String,
     /// `None` if the node writes no log file.
     pub log_dir: Option<String>,
-    #[serde(default)]
     pub is_replicant: bool,
 }
 
@@ -158,7 +157,8 @@ pub(super) struct BrokerReply {
     pub broker: Broker,
     /// True if the node accepts no clients.
     pub is_closed: bool,
-    /// Always true. Release 0.3 reads this field before it asks for an evacuation or a change of settings.
+    /// Always true. Release 0.5 cannot decode a reply without this field.
+    #[serde(default)]
     can_drain: bool,
 }
 

@@ -51,7 +51,7 @@ pub struct SettingJson {
     /// False for settings that are accepted and ignored.
     pub has_effect: bool,
     pub description: String,
-    /// True if the shipped files give another value. An older node does not say.
+    /// True if the shipped files give another value.
     pub is_changed: Option<bool>,
     /// The plugin whose file has the setting.
     pub plugin: Option<String>,

@@ -20,7 +20,7 @@ use crate::rest::{
 };
 use crate::state::Admin;
 use crate::tenants::sweep::{Sweep, SweepMode, TenantData};
-use crate::tenants::{check_capacity_and_members, find, suspension};
+use crate::tenants::{check_capacity, find, suspension};
 
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
 /// The largest value of a limit. JavaScript holds it exactly.
@@ -141,18 +141,13 @@ async fn add(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::new(Code::BadRequest, "existed", format!("the tenant {name} exists already")));
     }
     let not_ready = |why: String| Refusal::new(Code::BadRequest, "cluster_not_ready", why);
-    check_capacity_and_members(node, 1).await.map_err(not_ready)?;
+    check_capacity(node, 1).map_err(not_ready)?;
     if !deletion::clear_name(admin, &name).await {
         return Err(not_ready(format!("a node may still have data of the former tenant {name}: try again")));
     }
     write(node, &name, &tenant).await?;
     drop(turn);
     apply_state(admin, &name, Some(tenant.state)).await?;
-    // An old node may have joined before the record had reached all members.
-    if let Err(why) = check_capacity_and_members(node, 0).await {
-        records::write(node, vec![(Tenant::key(&name), None)]).await?;
-        return Err(not_ready(why));
-    }
     Ok(Answer::data(&TenantJson::new(admin, name, tenant))?.with_warnings(ignored_tenants::reminder(node).as_slice()))
 }
 

@@ -66,7 +66,7 @@ async fn read(admin: &Admin, request: Request) -> Result<Answer> {
     let is_inside = |topic: &String| !topic.contains(['+', '#']) && mqtt::topic::matches(&watch.stored_filter(), topic);
     let focus = request.query("focus").filter(|it| !it.is_empty());
     let focus = focus.map(|topic| request.namespace.qualify(topic)).filter(is_inside);
-    let mut all = Traffic { old_nodes: old_members(admin).await, ..Traffic::default() };
+    let mut all = Traffic::default();
     for (node, reply) in ask_members(admin, ReadWatch(watch, focus)).await {
         match reply {
             Some(traffic) => all.merge(traffic),
@@ -86,14 +86,8 @@ fn find(admin: &Admin, request: &Request) -> Result<Watch> {
     admin.watches.list().into_iter().find(is_named).ok_or_else(|| Refusal::not_found("there is no such watch"))
 }
 
-/// Returns the members that would never reply. Watches and tenants have come with the same release.
-async fn old_members(admin: &Admin) -> Vec<String> {
-    admin.node.members_without_tenants().await
-}
-
 async fn ask_members<Q: Query>(admin: &Admin, query: Q) -> Vec<(String, Q::Reply)> {
-    let (mut nodes, old) = (query::nodes_in(&admin.node, Scope::Cluster).await, old_members(admin).await);
-    nodes.retain(|node| !old.contains(node));
+    let mut nodes = query::nodes_in(&admin.node, Scope::Cluster).await;
     // This node reads its part at the same time as the others, not after the wait for a silent one.
     nodes.sort_by_key(|node| node != admin.node.name());
     let outcomes = query::query_nodes_outcomes(admin, nodes, TIMEOUT, query).await;

@@ -79,7 +79,7 @@ fn a_node_and_its_replacement_add_up_and_the_dead_one_stays_for_a_week() {
 }
 
 #[test]
-fn the_answers_of_an_earlier_release_count_once_and_the_peers_have_a_limit() {
+fn overlapping_answers_count_once_and_the_peers_have_a_limit() {
     let mut history = node("a", 1..=1, 0.0);
     let answer = |end, values: &[f64]| {
         let series = [("cpu".to_owned(), values.iter().copied().map(Some).collect())].into();

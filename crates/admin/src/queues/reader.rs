@@ -123,9 +123,9 @@ pub struct QueueReader {
 impl QueueReader {
     /// Asks all nodes for their parts of a queue, which has its stored name.
     pub async fn open(admin: &Admin, namespace: &Namespace, queue: QueueName) -> Result<QueueReader> {
-        let (status, old) = (admin.node.cluster_status().await, admin.node.members_up_to_0_4().await);
-        silent::record_missing_nodes(status.stopped_nodes.iter().chain(&old).cloned());
-        let mut nodes = Vec::from_iter(status.running_nodes.iter().filter(|name| !old.contains(name)).cloned());
+        let status = admin.node.cluster_status().await;
+        silent::record_missing_nodes(status.stopped_nodes.iter().cloned());
+        let mut nodes = status.running_nodes.clone();
         let mut range = QueueRange::from_start(queue, None, 1);
         let mut parts = find_parts(admin, &mut nodes, &range).await;
         range.unsent = parts.iter().find_map(|part| part.summary.unsent.clone());
@@ -134,13 +134,7 @@ impl QueueReader {
         }
         let replicated = parts.iter().filter(|part| matches!(part.place, Place::Replica(_))).count();
         let mut members = status.running_nodes.iter().chain(&status.stopped_nodes);
-        let mut gap = members.find(|name| !nodes.contains(name)).map(|name| {
-            if old.contains(name) {
-                unavailable(format!("{name} runs an earlier release, and the messages may be there"))
-            } else {
-                refusal(name, ReadFailure::Silent)
-            }
-        });
+        let mut gap = members.find(|name| !nodes.contains(name)).map(|name| refusal(name, ReadFailure::Silent));
         let no_replica = || unavailable("no replica of the queue is ready".into());
         match &range.queue {
             QueueName::Shared(_) if admin.node.is_divided() && replicated < SessionGroup::SUBGROUPS => {

@@ -25,7 +25,7 @@ pub struct ListSlice<T> {
     items: Vec<T>,
     /// Number of items in the whole list.
     count: usize,
-    /// The reason why the node could not read its list. Release 0.3 ignores this field.
+    /// The reason why the node could not read its list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }

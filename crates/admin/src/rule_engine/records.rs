@@ -23,7 +23,7 @@ pub trait Definition: Clone + Serialize + DeserializeOwned {
 
     fn id(&self) -> &str;
 
-    /// Returns the form to store, and its version. Version 2 keeps a node of release 0.3 from running a definition wrongly.
+    /// Returns the form to store, and its version. Version 2 marks a definition that release 0.3 would run wrongly.
     fn stored(&self) -> (Self, u64) {
         (self.clone(), 1)
     }

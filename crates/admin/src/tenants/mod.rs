@@ -18,19 +18,10 @@ pub fn find(node: &Node, name: &str) -> Option<Tenant> {
 }
 
 /// Returns the reason why the cluster cannot take `added` more tenants.
-pub async fn check_capacity_and_members(node: &Node, added: usize) -> Result<(), String> {
+pub fn check_capacity(node: &Node, added: usize) -> Result<(), String> {
     let count = node.access_control().lists().tenants().len();
     if count + added > TENANTS_MAX {
         return Err(format!("a cluster has at most {TENANTS_MAX} tenants"));
-    }
-    if let Some(old) = node.members_without_tenants().await.first() {
-        return Err(format!("{old} runs a release without tenants: upgrade all nodes first"));
-    }
-    // From the first tenant on, an old member cannot return.
-    if count == 0
-        && let Some(stopped) = node.cluster_status().await.stopped_nodes.first()
-    {
-        return Err(format!("{stopped} is down, and may have a release without tenants: start or remove it first"));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use auth::{Account, AccountKind, Tenant, TenantRecord, TenantState, User};
 use emqx4::ImportedData;
 use node::Node;
 
-use crate::tenants::{check_capacity_and_members, find};
+use crate::tenants::{check_capacity, find};
 
 /// Returns the reason why the data cannot be imported. This blocks.
 pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), String> {
@@ -18,7 +18,7 @@ pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), Strin
         }
     }
     if added > 0 {
-        tokio::runtime::Handle::current().block_on(check_capacity_and_members(node, added))?;
+        check_capacity(node, added)?;
     }
     // The default accounts belong to the platform, and may have no record.
     let settings = node.settings();

@@ -24,7 +24,7 @@ pub struct Traffic {
     /// True if messages were counted only for a part of the time.
     pub estimated: bool,
     pub topics: Vec<TopicTraffic>,
-    /// Members whose release has no watches. The messages of their clients are missing.
+    /// Always empty, because all members have watches.
     pub old_nodes: Vec<String>,
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use super::{Attributes, Grant, TokenAcl, Verdict};
 
-/// Follows the grant of a platform client. Release 0.4 ignores it.
+/// Follows the grant of a platform client.
 const PLATFORM_MARK: u8 = 1;
 
 #[derive(Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! An *assigned* subscription is one that an operator has made for a login. The ACL does not judge it (ADR 0130).
 //!
 //! On disk and between nodes its *marker* stands beside it in the list of subscriptions. A marker has a `+` inside its first level,
-//! so no client can subscribe it, and it matches no topic. Release 0.4 keeps it like any subscription.
+//! so no client can subscribe it, and it matches no topic.
 
 use consensus::codec;
 use sha2::{Digest, Sha256};

@@ -44,7 +44,7 @@ pub(crate) struct Claimant<'a> {
     pub created_at: u64,
 }
 
-/// The subscriptions of a session, and the login that has them. They follow an answer about its owner, where release 0.4 ignores them.
+/// The subscriptions of a session, and the login that has them. They follow an answer about its owner.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct OwnedSubscriptions {
     pub username: Option<String>,

@@ -26,7 +26,7 @@ use super::walk::{QueueOwner, QueueWalk};
 /// Prefix of a fake group key that stores a session's slot and QoS 2 fingerprints in a snapshot. A fake group is used
 /// because release 0.3 refuses unknown record kinds, but ignores an empty group after the last session.
 const FINGERPRINTS: &str = "\0fingerprints ";
-/// The same for the slot of a session with [`Session::silent_since`]. Release 0.4 ignores it.
+/// The same for the slot of a session with [`Session::silent_since`].
 const SILENT: &str = "\0silent ";
 const PIECE_BYTES: usize = 256 << 10;
 /// Upper bound for session slots in an image. No node has the memory for more sessions.

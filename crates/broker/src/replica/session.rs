@@ -68,7 +68,7 @@ pub(super) enum DetachReason {
 }
 
 impl Serialize for DetachReason {
-    /// Writes `NodeSilent` as `NodeLost`, which release 0.4 knows. Another record of the image tells them apart.
+    /// Writes `NodeSilent` as `NodeLost`, as the format of the image has no such value. Another record of the image tells them apart.
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stored = if *self == DetachReason::NodeSilent { DetachReason::NodeLost } else { *self };
         serializer.serialize_unit_variant("DetachReason", stored as u32, "")

@@ -18,7 +18,7 @@ const BURST: u8 = 2;
 const PICKS_ONLY: u8 = 1;
 /// Flag: the message is retained, and its stamp follows.
 const RETAINED: u8 = 2;
-/// Flag for [`FrameHeader::is_ordered`]. It is never set together with [`PICKS_ONLY`]. Earlier releases ignore it.
+/// Flag for [`FrameHeader::is_ordered`]. It is never set together with [`PICKS_ONLY`].
 const ORDERED: u8 = 0x80;
 /// With [`PICKS_ONLY`], the upper six bits of the flags hold the number of hops that the message has left.
 const HOPS_SHIFT: u32 = 2;

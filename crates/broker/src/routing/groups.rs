@@ -149,7 +149,7 @@ impl PassStep {
     const FIRST_TOKEN: u32 = 0xFFFF_E000;
     const COUNT: u32 = 4096;
     /// A group with more members gets a second round, with this many steps for its connected members and for its absent ones.
-    /// Its tokens precede those of the first round. Release 0.4 does not know them.
+    /// Its tokens precede those of the first round.
     const LONG: u32 = 1 << 19;
     const END: u32 = Self::COUNT + 2 * Self::LONG;
     /// The steps of each round, for the members that a publisher may choose and for the absent ones in memory.

@@ -322,7 +322,7 @@ impl Shard {
 /// The new node stops gracefully before the handoff is complete. The old node then keeps the session, and may deliver only
 /// the QoS 2 messages that the new node has not sent.
 impl Shard {
-    /// The new node returns the QoS 2 messages that it has not sent. Earlier releases ignore them.
+    /// The new node returns the QoS 2 messages that it has not sent.
     pub(super) fn return_unsent_qos2(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {

@@ -53,10 +53,6 @@ impl OwnerChecks {
         self.waiting.first_key_value().map(|(_, check)| check.give_up_at)
     }
 
-    pub(crate) fn contains(&self, serial: u64) -> bool {
-        self.waiting.contains_key(&serial)
-    }
-
     pub(crate) fn add_subscriptions(&mut self, serial: u64, mut encoded: &[u8]) {
         if let Some(check) = self.waiting.get_mut(&serial) {
             check.subscriptions.extend(consensus::codec::take::<OwnedSubscriptions>(&mut encoded));

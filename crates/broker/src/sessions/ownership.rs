@@ -29,8 +29,7 @@ use crate::timing::shard::FETCH_LIMIT_MS;
 
 /// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
-/// The ownership timestamp in a request that only asks who owns a session. It is older than any real claim, so earlier
-/// releases answer that they have no session to give, and change nothing.
+/// The ownership timestamp in a request that only asks who owns a session. It is older than any real claim.
 const NO_CLAIM: Stamp = Stamp { time: 0, node: 0 };
 
 /// Owner checks on the node that has the new connection.

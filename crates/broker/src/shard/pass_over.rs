@@ -95,9 +95,7 @@ impl Shard {
         let sizes = lists.each_ref().map(|list| list.iter().map(|(_, count)| count).sum::<u64>());
         let first = if first.is_far_beyond(sizes[0] + sizes[1]) { PassStep::default() } else { first };
         let [short, long] = PassStep::ROUNDS;
-        // Release 0.4 would begin the search anew at a step of the second round.
-        let has_second_round =
-            short.iter().zip(sizes).any(|(steps, size)| size > steps.len() as u64) && !self.sessions.has_peer_of_0_4();
+        let has_second_round = short.iter().zip(sizes).any(|(steps, size)| size > steps.len() as u64);
         let in_round =
             |round: [Range<u32>; 2]| lists.iter().zip(round).find_map(|(list, steps)| find_step(list, steps, first));
         let step_of =

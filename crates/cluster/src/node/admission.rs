@@ -21,25 +21,6 @@ pub(crate) struct NameConflict {
 }
 
 impl Node {
-    /// Sets the capabilities without which a node may not join. A member that returns without them gets no link.
-    pub fn require_capabilities(&mut self, capabilities: u64) {
-        self.required_capabilities = capabilities;
-    }
-
-    /// The capabilities of a running peer.
-    pub fn capabilities_of(&self, id: NodeId) -> Option<u64> {
-        self.peers.get(&id).filter(|peer| peer.running).map(|peer| peer.capabilities)
-    }
-
-    pub(super) fn lacks_capabilities(&self, capabilities: u64) -> bool {
-        self.required_capabilities & !capabilities != 0
-    }
-
-    fn check_capabilities(&self, joiner: NodeId) -> Result<(), Cause> {
-        let is_unfit = self.peers.get(&joiner).is_some_and(|peer| self.lacks_capabilities(peer.capabilities));
-        if is_unfit { Err(Cause::IncompatibleVersion) } else { Ok(()) }
-    }
-
     pub(super) fn handle_join_request(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         self.answer_join(from, body.first() == Some(&1), fx);
     }
@@ -71,7 +52,6 @@ impl Node {
         if self.is_cluster_peer(from) {
             return Err(Cause::AlreadyInCluster);
         }
-        self.check_capabilities(from)?;
         // Refuse the join: this node must itself rejoin the cluster of the member that it replaces.
         if self.replaced_member().is_some() {
             return Err(Cause::JoinInProgress);
@@ -140,7 +120,7 @@ impl Node {
             MembershipPhase::Wiping(_) | MembershipPhase::Leaving(..) => false,
         };
         let refused = if is_ready { self.check_name_is_free(from, &name).err() } else { Some(Cause::JoinInProgress) };
-        if let Some(cause) = refused.or(self.check_capabilities(from).err()) {
+        if let Some(cause) = refused {
             return self.refuse_join(from, cause);
         }
         self.join_grants.remove(&name);

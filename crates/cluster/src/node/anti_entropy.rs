@@ -99,9 +99,8 @@ impl Node {
                     }
                 }
                 3 => {
-                    if let (Some(map), Some(root)) = (inner.byte(), inner.u64()) {
-                        // Releases before 0.4 do not send the number of records in a map.
-                        self.repairs.record_map_size(MapId(map), inner.u64().unwrap_or(0));
+                    if let (Some(map), Some(root), Some(count)) = (inner.byte(), inner.u64(), inner.u64()) {
+                        self.repairs.record_map_size(MapId(map), count);
                         self.compare_map(from, MapId(map), root, fx);
                     }
                 }

@@ -15,7 +15,6 @@ pub(crate) struct Host {
     pub node: Option<Node>,
     pub driver: Driver,
     pub cookie: &'static str,
-    pub capabilities: u64,
     pub autoheal: bool,
     pub discovers: bool,
     pub autoclean: Option<Duration>,
@@ -92,7 +91,6 @@ impl Harness {
             node: None,
             driver: Driver::default(),
             cookie: "s",
-            capabilities: 1,
             autoheal: true,
             discovers: false,
             autoclean: None,
@@ -291,7 +289,7 @@ impl Harness {
         let Identity { id, name, incarnation, cluster } = host.node.as_ref()?.identity();
         let cookies = vec![host.cookie.as_bytes().to_vec()];
         let standing = host.node.as_ref()?.cluster_rank(self.now(i)).standing;
-        Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities: host.capabilities, standing })
+        Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities: 0, standing })
     }
 
     /// The rank of a node as another one learns it in a handshake.

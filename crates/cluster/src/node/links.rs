@@ -129,11 +129,7 @@ impl Node {
             *entry = DialState { next_at: now.at + pause, pause: entry.pause, ..DialState::default() };
             self.handle_reused_address(peer, fx);
         }
-        // A member that autoclean has removed comes back without a join.
-        let needs_no_join = |member: &Member| matches!(member.state, State::Member | State::Cleaned);
-        let is_unfit =
-            self.lacks_capabilities(peer.capabilities) && self.local.members.find(peer.id).is_some_and(needs_no_join);
-        if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id || is_unfit {
+        if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id {
             fx.close(link);
             return;
         }
@@ -144,7 +140,7 @@ impl Node {
         }
         let epoch = self.new_lane_epoch();
         let known = self.peers.entry(peer.id).or_insert_with(|| Peer::new(peer, epoch, now.at));
-        (known.name, known.capabilities) = (peer.name.clone(), peer.capabilities);
+        known.name = peer.name.clone();
         // A node that this node has admitted stays a member, even if its handshake began earlier and shows its former
         // cluster.
         if known.cluster != self.local.cluster {

@@ -48,8 +48,6 @@ pub(crate) struct Peer {
     pub name: NodeName,
     pub incarnation: Incarnation,
     pub cluster: ClusterId,
-    /// The capabilities that both nodes had in their last handshake.
-    pub capabilities: u64,
     pub lane: Lane,
     pub link: Option<Link>,
     /// Whether the peer is running, as far as this node knows.
@@ -102,7 +100,6 @@ impl Peer {
             name: peer.name.clone(),
             incarnation: peer.incarnation,
             cluster: peer.cluster,
-            capabilities: peer.capabilities,
             lane: Lane::new(epoch, LIMITS),
             link: None,
             running: false,

@@ -409,21 +409,3 @@ fn overloaded_nodes_that_find_each_other_bit_by_bit_form_one_cluster() {
         harness.assert_one_cluster(&Vec::from_iter(0..10));
     }
 }
-
-#[test]
-fn a_node_without_a_required_capability_neither_joins_nor_returns() {
-    let mut harness = Harness::new(3, 1);
-    assert_eq!(harness.join(1, 0), Outcome::Done);
-    harness.input(0, |node, _, _| node.require_capabilities(1));
-    harness.hosts[2].capabilities = 0;
-    assert_eq!(harness.join(2, 0), Outcome::Failed(Cause::IncompatibleVersion));
-    assert!(harness.hosts[2].driver.wipes.is_empty());
-    let member = harness.node(1).identity().id;
-    for capabilities in [0, 1] {
-        harness.kill(1);
-        harness.hosts[1].capabilities = capabilities;
-        harness.start(1);
-        harness.run(10_000);
-        assert_eq!(harness.node(0).is_running(member), capabilities == 1);
-    }
-}

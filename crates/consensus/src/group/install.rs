@@ -271,7 +271,7 @@ impl<M: Machine, T> Group<M, T> {
         let before = incoming.unconfirmed.len();
         incoming.unconfirmed.retain(|end| !self.journal.is_synced(*end));
         let left = incoming.unconfirmed.len();
-        // Also confirm without progress, so that a slow disk does not make a sender of release 0.4 restart the snapshot.
+        // Also confirm without progress, so that a slow disk does not make the sender restart the snapshot.
         if left < before
             || (left > 0 && now.at >= incoming.progress_at + SNAPSHOT_KEEPALIVE_MS && self.capacity.is_writable)
         {

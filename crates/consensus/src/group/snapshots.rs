@@ -9,7 +9,7 @@ use super::verify::BlobVerification;
 use crate::blob::total_bytes;
 use crate::budget::SendBudget;
 use crate::codec::{self, Raw};
-use crate::frame::{Frame, SentParts, SnapshotPart, Status};
+use crate::frame::{Frame, SentParts, SnapshotPart};
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
 use crate::placed::CopyPace;
@@ -21,8 +21,6 @@ const WINDOW: u64 = 8;
 const PART_BYTES: u64 = 512 << 10;
 /// Maximum number of times that [`SNAPSHOT_PAUSE_MS`] doubles.
 const DOUBLINGS_MAX: u32 = 7;
-/// The state machine version of the first release that answers [`Frame::Sent`].
-const ANSWERING_VERSION: u8 = 4;
 
 pub(super) struct OutgoingSnapshot<I> {
     replica: ReplicaId,
@@ -109,9 +107,8 @@ impl<M: Machine, T> Group<M, T> {
             if matched > outgoing.index || is_writing || outgoing.sent == 0 {
                 (outgoing.index, outgoing.progress_at) = (matched.max(outgoing.index), now.at);
             }
-            let reports_loss = |status: &Status| status.machine_version >= ANSWERING_VERSION && !status.is_failing;
             let will_answer = self.peers.member_state(*node) == MemberState::Running
-                && self.peers.last_status(*node).is_some_and(reports_loss);
+                && self.peers.last_status(*node).is_some_and(|status| !status.is_failing);
             let limit = if will_answer { REPLACE_MS } else { SNAPSHOT_TIMEOUT_MS };
             let (is_done, has_failed) = (matched >= engine.applied, now.at >= outgoing.progress_at + limit);
             if is_done {

@@ -34,9 +34,9 @@ impl<M: Machine, T> Group<M, T> {
         if self.peers.silence_ms(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
             self.proposals.resend();
         }
-        // The status of release 0.3 has no `settled` time.
-        let settled = status.settled.unwrap_or(now.unix);
-        if settled > 0 && status.followed_history() == self.id() {
+        if let Some(settled @ 1..) = status.settled
+            && status.followed_history() == self.id()
+        {
             self.peers.set_proposals_applied_until(from, settled, now.at);
         }
         if self.peers.record_status(from, status, now.at) && self.peers.member_state(from) == MemberState::Running {

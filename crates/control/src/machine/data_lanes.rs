@@ -15,7 +15,7 @@ use super::peers::LaneState;
 use super::tables::Tables;
 use super::{Control, Driver};
 use crate::messages::{ShardInput, node_key};
-use crate::wire_ids::{AFTER_0_4, CAST_CONNECT_LANE};
+use crate::wire_ids::CAST_CONNECT_LANE;
 
 /// Delay before a data lane reconnects after it has lost its connection.
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
@@ -27,15 +27,9 @@ const ASK_AFTER_MS: u64 = 1_000;
 const PEER_LANES_MAX: usize = 256;
 
 impl<D: Driver> Tables<D> {
-    pub(super) fn handle_event(&mut self, event: &Event, node: &cluster::Node) {
+    pub(super) fn handle_event(&mut self, event: &Event) {
         match *event {
-            Event::Up { id, ref name, .. } => {
-                self.handle_peer_up(id, name);
-                if node.capabilities_of(id).is_some_and(|it| it & AFTER_0_4 == 0) {
-                    let peer = self.peer(id).destination;
-                    self.tell_shards(&ShardInput::EarlierRelease(peer));
-                }
-            }
+            Event::Up { id, ref name, .. } => self.handle_peer_up(id, name),
             Event::Down { id, .. } => {
                 self.peers.get_mut(id).into_iter().for_each(|peer| peer.is_up = false);
                 self.announce_has_peers();

@@ -11,7 +11,7 @@ use cluster::{Stamp, TableId, VisitEntries};
 
 use crate::wire_ids::{CLIENTS, GROUPS, OWNERS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
 
-/// Value of a route with [`RouteDemand::Qos0`]. Earlier releases take it for an ordinary route, and send all messages.
+/// Value of a route with [`RouteDemand::Qos0`].
 pub const QOS0_ONLY: &[u8] = &[2];
 
 /// Sorted routes, shared subscription groups and client ids of this node. The key strings are shared with the shards.

@@ -157,7 +157,7 @@ function Session({ client }) {
         : t("{time} after the connection ends", { time: duration(expiry * 1000) });
   /** @type {import("../answer.js").Live<import("./queue.js").Size>} */
   const { data: size } = useAnswer(`clients/${segment(client.clientid)}/mqueue`, {}, { every: EVERY });
-  // A node of release 0.4 does not tell the size.
+  // These figures stand in while the size of the queue is not known.
   const known = { count: client.mqueue_len, max_count: client.max_mqueue, bytes: client.mqueue_bytes };
   const queue = sizeRows(t("Queue"), size ?? { ...known, max_bytes: 0, oldest_age_ms: null });
   const limits = [

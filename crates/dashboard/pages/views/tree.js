@@ -75,8 +75,6 @@ function Notices({ live, error }) {
     live.isSampled &&
       t("This filter is busy, so the tree shows a sample and its counts may be too low. A narrower filter shows more."),
     live.isFull && t("The page has no room for some topics. Choose a narrower filter."),
-    live.oldNodes.length > 0 &&
-      t("Messages that are published on {nodes} are missing until the upgrade.", { nodes: live.oldNodes.join(", ") }),
   ];
   return html`
     <div class="state">

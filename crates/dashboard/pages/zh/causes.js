@@ -3,7 +3,6 @@
 export const causes = {
   // Queues.
   "{node} does not answer, and the messages may be there": "{node} 没有响应，消息可能在该节点上",
-  "{node} runs an earlier release, and the messages may be there": "{node} 运行的是较早的版本，消息可能在该节点上",
   "no replica of the queue is ready": "该队列没有就绪的副本",
   "the queue has ended on {node}, or has moved away": "队列在 {node} 上已结束或已迁移",
   "{node} cannot read a message from its disk": "{node} 无法从磁盘读取消息",
@@ -711,9 +710,6 @@ export const causes = {
   "there is no tenant {name}": "租户 {name} 不存在",
   "the tenant {name} is being deleted": "租户 {name} 正在删除",
   "the tenant {name} is being deleted, which needs all members": "租户 {name} 正在删除，需要所有成员参与",
-  "{node} runs a release without tenants: upgrade all nodes first": "{node} 运行的版本不支持租户：请先升级所有节点",
-  "{node} is down, and may have a release without tenants: start or remove it first":
-    "{node} 未运行，其版本可能不支持租户：请先启动或移除它",
   "the user of a tenant cannot be a client of the platform": "租户的用户不能是平台客户端",
   "the name must end with {suffix}, as this cluster also has users in a back end":
     "名称须以 {suffix} 结尾，因为此集群在后端也有用户",

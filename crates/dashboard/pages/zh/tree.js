@@ -11,7 +11,6 @@ export const tree = {
   "This filter is busy, so the tree shows a sample and its counts may be too low. A narrower filter shows more.":
     "此过滤器流量较大，主题树只显示抽样，计数可能偏低。缩小过滤器范围可以看到更多。",
   "The page has no room for some topics. Choose a narrower filter.": "页面容纳不下部分主题。请缩小过滤器范围。",
-  "Messages that are published on {nodes} are missing until the upgrade.": "升级之前，看不到在 {nodes} 上发布的消息。",
   "(empty)": "（空）",
   "Name begins with": "名称开头",
   "{n} more with traffic": "另有 {n} 个有流量",

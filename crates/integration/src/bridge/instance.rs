@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -151,12 +150,6 @@ impl Bridge {
             BridgeChange::DeleteForward(filter) => self.setup.forwards.retain(|other| other != filter),
             BridgeChange::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
             BridgeChange::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
-            BridgeChange::ResendDeadLetters => {
-                _ = OptionFuture::from(self.queue.as_ref().map(Queue::resend_dead_letters)).await.transpose()?
-            }
-            BridgeChange::DeleteDeadLetters => {
-                _ = OptionFuture::from(self.queue.as_ref().map(Queue::delete_dead_letters)).await.transpose()?
-            }
         }
         match (change, &self.link) {
             (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.replace_forwarder().await,

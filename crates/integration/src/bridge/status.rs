@@ -55,9 +55,6 @@ pub enum BridgeChange {
     DeleteForward(String),
     AddSubscription(BridgeSubscription),
     DeleteSubscription(String),
-    /// Only nodes of release 0.3 send `ResendDeadLetters` and `DeleteDeadLetters`.
-    ResendDeadLetters,
-    DeleteDeadLetters,
 }
 
 #[derive(Serialize, Deserialize)]

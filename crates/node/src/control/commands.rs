@@ -20,11 +20,6 @@ impl Control {
             ControlCommand::Uptime(reply) => send_reply(reply, self.io().started.elapsed()),
             ControlCommand::Status(reply) => send_reply(reply, self.cluster_status()),
             ControlCommand::ClusterId(reply) => send_reply(reply, self.machine.node.identity().cluster),
-            ControlCommand::MembersWithout(capability, reply) => {
-                let node = &self.machine.node;
-                let lacks = |member: &&Member| node.capabilities_of(member.id).is_some_and(|it| it & capability == 0);
-                send_reply(reply, node.member_records().filter(lacks).map(|it| it.name.to_string()).collect());
-            }
             ControlCommand::PendingLeaveNotices { cluster, reply } => {
                 send_reply(reply, self.machine.node.pending_leave_notices(cluster));
             }

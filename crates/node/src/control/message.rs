@@ -53,8 +53,6 @@ pub enum ControlCommand {
     Status(Reply<ClusterStatus>),
     /// Returns the id of this node's cluster.
     ClusterId(Reply<ClusterId>),
-    /// Returns the names of the running members that lack a capability.
-    MembersWithout(u64, Reply<Vec<String>>),
     /// Members of a former cluster that do not know yet that this node has left it.
     PendingLeaveNotices {
         cluster: ClusterId,

@@ -247,7 +247,6 @@ impl Control {
             self.member_alarms.update(&self.machine.node, now.at, &mut self.alarms);
         }
         self.machine.driver_mut().apply_access_changes();
-        self.update_required_capabilities();
         self.merge_migrated_data();
         if let Some(why) = self.machine.finish_turn(&turn) {
             self.recent_events.record_join_or_leave(&why, &self.machine.node.identity().name, now.unix);
@@ -281,18 +280,10 @@ impl Control {
             || self.shared.retained.read().has_messages_of_clients()
     }
 
-    fn update_required_capabilities(&mut self) {
-        let is_divided = self.shared.has_begun_division.load(Ordering::Relaxed);
-        let has_tenants = self.shared.access_control.lists().tenants().next().is_some();
-        let for_division = if is_divided { wire_ids::CAN_DIVIDE } else { 0 };
-        self.machine.node.require_capabilities(for_division | if has_tenants { wire_ids::KNOWS_TENANTS } else { 0 });
-    }
-
     /// Updates the rank of this node's cluster. When two clusters meet, their ranks decide which joins the other.
     fn update_rank(&mut self) -> cluster::ClusterRank {
         let has_data = self.has_data();
         self.machine.node.set_has_data(has_data);
-        self.update_required_capabilities();
         let expects_records = crate::migration::has_recent_takeover(&self.io().data.access, platform::Clock::epoch());
         self.machine.node.set_expects_records(expects_records);
         let rank = self.machine.node.cluster_rank(self.shared.clock.cluster_now());

@@ -40,7 +40,7 @@ struct ProbeAnswer {
     certificate_until_ms: Option<u64>,
     /// Reason why the node cannot connect to the caller.
     trouble: Option<String>,
-    /// Release 0.4 lacks this field.
+    /// `None` if the control thread of the node has ended.
     join: Option<JoinFacts>,
 }
 

@@ -26,16 +26,6 @@ impl Node {
         self.ask_control(ControlCommand::ClusterId).await
     }
 
-    /// Returns the running members of release 0.4 or earlier.
-    pub async fn members_up_to_0_4(&self) -> Vec<String> {
-        self.ask_control(|reply| ControlCommand::MembersWithout(control::wire_ids::AFTER_0_4, reply)).await
-    }
-
-    /// Returns the running members whose release does not know tenants.
-    pub async fn members_without_tenants(&self) -> Vec<String> {
-        self.ask_control(|reply| ControlCommand::MembersWithout(control::wire_ids::KNOWS_TENANTS, reply)).await
-    }
-
     /// Returns the latest events of the cluster, the latest first.
     pub async fn cluster_events(&self) -> Vec<ClusterEvent> {
         self.ask_control(ControlCommand::Events).await

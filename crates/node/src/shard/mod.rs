@@ -78,9 +78,8 @@ pub struct SharedNodeState {
     pub has_replicated_sessions: Arc<AtomicBool>,
     /// True if a Raft log exists and all cluster members support the current version of the replicated state machine.
     pub has_current_log: AtomicBool,
-    /// True if the replicated sessions are in twelve groups. `has_begun_division` is also true while they are being divided.
+    /// True if the replicated sessions are in twelve groups.
     pub is_divided: AtomicBool,
-    pub has_begun_division: Arc<AtomicBool>,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
     /// The usage and the allowance of each tenant.

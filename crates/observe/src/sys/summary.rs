@@ -18,7 +18,7 @@ use super::{PERIOD_MIN, system_message};
 use crate::metrics::Metrics;
 use totals::{Reading, Totals};
 
-/// The query for a node's [`Reading`]. Nodes before release 0.4 do not answer it, and are not counted.
+/// The query for a node's [`Reading`].
 const QUERY: &[u8] = br#""SysSummary""#;
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// Number of rounds after which unchanged values are published again. Another node may have overwritten them while this

@@ -95,7 +95,6 @@ impl PreparedNode {
             has_replicated_sessions: Arc::default(),
             has_current_log: false.into(),
             is_divided: is_divided.into(),
-            has_begun_division: Arc::new(is_divided.into()),
             disk: disk.disk(),
             access_control,
             registrations: registrations.shared_registrations(),

@@ -20,7 +20,7 @@ pub struct ClusterSettings {
     pub settings: Vec<ComparedSetting>,
     /// The values that are set for the cluster. An empty one hides lines of the files.
     pub values: ClusterValues,
-    /// Always empty. Release 0.3 lists members of earlier releases here.
+    /// Always empty, because all members tell their settings.
     pub older: Vec<String>,
 }
 

@@ -10,7 +10,7 @@ use crate::rest::{Code, Namespace, Refusal, Request, Result};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubscriptionFilter {
-    /// The other conditions apply to the names inside it. No node of release 0.4 is a member while there are tenants.
+    /// The other conditions apply to the names inside it.
     #[serde(skip_serializing_if = "Namespace::is_platform")]
     pub namespace: Namespace,
     pub clientid: Option<String>,

@@ -193,7 +193,7 @@ impl Replicas {
                 division.request();
                 return self.propose_next_step(now);
             }
-            // Clients have used the Raft log while a node of an earlier release prevented the division. Do not divide it later.
+            // Clients have used the Raft log while its old machine version prevented the division. Do not divide it later.
             if undivided.mode == ReplicaMode::Ready && !undivided.sessions().is_unused() {
                 division.was_unused = Some(false);
             }
@@ -206,7 +206,7 @@ impl Replicas {
         let (undivided, node) = (&mut self.participants[0], self.setup.node);
         let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
         let step = match &undivided.sessions().division.progress {
-            // A node of an earlier release has joined before the division could begin.
+            // The log still has the machine version of an earlier release, which cannot divide.
             DivisionProgress::Undivided if !undivided.sessions().has_version_3() => {
                 if self.division.stage == DivisionStage::Requested {
                     self.division.stage = DivisionStage::Undivided;

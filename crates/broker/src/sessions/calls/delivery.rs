@@ -128,11 +128,6 @@ impl ShardSessions {
         self.outbox.has_version_3
     }
 
-    /// True if a running peer has release 0.4.
-    pub(crate) fn has_peer_of_0_4(&self) -> bool {
-        !self.peers_of_0_4.is_empty()
-    }
-
     /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.
     pub(crate) fn delays_retained(&mut self, slot: u32) -> bool {
         self.outbox.attachment_mut(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())

@@ -26,9 +26,7 @@ const OFFER_DECLINED: u8 = 7;
 const WILL: u8 = 8;
 const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
-// Earlier releases ignore this kind of handoff message.
 const WILL_PUBLISHED: u8 = 11;
-// Release 0.4 counts this kind as a bad frame.
 const STORING: u8 = 19;
 // This kind is sent only to a node that has asked about the owner of a session.
 const ADMISSION: u8 = 20;
@@ -184,8 +182,8 @@ pub(crate) enum HandoffMessage<'a> {
         discard: bool,
         stamp: Stamp,
     },
-    /// Like `Ask`, with the identity of the client as an encoded [`crate::base::ownership::Claimant`]. Earlier releases
-    /// ignore the identity. If it is empty, the message is a plain `Ask`.
+    /// Like `Ask`, with the identity of the client as an encoded [`crate::base::ownership::Claimant`]. If it is
+    /// empty, the message is a plain `Ask`.
     AskAs {
         discard: bool,
         stamp: Stamp,
@@ -244,7 +242,7 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) is_stored: bool,
     /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: &'a [u8],
-    /// An encoded [`crate::access::Grant`], or nothing. Release 0.4 ignores it.
+    /// An encoded [`crate::access::Grant`], or nothing.
     pub(crate) grant: &'a [u8],
 }
 

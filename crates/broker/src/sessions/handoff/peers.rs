@@ -6,7 +6,6 @@ use cluster::Stamp;
 use mqtt::Now;
 
 use crate::base::ending::ConnectionEndCause;
-use crate::base::ownership::TakeoverDecision;
 use crate::clients::client::Client;
 use crate::effects::Effects;
 use crate::routing::routes::Destination;
@@ -37,10 +36,6 @@ impl Shard {
             (HandoffMessage::Admission(admission, subscriptions), _) => {
                 self.sessions.owner_checks.add_subscriptions(request, subscriptions);
                 self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
-            }
-            // A node of an earlier release answers an owner check with "no session".
-            (HandoffMessage::Give(None), _) if self.sessions.owner_checks.contains(request) => {
-                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), TakeoverDecision::Admit, now, fx);
             }
             (HandoffMessage::AskFor { key, discard, stamp }, _) => {
                 // If the requesting node has left the cluster meanwhile, it needs no answer.
@@ -180,11 +175,6 @@ impl Shard {
         fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
     }
 
-    /// A peer that has come up has release 0.4.
-    pub fn handle_peer_of_0_4(&mut self, peer: Destination) {
-        self.sessions.peers_of_0_4.push(peer);
-    }
-
     /// Takes the owners of the sessions of a peer, just before [`Shard::handle_peer_down`].
     pub fn keep_peer_owners(&mut self, peer: Destination, owners: Arc<OwnerTable>) {
         self.sessions.registry.absent_owners.insert(peer, owners);
@@ -193,7 +183,6 @@ impl Shard {
     /// Handles a peer that no longer serves clients: its client id claims are ignored, and handoffs with it end.
     pub fn handle_peer_down(&mut self, peer: Destination, absence: AbsenceReason, now: Now, fx: &mut impl Effects) {
         self.sessions.registry.mark_absent(peer, absence);
-        self.sessions.peers_of_0_4.retain(|it| *it != peer);
         if absence == AbsenceReason::OutOfReach {
             self.sessions.published_wills.assign_recent_to_split(fx.epoch());
         }

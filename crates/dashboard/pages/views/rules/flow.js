@@ -30,7 +30,7 @@ export const ruleLink = (id) => html`<a href=${href(["rules", "list", id])}>${id
 
 /**
  * True if the last error of a node is not mended. Another node may have taken over the traffic, so its later success counts too.
- * Resources and nodes of release 0.3 report no `has_error`.
+ * Resources report no `has_error`.
  * @param {OfNode} node @param {OfNode[]} all
  */
 const isFaulty = ({ last_error, last_error_at, has_error = true, is_failing }, all) =>

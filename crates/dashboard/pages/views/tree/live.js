@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{ at: number, qos: number, retain?: boolean, payload: string, size: number, publisher: string }} Sample
- * @typedef {{ count: number, rate: number, byte_rate: number, estimated: boolean, old_nodes: string[],
+ * @typedef {{ count: number, rate: number, byte_rate: number, estimated: boolean,
  *   topics: { topic: string, count: number, rate: number, messages: Sample[] }[] }} Traffic
  * @typedef {{ children: Map<string, LiveNode>, messages: Sample[], count: number, recent: number }} LiveNode
  *   `count` includes the levels below. `recent` is that count with a weight that falls with age.
@@ -28,8 +28,6 @@ export class LiveTree {
   isEstimated = false;
   isFull = false;
   /** @type {string[]} */
-  oldNodes = [];
-  /** @type {string[]} */
   silent = [];
   /** The focus of the previous read, which holds for the next answer. @type {string | undefined} */
   #focus;
@@ -52,7 +50,6 @@ export class LiveTree {
     this.isSampled ||= traffic.estimated || shown < traffic.count;
     this.#focus = focus;
     this.isEstimated = traffic.estimated;
-    this.oldNodes = traffic.old_nodes;
     for (const { topic, count, rate, messages } of traffic.topics) {
       const names = topic.split("/");
       const fits = this.#nodes.length < NODES_MAX && names.length <= LEVELS_MAX;

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::firsts::{ANSWER_LIMIT, OldestStamps};
 
-/// Time for which a peer is skipped after it did not answer. A peer of an earlier release never answers.
+/// Time for which a peer is skipped after it did not answer.
 const SILENCE: Duration = Duration::from_secs(10);
 
 pub struct Peers {

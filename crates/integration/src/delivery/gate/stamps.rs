@@ -8,7 +8,7 @@ use rules::Value;
 
 /// Time for which a record counts as in transit to its buffer. A disconnect event is also backdated by at most this time.
 const RECENT: Duration = Duration::from_secs(1);
-/// The key of the timestamp in the fallback data of a record. Earlier releases ignore this key.
+/// The key of the timestamp in the fallback data of a record.
 const STAMP: &str = "stamp";
 
 /// Whether the ordering timestamp of an event is the current time or is backdated.

@@ -28,7 +28,7 @@ pub struct EchoListener {
     /// The name of the bridge, in the form `NODE/BRIDGE`.
     pub name: String,
     pub filters: Vec<String>,
-    /// True with MQTT 5.0. Release 0.4 does not send this field.
+    /// True with MQTT 5.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_properties: bool,
 }

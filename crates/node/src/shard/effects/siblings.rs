@@ -123,7 +123,6 @@ mod tests {
             has_replicated_sessions: Arc::default(),
             has_current_log: false.into(),
             is_divided: false.into(),
-            has_begun_division: Arc::default(),
             disk,
             memory: Arc::new(MemoryGauge::new(MemoryLimit::Off)),
             clock,

@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
 
-use broker::replica::{DivisionStage, Notices, ReplicasOutput};
+use broker::replica::{Notices, ReplicasOutput};
 pub(super) use control::replica::REPLICA_ROUTES;
 use control::replica::ReplicaEffect;
 
@@ -149,11 +149,9 @@ impl Worker {
         let at = self.consensus_now(now);
         let Some(host) = &mut self.host else { return };
         if let Some(replicas) = host.driver.replicas() {
-            let has_begun = replicas.division_stage() > DivisionStage::Undivided;
             self.shared.has_replicated_sessions.store(replicas.has_sessions(), Ordering::Relaxed);
             self.shared.has_current_log.store(replicas.supports_extensions(), Ordering::Relaxed);
             self.shared.is_divided.store(replicas.is_divided(), Ordering::Relaxed);
-            self.shared.has_begun_division.store(has_begun, Ordering::Relaxed);
         }
         host.update_alarms(&self.shared.control, at);
         // A guest of all groups writes nothing, but may have journals to import.
@@ -185,10 +183,8 @@ impl Worker {
                     self.effects.siblings[shard].tell(ShardMessage::Notices(notices))
                 }
                 ReplicaEffect::Wiped(reply) => {
-                    let SharedNodeState { has_replicated_sessions, is_divided, has_begun_division, .. } = &*self.shared;
-                    for flag in [&**has_replicated_sessions, is_divided, &**has_begun_division] {
-                        flag.store(false, Ordering::Relaxed);
-                    }
+                    self.shared.has_replicated_sessions.store(false, Ordering::Relaxed);
+                    self.shared.is_divided.store(false, Ordering::Relaxed);
                     host.journal.call_when_done(Box::new(move || _ = reply.send(())));
                 }
             }

@@ -4,7 +4,7 @@ use consensus::{Event, Role};
 
 use super::*;
 
-/// Half of the time after which release 0.4 repeats a snapshot.
+/// Half of the shortest time limit after which a sender repeats a snapshot.
 const COPY_MS: u64 = 1_500;
 
 fn snapshots(node: &Node) -> usize {

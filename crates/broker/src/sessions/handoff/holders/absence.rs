@@ -20,7 +20,7 @@ pub(super) const AFTER_MOVE_BYTES: usize = 2 << 20;
 #[derive(Default)]
 pub(super) struct PeerHolders {
     pub(super) node_key: u64,
-    /// True if the copy has all entries. A peer of an earlier release sends no entries, so its routes are never abandoned.
+    /// True if the copy has all entries. Until then, no route of the peer is abandoned.
     pub(super) is_complete: bool,
     entries: SortedSet<HolderEntry>,
     /// Subscriptions that need no more messages. Another node may report a client's move before this node sees the peer as

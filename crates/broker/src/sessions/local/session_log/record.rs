@@ -25,7 +25,7 @@ pub(super) const HEADER: u8 = 3;
 pub(super) const SUBSCRIBE: u8 = 4;
 pub(super) const UNSUBSCRIBE: u8 = 5;
 /// Record with the bytes of a message. It has no slot. Messages are numbered from 0 within the entry.
-/// Right before a [`HEADER`], its payload is the encoded [`Grant`] of that session. Release 0.4 skips it as an unused message.
+/// Right before a [`HEADER`], its payload is the encoded [`Grant`] of that session.
 pub(super) const MESSAGE: u8 = 6;
 /// Record that appends a queued message to a session: message number, publication id, options and group.
 pub(super) const WAITING: u8 = 7;

@@ -43,7 +43,7 @@ pub(crate) struct SessionHeader {
     pub clean_start: bool,
     /// True if the user name and the zone decide about the client's rights.
     pub has_known_login: bool,
-    /// A login that has more than names. It is encoded outside the header, which release 0.4 has to read.
+    /// A login that has more than names. It is stored in a record of its own, outside the header.
     pub grant: Option<Arc<Grant>>,
     pub is_mount_granted: bool,
     /// See [`crate::clients::will::Will::lacks_consent`].
