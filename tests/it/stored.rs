@@ -14,6 +14,7 @@ use crate::quorum::is_healthy;
 /// The seconds between the writing of an archive and the clock of its nodes, as in `tests/stored/lib.sh`.
 const AGE: i64 = 3_600;
 const NOT_AUTHORIZED: u8 = 0x87;
+const WITH_TENANTS: [&str; 2] = ["tenants", "tenants-divided"];
 
 fn archives() -> impl Iterator<Item = PathBuf> {
     let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
@@ -112,11 +113,45 @@ fn check_queues(node: &Node, ids: &[&str]) {
     }
 }
 
+/// No user may have logged in to the node since its start.
+fn check_digests(node: &Node) {
+    let slow_hashes = || {
+        let metrics = Api::key(node, "admin:public").get("/api/v4/nodes/self/metrics").expect(200);
+        metrics["data"]["client.auth.slow_hashes"].as_u64()
+    };
+    keeper(node, "user").open();
+    node.connect("chief").login("chief", "U*U").open();
+    assert_eq!(slow_hashes(), Some(0));
+    node.connect("go-auth").login("go-auth", "secret").open();
+    until("the user without a digest has needed a hash", || slow_hashes() == Some(1));
+}
+
+/// The platform has the same client ids and topics as the tenant.
+fn check_tenant(node: &Node) {
+    let pump = |id: &str| node.connect(id).login("pump", "secret-of-the-pump");
+    assert_eq!(node.json(&["tenants", "show", "acme"])["limits"]["max_queue_messages"], 80);
+    assert_eq!(pump("stolen").refused(), 0x8A);
+    assert!(node.connect("suspended").login("idler", "secret-of-the-idler").attempt().is_none());
+    let mut publisher = pump("publisher").open();
+    assert!(is_denied(&mut publisher, "firmware/1"));
+    assert_eq!(publisher.subscribe("kept/former", 0).subscribe("kept/first", 0).message().text(), "of acme");
+    publisher.publish("t", "14", 1);
+    for id in ["device", "member"] {
+        assert_eq!(pump(id).expiry(600).open().lines_until("14"), ["t 11", "t 12", "t 13"], "{id}");
+    }
+    assert_eq!(pump("silent").expiry(600).open().message().line(), "news missed");
+    let account = Api::key(node, "acme-ops:Secret-of-the-ops-1");
+    assert_eq!(account.get("/api/v4/banned").expect(200)["data"][0]["who"], "stolen");
+    assert_eq!(account.get("/api/v4/nodes").status, 403);
+    until("the deletion of a tenant ends", || !node.ctl(&["tenants", "list"]).ok().contains("leaving"));
+}
+
 #[test]
 fn each_archive_has_a_test() {
     let names = ["cluster", "divided", "local", "memory", "emqx5", "mosquitto", "mosquitto-unstarted"];
     for archive in archives() {
-        assert!(names.iter().any(|name| archive.ends_with(format!("{name}.tar.xz"))), "{archive:?}");
+        let mut known = names.iter().chain(&WITH_TENANTS);
+        assert!(known.any(|name| archive.ends_with(format!("{name}.tar.xz"))), "{archive:?}");
     }
 }
 
@@ -145,6 +180,19 @@ fn the_divided_cluster_of_each_release_opens() {
             [false, true, true]
         );
     });
+}
+
+#[test]
+fn the_tenants_and_login_digests_of_each_release_open() {
+    for name in WITH_TENANTS {
+        open_each(name, 3, |_, nodes| {
+            check_digests(&nodes[1]);
+            is_healthy(nodes);
+            check_tenant(&nodes[2]);
+            check_queues(&nodes[1], &["device", "member"]);
+            assert_eq!(nodes[0].ctl(&["conf", "get", "dashboard.sso.tenant_claim"]).ok(), "customer");
+        });
+    }
 }
 
 #[test]

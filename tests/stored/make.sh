@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lets the real program of a release write the archives in tests/stored/RELEASE. Run it once for each release, and commit them.
 #
-# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.4
+# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.5
 #        tests/stored/make.sh --next RELEASE     today's program writes the format that is new in this coming release
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
@@ -21,8 +21,32 @@ new_nodes() {
 		node "$h" "emqx@$h.emqx.io" node.shards=2 "${@:2}"
 		is_before 0.3 || printf '{emqx_mod_%s, true}.\n' acl_internal delayed topic_metrics >"$DIR/$h/data/loaded_modules"
 	done
+	[[ -z ${has_login_key:-} ]] || give_login_key $1
 	start_all $1
 }
+
+is_before 0.5 || for name in tenants tenants-divided; do
+	echo "-- $name: three nodes with a login key and single sign-on; one is killed, and later the others"
+	has_login_key=1 new_nodes "s1 s2 s3"
+	for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
+	all_vote
+	write_digests
+	write_retained
+	write_sessions
+	write_tenants
+	write_single_sign_on
+	write_tenant_sessions
+	write_export
+	for h in s2 s3; do check_tenants $h; done
+	write_tenant_delayed
+	if [[ $name == tenants ]]; then write_checkpoint s1 s2 s3; else write_division; fi
+	# These changes are only in the log after the checkpoint, or in those of the groups.
+	numbers 3 4
+	prints "" as_user pump mqtt pub s1 -t t -m 13
+	write_lost_node
+	crash_all s1 s2
+	pack $name s1 s2 s3
+done
 
 if ! is_before 0.4; then
 	echo "-- divided: three nodes that are divided with queued messages, get more, and are killed"
