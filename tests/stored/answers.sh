@@ -27,6 +27,8 @@ printf 'bridge.mqtt.b.address = s2.emqx.io:1883\nbridge.mqtt.b.start_type = manu
 printf 'exhook.server.a.url = http://127.0.0.1:8098\n' >"$plugins/emqx_exhook.conf"
 echo '{"version":"4.4","users":[]}' >"$DIR/s1/export.json"
 printf 'user_id,password\nimported,secret\n' >"$DIR/s1/users.csv"
+printf 'user_id\nnamed\n' >"$DIR/s1/names.csv"
+$NET spawn s1 provider python3 tests/stored/provider.py
 ask answers
 [[ ${release:-} != 0.[123] ]] || exit 0
 

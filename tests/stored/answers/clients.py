@@ -54,6 +54,11 @@ class Client:
     def close(self) -> None:
         self.socket.shutdown(socket.SHUT_RDWR)
 
+    def leave(self) -> None:
+        """Sends a DISCONNECT, and waits until the node has closed the connection."""
+        self.socket.sendall(b"\xe0\0")
+        self.stream.read()
+
 
 class Clients:
     """Each method is a step that the lists of requests name."""
@@ -64,6 +69,17 @@ class Clients:
         Client("away", is_clean=False).close()
         # A rebalance needs uneven nodes.
         self.others = [Client(name, is_clean=True) for name in ("c2", "c3", "c4")]
+
+    def backlog(self) -> None:
+        waiting = Client("waiting", is_clean=False)
+        for topic in ("queued", "$share/h/queued"):
+            waiting.subscribe(topic)
+        waiting.leave()
+        # No client acknowledges a message, so this one stays in flight.
+        self.main = Client("c1", is_clean=False)
+        self.main.subscribe("unanswered")
+        for topic in ("queued", "unanswered"):
+            self.main.publish(topic)
 
     def traffic(self) -> None:
         # An election on a slow machine may have ended the connection.

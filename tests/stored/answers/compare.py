@@ -38,7 +38,7 @@ PATIENCE, RECORDING_PATIENCE = 90, 12
 Shape = set[tuple[str, str, str]]
 
 # The latest values of the fields that later requests need.
-latest = {"token": "", "msgid": "", "filename": ""}
+latest = {"token": "", "msgid": "", "filename": "", "watch": ""}
 
 
 def shape_of(value: Any, place: str = "", name: str = "") -> Shape:
@@ -105,7 +105,11 @@ def request(line: str, is_on_port: bool) -> tuple[bool, Any]:
         connection.close()
     if response.status in (404, 405):
         return False, "there is no such path"
+    # A saved queue has a document in each line.
+    text = text.split(b"\n")[0] if path.endswith("_download") else text
     answer = json.loads(text) if text.startswith(b"{") else text.decode()
+    if (method, path) == ("POST", "messages/watches") and "data" in answer:
+        latest["watch"] = answer["data"]["id"]
     return response.status == 200 and not (isinstance(answer, dict) and "message" in answer), answer
 
 
@@ -118,7 +122,7 @@ def request_v5(line: str) -> tuple[bool, Any]:
     method, path, text = (line.split(" ", 2) + [""])[:3]
     if path.startswith("/api/v4"):
         return request(line, is_on_port=False)
-    body, kind = text.encode(), "application/json"
+    body, kind = text.encode(), "text/plain" if path.startswith("configs?") else "application/json"
     if text.startswith("@"):
         head = f'--b0undary\r\nContent-Disposition: form-data; name="filename"; filename="{text[1:]}"\r\n\r\n'
         body, kind = head.encode() + BACKUP.read_bytes() + b"\r\n--b0undary--\r\n", "multipart/form-data; boundary=b0undary"
@@ -137,8 +141,9 @@ def command(line: str) -> tuple[bool, Any]:
     done = subprocess.run(["bin/emqx_ctl", *shlex.split(line), "--json"], capture_output=True, check=False, timeout=180)
     answer = json.loads(done.stdout or "null")
     remember(answer)
-    # Earlier releases answer a subcommand that they lack with the usage.
-    if line != "help" and isinstance(answer, dict) and ("usage" in answer or answer.get("error") == "unknown_command"):
+    # Earlier releases answer a subcommand that they lack with the usage. A tenant has an object of that name.
+    is_usage = isinstance(answer, dict) and not isinstance(answer.get("usage", {}), dict)
+    if line != "help" and isinstance(answer, dict) and (is_usage or answer.get("error") == "unknown_command"):
         return False, "there is no such path"
     # The doctor also reports the messages that the earlier requests have dropped.
     if line.startswith("cluster doctor") and "checks" in answer:
@@ -167,7 +172,7 @@ def steps(suite: str) -> Iterator[tuple[str, bool, Callable[[], tuple[bool, Any]
                 name = f"{way} {line}" + (f" ({seen[line]})" if seen[line] > 1 else "")
                 words = re.sub("SELF|OTHER", lambda found: NODES[found[0]], line)
                 words = re.sub(r"<(\w+)>", lambda found: latest[found[1]], words)
-                reads = re.match(r"GET |\S+( \S+)? (list|show|status|history)\b|\S+ dead-letters \S+$", line) is not None
+                reads = re.match(r"GET |\S+( \S+)? (list|show|status|history|inflight|usage)\b|\S+ dead-letters \S+$", line) is not None
                 yield name, reads, lambda: send(words)
 
 
@@ -199,7 +204,7 @@ def record(suite: str, release: str) -> None:
             is_done, answer = send()
             outcomes.append((is_done, answer))
             data = answer
-            for wrapper in ("200", "data"):
+            for wrapper in ("200", "data", "topics"):
                 data = data.get(wrapper, data) if isinstance(data, dict) else data
             return not reads or answer == "there is no such path" or (is_done and data != [])
 
