@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Test: the chart of 0.4 with twelve session groups is upgraded, grows to six pods and shrinks to three under traffic.
+# Test: the chart of 0.5 with twelve session groups is upgraded, grows to six pods and shrinks to three under traffic.
 # Takes: 400 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh
-sandbox a1e04192
+sandbox 9fbc0aaf
 start_kubernetes
 values=(--set resources.requests.cpu=300m,emqxConfig.EMQX_MQTT__SESSION_GROUPS=12)
 install_chart "$DIR/old/$CHART" "${values[@]}"
@@ -19,7 +19,7 @@ is_spread() {
 
 # Without --reuse-values the new defaults apply. They must not change an immutable field.
 change helm upgrade emqx $CHART "${values[@]}"
-prints 1Gi volume_size
+prints 8Gi volume_size
 for count in 6 3; do
 	settle
 	step "helm upgrade to $count pods"

@@ -10,6 +10,8 @@ install_chart "$DIR/old/$CHART"
 leave_retained
 scale 0
 helm upgrade emqx $CHART >/dev/null
+# The new default must not change the size, which is immutable.
+prints 1Gi volume_size
 scale 3
 expect_retained
 begin_traffic "$service:1883"

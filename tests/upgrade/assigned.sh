@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: a node of an earlier release replicates and serves a session with a subscription by an operator, which outlasts its upgrade.
+# Test: a node of an earlier release replicates and serves a session with a subscription by an operator, which outlasts its upgrade and the way back.
 # Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/../stories/lib.sh"
@@ -7,9 +7,10 @@ set -euo pipefail
 story 2
 INSTALLATION=$old cluster s1 s2
 
-upgrade() {
+# replace_program HOST INSTALLATION
+replace_program() {
 	stop_nodes "$1"
-	cp --remove-destination "$new/bin/emqx" "$DIR/$1/bin/"
+	cp --remove-destination "$2/bin/emqx" "$DIR/$1/bin/"
 	start_nodes "$1"
 	await_listeners "$1"
 }
@@ -21,7 +22,7 @@ gets() {
 }
 
 step "the new node makes the subscription"
-upgrade s1
+replace_program s1 "$new"
 eventually device s1 -E
 eventually shows ok ctl s1 subscriptions add pump commands 1
 gets s1 first
@@ -30,6 +31,10 @@ step "the old node serves the session"
 gets s2 second
 
 step "its data has the assignment after its upgrade"
-upgrade s2
+replace_program s2 "$new"
 says ok ctl s2 acl add clientid pump commands sub deny
 gets s2 third
+
+step "and after the way back"
+replace_program s2 "$old"
+gets s2 fourth

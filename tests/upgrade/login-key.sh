@@ -1,40 +1,42 @@
 #!/usr/bin/env bash
-# Test: a node of an earlier release keeps the digests of a login key, and a digest admits no password that this node has changed or deleted.
-# Takes: 20 s
+# Test: old and new nodes use each other's login digests, and a digest admits no password that the other node has changed or deleted.
+# Takes: 30 s
 set -euo pipefail
-. "$(dirname "$0")/../stories/lib.sh"
+. "$(dirname "$0")/../stored/lib.sh"
 . tests/upgrade/lib.sh
-story 2 allow_anonymous=false
-INSTALLATION=$old cluster s1 s2
-head -c 32 /dev/urandom | tee "$DIR"/s{1,2}/etc/login.key >/dev/null
+lab 2
 
-upgrade_with_key() {
-	stop_nodes "$1"
-	cp --remove-destination "$new/bin/emqx" "$DIR/$1/bin/"
-	configure node.login_key_file etc/login.key "$1"
-	start_nodes "$1"
-	await_listeners "$1"
-}
+install_old_pair allow_anonymous=false
+give_login_key s1 s2
+start_pair
+says ok ctl s1 users add kept first
+
 # admits HOST USER PASSWORD
-admits() { mqtt pub "$1" -u "$2" -P "$3" -t t -m x; }
-refuses() { shows "Bad User Name or Password" admits "$@"; }
+admits() { comes_to "" mqtt pub "$1" -u "$2" -P "$3" -t t -m x; }
+rejects() { comes_to_say "Bad User Name or Password" mqtt pub "$1" -u "$2" -P "$3" -t t -m x; }
 
-step "the new node makes digests"
-upgrade_with_key s1
-for user in kept changed deleted; do
-	says "" ctl s1 users add $user first
-	eventually admits s2 $user first
-done
+# has_user HOST USER : waits until the node has this user, and so the earlier changes of its writer.
+has_user() { comes_to_say "$2" ctl "$1" users list; }
 
-step "the old node changes their users"
-says "" ctl s2 users update changed second
-says "" ctl s2 users del deleted
-eventually refuses s1 deleted first
-eventually refuses s1 changed first
-admits s1 changed second || fail "the new password is refused"
+# check_pair WRITER : the other node uses the digests of this one, and then changes their users.
+check_pair() {
+	local peer user id=$stage-$1
+	peer=$(other "$1")
+	for user in changed deleted added; do says ok ctl "$1" users add "$user-$id" first; done
+	has_user "$peer" "added-$id"
+	for user in kept "changed-$id" "deleted-$id"; do admits "$peer" "$user" first; done
 
-step "its data has the digests after its upgrade"
-stop_nodes s1
-upgrade_with_key s2
-admits s2 kept first || fail "the unchanged password is refused"
-equal "slow hashes" "$(metric s2 client_auth_slow_hashes)" 0 || fail "the digest is lost"
+	says ok ctl "$peer" users update "changed-$id" second
+	says ok ctl "$peer" users del "deleted-$id"
+	says ok ctl "$peer" users add "later-$id" first
+	has_user "$1" "later-$id"
+	for user in changed deleted; do rejects "$1" "$user-$id" first; done
+	admits "$1" "changed-$id" second
+}
+
+check() {
+	local h
+	for h in s1 s2; do check_pair $h; done
+	for h in s1 s2; do prints 0 slow_hashes $h; done
+}
+at_each_stage check

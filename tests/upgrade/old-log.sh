@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Test: a cluster of 0.3 whose Raft log still has the rules of 0.2, as a member of 0.2 is down, is upgraded node by node through 0.4.
-# Takes: 40 s
+# Test: a cluster of 0.3 whose Raft log still has the rules of 0.2, as a member of 0.2 is down, is upgraded node by node through 0.4 and 0.5.
+# Takes: 50 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
-new=$(realpath "$INSTALLATION") v2=$(tools/released.sh 0.2) v3=$(tools/released.sh 0.3) v4=$(tools/released.sh 0.4)
+new=$(realpath "$INSTALLATION") v2=$(tools/released.sh 0.2) v3=$(tools/released.sh 0.3) v4=$(tools/released.sh 0.4) v5=$(tools/released.sh 0.5)
 needs_one_group "earlier releases have no other"
 lab 3
 
@@ -28,7 +28,7 @@ await_report s1 "Voters: emqx@s1.emqx.io, emqx@s2.emqx.io, emqx@s3.emqx.io"
 device s1 -E
 for h in s1 s2; do stop $h; start_with $h "$v3"; done
 stop s3
-for next in "$v4" "$new"; do
+for next in "$v4" "$v5" "$new"; do
 	for h in s1 s2; do
 		await_report $h "Off until"
 		stop $h

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Test: nodes of 0.1 to 0.3 are refused with advice and without a loss; their clusters upgrade when all nodes stop.
-# Takes: 90 s
+# Test: nodes of 0.1 to 0.4 are refused with advice and without a loss; their clusters upgrade when all nodes stop.
+# Takes: 120 s
 #
 # RELEASES="0.2 0.3" picks some of them.
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 new=$(realpath "$INSTALLATION")
-advice="Upgrade all nodes to 0.4 first, or stop all nodes and start them with this version"
+advice="Upgrade all nodes to 0.5 first, or stop all nodes and start them with this version"
 needs_one_group "earlier releases have no other"
 lab 3
 
@@ -26,7 +26,7 @@ both_vote() { [[ $(ctl "$1" durable status) == *"Voters: emqx@s1.emqx.io, emqx@s
 has_new_rules() { local status; status=$(ctl s1 durable status) && [[ $status == *Leader:* && $status != *"Off until"* ]]; }
 pair=$(status emqx@s1.emqx.io emqx@s2.emqx.io)
 
-for release in ${RELEASES:-0.1 0.2 0.3}; do
+for release in ${RELEASES:-0.1 0.2 0.3 0.4}; do
 	echo "-- release $release"
 	old=$(tools/released.sh $release) settings=()
 	[[ $release == 0.1 ]] || settings=(mqtt.session_durability=quorum)

@@ -1,24 +1,24 @@
 #!/usr/bin/env bash
-# Test: beside a node of 0.4, a new node reads replicated queues, and names the old node for those in its memory.
+# Test: old and new nodes show each other's queues, replicated or in memory, and consume none of them.
 # Takes: 30 s
 set -euo pipefail
-. "$(dirname "$0")/../lab/lib.sh"
-FROM=0.4
+. "$(dirname "$0")/../stored/lib.sh"
 . tests/upgrade/lib.sh
 lab 2
 
-for h in s1 s2; do
-	INSTALLATION=$old node $h "emqx@$h.emqx.io" zone.internal.session_durability=memory
-	[[ $h != s1 ]] || cp --remove-destination "$new/bin/emqx" "$DIR/$h/bin/"
-	start $h
-done
-says "Join the cluster successfully." ctl s2 cluster join emqx@s1.emqx.io
-until_ok 30 on s2 mosquitto_sub -i replicated -c -q 1 -t t -E
-on s2 mosquitto_sub -p 11883 -i in-memory -c -q 1 -t t -E
-on s2 mosquitto_pub -q 1 -t t -m waiting
+install_old_pair zone.internal.session_durability=memory
+start_pair
+session s2 replicated -t t -E
 
-shows() { [[ $(ctl s1 queues show "$1" 2>&1) == *"$2"* ]]; }
-until_ok 10 shows replicated "payload=waiting"
-shows in-memory "emqx@s2.emqx.io runs an earlier release" || fail "the old node is not named"
-all_see "s1 s2" "$(status emqx@s1.emqx.io emqx@s2.emqx.io)"
-says waiting on s1 mosquitto_sub -i replicated -c -q 1 -t t -C 1 -W 20
+check() {
+	local h
+	prints "" mqtt pub s2 -t t -m $stage
+	for h in s1 s2; do
+		comes_to "$(seq $stage)" api $h 'clients/replicated/mqueue_messages?payload=plain' '.data.messages[].payload'
+		on $h mosquitto_sub -p 11883 -i "in-memory-$stage-$h" -c -q 1 -t "own/$stage/$h" -E
+		on $h mosquitto_pub -q 1 -t "own/$stage/$h" -m waiting
+		comes_to_say payload=waiting ctl "$(other $h)" queues show "in-memory-$stage-$h"
+	done
+}
+at_each_stage check
+prints "$(seq 4)" session s1 replicated -t none -C 4 -W 60

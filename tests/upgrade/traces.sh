@@ -1,26 +1,24 @@
 #!/usr/bin/env bash
-# Test: a message trace has the steps of a new leader and of a node of 0.4, and both nodes show them once.
-# Takes: 20 s
+# Test: a message trace has the steps of old and new nodes, and both show them once.
+# Takes: 30 s
 set -euo pipefail
-. "$(dirname "$0")/../lab/lib.sh"
-FROM=0.4
+. "$(dirname "$0")/../stored/lib.sh"
 . tests/upgrade/lib.sh
 lab 2
 
-for h in s1 s2; do
-	INSTALLATION=$old node $h "emqx@$h.emqx.io"
-	[[ $h != s1 ]] || cp --remove-destination "$new/bin/emqx" "$DIR/$h/bin/"
-	start $h
-done
-# The new node founds the Raft log, and so leads it.
-until_ok 30 on s1 mosquitto_sub -i away -c -q 1 -t t -E
-says "Join the cluster successfully." ctl s2 cluster join emqx@s1.emqx.io
-until_ok 30 on s2 mosquitto_sub -i other -c -q 1 -t other -E
+install_old_pair
+start_pair
 
-trace() { on "$1" curl -sf -u admin:public http://127.0.0.1:8081/api/v4/messages/trace "${@:2}"; }
-has_way() { [[ $(trace "$1" | grep -oP '"step":"\K(committed|queued|delivered)' | xargs) == "$2" ]]; }
-trace s2 -d '{"topic": "t", "seconds": 600}'
-on s2 mosquitto_pub -q 1 -t t -m waiting
-until_ok 10 has_way s1 "committed queued"
-says waiting on s2 mosquitto_sub -i away -c -q 1 -t t -C 1 -W 20
-for h in s1 s2; do until_ok 10 has_way $h "committed queued delivered"; done
+way() { api "$1" messages/trace . | grep -oP '"step":"\K(committed|queued|delivered)' | xargs; }
+
+check() {
+	local h
+	session s1 "away-$stage" -t "t/$stage" -E
+	prints 0 api s2 messages/trace .code -d "{\"topic\": \"t/$stage\", \"seconds\": 600}"
+	prints "" mqtt pub s2 -t "t/$stage" -m waiting
+	comes_to "committed queued" way s1
+	prints waiting session s2 "away-$stage" -t none -C 1 -W 60
+	for h in s1 s2; do comes_to "committed queued delivered" way $h; done
+	prints 0 api s1 messages/trace .code -X DELETE
+}
+at_each_stage check
