@@ -127,7 +127,7 @@ pub fn report_public_password(admin: &Arc<Admin>, user: &str, from: IpAddr) {
     );
     admin.node.alarms().update(PUBLIC_PASSWORD_ALARM, json!({"cause": "public_password", "user": user}), text);
     let (admin, user, credential) = (admin.clone(), user.to_owned(), admin.accounts.session_digest("", user));
-    tokio::spawn(async move {
+    platform::task::spawn(async move {
         while admin.accounts.session_digest("", &user) == credential {
             tokio::time::sleep(PASSWORD_CHECK_EVERY).await;
         }

@@ -7,8 +7,9 @@ use discovery::DiscoveryHandle;
 use node::ready::StartError;
 use node::{Node, NodeEvent};
 use observe::metrics::Metrics;
+use platform::task::{boxed_local, spawn_local};
 use tokio::sync::{Notify, oneshot};
-use tokio::task::{JoinHandle, JoinSet, spawn_local};
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::access::accounts::Accounts;
 use crate::access::users;
@@ -100,34 +101,38 @@ impl Service {
         }
 
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(Plugins::new(admin.clone(), router::for_port).run(plugin_requests));
-        tasks.spawn_local(recreate_accounts_on_leave(
-            admin.clone(),
-            node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster)),
-        ));
-        tasks.spawn_local(admin.rules.clone().run_apply_loop());
-        tasks.spawn_local(crate::api::rules::admit_clients_after_joins(admin.clone()));
-        tasks.spawn_local(crate::rule_engine::declared::run(admin.clone()));
-        tasks.spawn_local(crate::v5::cluster_files::run(admin.clone()));
-        tasks.spawn_local(crate::access::people::end_outdated_sessions(admin.clone()));
-        tasks.spawn_local(crate::access::shipped_acl::run(node.clone()));
-        tasks.spawn_local(crate::api::login_keys::write_learned_digests(admin.clone()));
-        tasks.spawn_local(crate::api::login_keys::sweep_digests(admin.clone()));
-        tasks.spawn_local(crate::tenants::suspension::run(node.clone()));
-        tasks.spawn_local(crate::api::tenants::deletion::run(admin.clone()));
-        tasks.spawn_local(crate::api::tenants::deletion::catch_up(node.clone()));
-        tasks.spawn_local(admin.donor.clone().run());
-        tasks.spawn_local(coordinator::run(admin.clone()));
-        tasks.spawn_local(cluster_traces::run_trace_schedule(admin.clone()));
-        tasks.spawn_local(admin.measurements.clone().run());
-        tasks.spawn_local(monitor::run_load_history(admin.clone()));
-        tasks.spawn_local(crate::api::tenant_usage::run_exchange(admin.clone()));
-        tasks.spawn_local(crate::queues::lag::run(node.clone(), admin.metrics.clone()));
-        tasks.spawn_local(census::count_sessions(node.clone()));
-        tasks.spawn_local(census::apply_limits(node.clone()));
-        tasks.spawn_local(certificates::watch_expiry(admin.clone()));
-        tasks.spawn_local(crate::exposures::maintain_alarms(node.clone()));
-        tasks.spawn_local(run_backups_and_audit(admin.clone()));
+        for task in [
+            boxed_local(Plugins::new(admin.clone(), router::for_port).run(plugin_requests)),
+            boxed_local(recreate_accounts_on_leave(
+                admin.clone(),
+                node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster)),
+            )),
+            boxed_local(admin.rules.clone().run_apply_loop()),
+            boxed_local(crate::api::rules::admit_clients_after_joins(admin.clone())),
+            boxed_local(crate::rule_engine::declared::run(admin.clone())),
+            boxed_local(crate::v5::cluster_files::run(admin.clone())),
+            boxed_local(crate::access::people::end_outdated_sessions(admin.clone())),
+            boxed_local(crate::access::shipped_acl::run(node.clone())),
+            boxed_local(crate::api::login_keys::write_learned_digests(admin.clone())),
+            boxed_local(crate::api::login_keys::sweep_digests(admin.clone())),
+            boxed_local(crate::tenants::suspension::run(node.clone())),
+            boxed_local(crate::api::tenants::deletion::run(admin.clone())),
+            boxed_local(crate::api::tenants::deletion::catch_up(node.clone())),
+            boxed_local(admin.donor.clone().run()),
+            boxed_local(coordinator::run(admin.clone())),
+            boxed_local(cluster_traces::run_trace_schedule(admin.clone())),
+            boxed_local(admin.measurements.clone().run()),
+            boxed_local(monitor::run_load_history(admin.clone())),
+            boxed_local(crate::api::tenant_usage::run_exchange(admin.clone())),
+            boxed_local(crate::queues::lag::run(node.clone(), admin.metrics.clone())),
+            boxed_local(census::count_sessions(node.clone())),
+            boxed_local(census::apply_limits(node.clone())),
+            boxed_local(certificates::watch_expiry(admin.clone())),
+            boxed_local(crate::exposures::maintain_alarms(node.clone())),
+            boxed_local(run_backups_and_audit(admin.clone())),
+        ] {
+            tasks.spawn_local(task);
+        }
         Ok(Service { admin, stop_socket, socket, tasks })
     }
 
@@ -203,13 +208,13 @@ impl Service {
 
     /// Reloads the configuration files after each SIGHUP.
     pub fn reload_on_sighup(&mut self, hangup: tokio::signal::unix::Signal) {
-        self.tasks.spawn_local(changes::reload_on_sighup(hangup, self.admin.clone()));
+        self.tasks.spawn_local(boxed_local(changes::reload_on_sighup(hangup, self.admin.clone())));
     }
 
     /// Begins to create the applications of `management.bootstrap_apps_file`.
     pub fn create_configured_applications(&mut self) {
         let admin = self.admin.clone();
-        self.tasks.spawn_local(async move { admin.accounts.create_bootstrap_apps().await });
+        self.tasks.spawn_local(boxed_local(async move { admin.accounts.create_bootstrap_apps().await }));
     }
 
     /// Aborts the rebalance that this node coordinates, so that its donors accept clients and sessions again. Does not wait.
@@ -248,7 +253,7 @@ fn register_query_responder(admin: &Arc<Admin>) {
         let query = body.to_vec();
         spawn_local(async move {
             if let Some((responder, fields)) = topics::find_responder(&query)
-                && let Some(body) = (responder.reply)(&admin, fields).await
+                && let Some(body) = responder.reply(&admin, fields).await
             {
                 admin.node.answer_member(request, body);
             }

@@ -67,7 +67,7 @@ impl Watches {
         let sampler = TrafficSampler::new(watch.stored_filter(), pauses_changed.clone(), Clock::epoch());
         let (read_at, samplers) = (Instant::now(), Arc::new(node.add_observer(sampler)));
         all.insert(watch.id.clone(), RunningWatch { watch: watch.clone(), focus: None, read_at, samplers });
-        tokio::spawn(self.clone().maintain(watch.id.clone(), pauses_changed));
+        platform::task::spawn(self.clone().maintain(watch.id.clone(), pauses_changed));
         true
     }
 

@@ -114,7 +114,7 @@ impl Client {
             // Use a blocking thread, as the driver parses all CA certificates of the system. The task keeps the TLS files
             // open.
             Some(files) => {
-                let opening = tokio::task::spawn_blocking(move || (mongodb::Client::with_options(options), files));
+                let opening = platform::task::spawn_blocking(move || (mongodb::Client::with_options(options), files));
                 opening.await.map_err(std::io::Error::from)?.0
             }
         };

@@ -106,7 +106,7 @@ impl Client {
     /// Starts the client if necessary, waits for its first connection attempt, and returns the current state.
     pub async fn wait_connected(&self) -> Result<(), String> {
         if let Some(driver) = self.unstarted.lock().take() {
-            tokio::spawn(driver.run());
+            platform::task::spawn(driver.run());
         }
         match self.status().wait_for(|status| *status != Status::Connecting).await.as_deref() {
             Ok(Status::Connected(_)) => Ok(()),

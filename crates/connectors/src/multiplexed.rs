@@ -26,7 +26,7 @@ impl<Handle> Connection<Handle> {
     pub fn new(handle: Handle, driver: impl Future<Output = ()> + Send + 'static) -> Connection<Handle> {
         Connection {
             handle,
-            driver: tokio::spawn(with_cpu_yields(driver)).abort_handle(),
+            driver: platform::task::spawn(with_cpu_yields(driver)).abort_handle(),
             requests: AtomicU64::new(0),
             is_retired: AtomicBool::new(false),
         }

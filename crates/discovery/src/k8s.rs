@@ -147,7 +147,7 @@ impl K8s {
         }
         *self.watched.borrow_mut() = None;
         let (server, watched, handle) = (self.server.clone(), self.watched.clone(), self.handle.clone());
-        self.watch = Some(tokio::task::spawn_local(async move {
+        self.watch = Some(platform::task::spawn_local(async move {
             let why = server.watch(kind, endpoints, version, &watched, &handle).await;
             *watched.borrow_mut() = None;
             tracing::debug!("the watch has ended, the next round reads a new list: {why}");

@@ -259,7 +259,7 @@ pub fn start<N: Node>(
         logged_failure: None,
         awaited: AwaitedNodes::default(),
     };
-    let task = tokio::task::spawn_local(discoverer.run(stopped));
+    let task = platform::task::spawn_local(discoverer.run(stopped));
     Some((DiscoveryTask { task, stop }, first_round_ended))
 }
 

@@ -125,7 +125,7 @@ impl Mcast {
                     let socket = Arc::new(socket);
                     let received = Arc::new(Mutex::new(HeardNodes::default()));
                     let receiving = receive(socket.clone(), self.codec.clone(), received.clone(), self.config.group);
-                    let receiving = tokio::task::spawn_local(receiving);
+                    let receiving = platform::task::spawn_local(receiving);
                     return Ok(JoinedGroup { socket, received, receiving });
                 }
                 Err(e) if e.kind() == io::ErrorKind::AddrInUse => {

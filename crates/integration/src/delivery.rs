@@ -128,7 +128,7 @@ impl Delivery {
 
     /// Runs a task on the thread `sinks`.
     pub fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-        self.0.thread.get_or_init(SinksThread::start).runtime.spawn(task)
+        self.0.thread.get_or_init(SinksThread::start).runtime.spawn(platform::task::boxed(task))
     }
 
     /// Opens a queue. If a queue of that name is open or closing, the new queue takes over its records and metrics, and the
@@ -174,7 +174,7 @@ impl Delivery {
                 .replicated
                 .log
                 .clone()
-                .map(|log| tokio::spawn(ConsumerTask::new(shared.clone(), log, alarms()).run()));
+                .map(|log| platform::task::spawn(ConsumerTask::new(shared.clone(), log, alarms()).run()));
             Driver::new(shared.clone(), alarms()).run().await;
             shared.replicated.wake.notify_one();
             OptionFuture::from(consumer).await;

@@ -127,7 +127,7 @@ impl Engine {
         });
         let was_wiped = engine.was_wiped.clone();
         node.watch_events(move |event| _ = was_wiped.fetch_or(matches!(event, NodeEvent::Wiped), Ordering::Relaxed));
-        tokio::task::spawn_local(engine.clone().run_maintenance());
+        platform::task::spawn_local(engine.clone().run_maintenance());
         engine
     }
 

@@ -104,7 +104,7 @@ impl Endpoint {
             http2::handshake(TokioExecutor::new(), TokioIo::new(io)).await.map_err(|why| root_cause_text(&why))?;
         let closed = self.closed.clone();
         // This task ends when the last sender is dropped.
-        tokio::spawn(async move {
+        platform::task::spawn(async move {
             let _ = connection.await;
             if in_use.strong_count() > 0 {
                 closed.notify_waiters();

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::acl_file::{self, RuleFile};
+use platform::task::spawn_blocking;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use crate::handle::Node;
 use crate::records::{RecordKind, RecordMap, RecordWrite};

@@ -238,7 +238,7 @@ impl DelayedStore {
         read: impl FnOnce(&DelayedStore) -> Result<T, StoreError> + Send + 'static,
     ) -> Option<T> {
         let delayed = Arc::clone(self);
-        let result = tokio::task::spawn_blocking(move || read(&delayed)).await.ok()?;
+        let result = platform::task::spawn_blocking(move || read(&delayed)).await.ok()?;
         result.inspect_err(|error| tracing::error!(%error, "delayed messages cannot be read, trying again")).ok()
     }
 

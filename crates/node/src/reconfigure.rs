@@ -45,7 +45,7 @@ impl Node {
         }
         if before.log != after.log {
             let settings = after.log.clone();
-            let opened = tokio::task::spawn_blocking(move || PreparedLog::open(&settings)).await;
+            let opened = platform::task::spawn_blocking(move || PreparedLog::open(&settings)).await;
             let opened = opened.unwrap_or_else(|error| Err(error.into()));
             log = opened.map_err(|error| faults.push(format!("The log cannot be written: {error}"))).ok();
         }

@@ -16,5 +16,6 @@ pub mod log;
 pub mod product;
 pub mod random;
 pub mod rate;
+pub mod task;
 
 pub use clock::Clock;

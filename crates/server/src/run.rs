@@ -21,8 +21,9 @@ use std::thread;
 
 use broker::routing::routes::Destination;
 use broker::{ShardConfig, StoredSession};
+use platform::task::spawn_local;
 use tokio::sync::oneshot;
-use tokio::task::{self, spawn_local};
+use tokio::task;
 
 use crate::stop;
 use ::control::lifecycle::{self, StartSettings, StartStep};

@@ -27,7 +27,7 @@ pub async fn write(node: &Node, records: Vec<(Vec<u8>, Option<Value>)>) -> Resul
 /// is slow.
 pub async fn write_many(node: &Arc<Node>, records: Vec<RecordWrite>) -> Result<()> {
     let node = node.clone();
-    let task = tokio::spawn(async move {
+    let task = platform::task::spawn(async move {
         let mut outcome = Ok(());
         for batch in records.chunks(BATCH) {
             outcome = write_batch(&node, batch.to_vec()).await;

@@ -53,7 +53,8 @@ async fn edit(admin: &Admin, request: Request) -> Result<Answer> {
         admin.node.store_acl_file(Some(text)).await.map_err(refusal)?;
         return show(admin, request).await;
     }
-    let checked = tokio::task::spawn_blocking(move || acl_file::check(&text)).await.map_err(|_| Refusal::stopping())?;
+    let checked =
+        platform::task::spawn_blocking(move || acl_file::check(&text)).await.map_err(|_| Refusal::stopping())?;
     let mut file = checked.map_err(|faults| refusal(AclFileError::Invalid(faults)))?;
     file.warnings.truncate(LINES_MAX);
     Answer::data(&AclFile { text: file.text, warnings: file.warnings, ..describe(&admin.node) })

@@ -56,7 +56,7 @@ async fn local_links(node: &Node) -> Vec<Link> {
 fn spawn_round_trip_probe(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
     let began = Instant::now();
     let answer = (link.state == LinkWord::Connected).then(|| query::send(node, &link.node, ECHO_LIMIT, &Echo))?;
-    Some(tokio::spawn(async move {
+    Some(platform::task::spawn(async move {
         let is_answered = matches!(answer.await, Some(Ok(_)));
         is_answered.then(|| (began.elapsed().as_secs_f64() * 100_000.0).round() / 100.0)
     }))

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use cluster::NodeName;
 use node::NodeEvent;
+use platform::task::spawn_blocking;
 use platform::{Clock, host};
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 
 use crate::load_history::file::HistoryFile;
 use crate::load_history::sampler::Sampler;

@@ -47,7 +47,7 @@ query_table! {
     "ReconnectResource" Reconnect(id: String) -> Option<ResourceStatus> = |admin| {
         let engine = admin.integration.engine.clone();
         // The task goes on if the request is cancelled.
-        tokio::spawn(async move { engine.reconnect(&id).await }).await.ok()?
+        platform::task::spawn(async move { engine.reconnect(&id).await }).await.ok()?
     };
 }
 

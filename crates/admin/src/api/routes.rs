@@ -67,7 +67,7 @@ async fn local_page(node: &Node, selection: RouteSelection, after: Option<(Strin
     let routes = node.replicated_routes().await.into_iter().flatten();
     let select = move || select_page(routes, &selection, after, query::REPLY_BYTES_MAX - 64);
     // The task only fails if the node is stopping.
-    tokio::task::spawn_blocking(select).await.unwrap_or_default()
+    platform::task::spawn_blocking(select).await.unwrap_or_default()
 }
 
 fn select_page(

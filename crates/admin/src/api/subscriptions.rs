@@ -317,7 +317,7 @@ pub async fn list_routes(
     let replicated = replicated_routes(admin, RouteSelection { topic: topic.clone(), only_shared: false }).await?;
     let own_name = node.name().to_owned();
     // There may be millions of routes, so another thread sorts them.
-    let listing = tokio::task::spawn_blocking(move || {
+    let listing = platform::task::spawn_blocking(move || {
         let replicated: BTreeSet<_> = replicated.collect();
         let mut routes: Vec<(Cow<'_, str>, &str, &str)> = all
             .iter()

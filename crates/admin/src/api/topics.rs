@@ -194,7 +194,7 @@ mod tests {
             r#"{"ChangeModule":["Modules","m","Load"]}"#,
         ] {
             let (responder, fields) = find_responder(json.as_bytes()).expect(json);
-            assert_eq!(String::from_utf8_lossy(&(responder.round_trip)(fields)), json);
+            assert_eq!(String::from_utf8_lossy(&responder.round_trip(fields)), json);
         }
     }
 

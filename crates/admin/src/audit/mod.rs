@@ -74,7 +74,7 @@ impl Audit {
         let written = async {
             // At most one thread waits for the disk.
             let mut file = file.clone().lock_owned().await;
-            tokio::task::spawn_blocking(move || file.write(&line)).await.unwrap_or(Ok(()))
+            platform::task::spawn_blocking(move || file.write(&line)).await.unwrap_or(Ok(()))
         };
         match tokio::time::timeout(DISK_TIMEOUT, written).await {
             Ok(Ok(())) => {}

@@ -292,7 +292,7 @@ fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>),
         let stream = tokio::net::UnixStream::from_std(stream).map_err(|error| broken(&error))?;
         let (sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| broken(&error))?;
-        tokio::spawn(async move {
+        platform::task::spawn(async move {
             // A connection error is ignored here: the request in progress fails and reports it.
             let _ = connection.await;
         });

@@ -261,7 +261,7 @@ impl Donor {
         change: impl FnOnce(&Donor, &EvacuationFile) -> io::Result<bool> + Send + 'static,
     ) -> io::Result<bool> {
         let donor = self.clone();
-        tokio::task::spawn_blocking(move || change(&donor, &donor.file.lock())).await?
+        platform::task::spawn_blocking(move || change(&donor, &donor.file.lock())).await?
     }
 
     fn start_if_idle(&self, duty: DrainTask) -> bool {

@@ -137,7 +137,7 @@ impl Authenticator {
                 return Err(AuthFailure::Paused(pause.as_secs() + 1));
             }
             let (known, given) = (hash.clone(), password.to_owned());
-            let is_right = tokio::task::spawn_blocking(move || verify_password(&known, &given));
+            let is_right = platform::task::spawn_blocking(move || verify_password(&known, &given));
             if !is_right.await.unwrap_or(false) {
                 self.guard.lock().record_failure(&attempt, Instant::now());
                 tracing::warn!(name, from = %peer, "an operator's login failed");

@@ -81,7 +81,7 @@ pub async fn serve(
         let router = router.clone();
         let closed = closed.clone();
         let counted = OpenConnectionGuard::new(&limits.connections);
-        tokio::spawn(async move {
+        platform::task::spawn(async move {
             let _ = stream.set_nodelay(true);
             match acceptor {
                 None => serve_connection(stream, peer, router, closed).await,

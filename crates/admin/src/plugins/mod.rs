@@ -165,5 +165,5 @@ fn refusal_without_change(error: &str) -> impl Fn(String) -> ModuleChangeResult 
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+    platform::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }

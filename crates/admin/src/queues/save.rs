@@ -67,7 +67,7 @@ pub async fn start(admin: &Arc<Admin>, queue: QueueName, format: MessageFormat) 
     }
     let total = readers.iter().map(|(_, reader)| reader.size().count).sum();
     let ((chunks, body), admin) = (mpsc::channel(1), admin.clone());
-    tokio::spawn(async move {
+    platform::task::spawn(async move {
         if let Err(cause) = write(&admin, readers, session, &format, &chunks).await {
             tracing::warn!(%cause, "a queue was not saved completely");
         }

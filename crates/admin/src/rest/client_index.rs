@@ -65,7 +65,7 @@ pub async fn select_clients(
         }
     }
     let index = build_client_index(node, chosen).await;
-    let selected = tokio::task::spawn_blocking(move || {
+    let selected = platform::task::spawn_blocking(move || {
         let mut index: Index =
             index.into_iter().map(|(id, subscriptions)| (id, items.count_for_client(subscriptions))).collect();
         if items == ListItemKind::Clients {

@@ -151,7 +151,7 @@ impl Refusal {
 
 /// Runs slow work, such as hashing a password, on a thread of its own.
 pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Refusal::stopping())
+    platform::task::spawn_blocking(work).await.map_err(|_| Refusal::stopping())
 }
 
 #[derive(Serialize)]

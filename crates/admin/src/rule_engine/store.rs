@@ -87,7 +87,7 @@ impl RuleStore {
         let RuleStore { node, engine, tables } = self.clone();
         let mut tables = tables.lock_owned().await;
         // The spawned task continues if the request is cancelled, so that no change is applied only in part.
-        let applied = tokio::spawn(async move {
+        let applied = platform::task::spawn(async move {
             if tables.update(node.records_of_kinds(KINDS)) {
                 tables.apply_to(&engine).await;
             }

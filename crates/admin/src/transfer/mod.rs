@@ -100,7 +100,7 @@ impl Transfer {
         job: impl FnOnce(&Transfer) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let transfer = self.clone();
-        let done = tokio::task::spawn_blocking(move || job(&transfer)).await;
+        let done = platform::task::spawn_blocking(move || job(&transfer)).await;
         done.unwrap_or_else(|_| Err(Failure::new("failed", "the node stops")))
     }
 

@@ -54,7 +54,7 @@ async fn run(inbox: Inbox<BatcherMessage>, arrival: Arc<Notify>, steps: Sender<B
                     is_burst |= last_asked.replace(now).is_some_and(|last| now - last < WINDOW);
                     yield_if_busy();
                     let steps = steps.clone();
-                    tokio::spawn(with_cpu_yields(async move {
+                    platform::task::spawn(with_cpu_yields(async move {
                         steps.send(BatcherMessage::Answer(done, login.run().await))
                     }));
                 }

@@ -103,7 +103,7 @@ async fn compute_slow_hash<T: Send + 'static>(compute: impl FnOnce() -> T + Send
         let _turn = turn;
         compute()
     };
-    tokio::task::spawn_blocking(work).await.map_err(|_| failed())
+    platform::task::spawn_blocking(work).await.map_err(|_| failed())
 }
 
 #[cfg(test)]

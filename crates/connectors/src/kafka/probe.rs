@@ -1,7 +1,7 @@
 //! The health check of a cluster.
 
+use platform::task::spawn_blocking;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 use super::client::{Client, FirstContact};
 use super::cluster::Cluster;

@@ -58,7 +58,7 @@ impl MasterLocator {
         if is_stale {
             // The known master stays in use while the sentinels are slow or unreachable.
             let masters = self.clone();
-            let _ = timeout(SENTINEL_WAIT, tokio::spawn(async move { masters.find_master().await })).await;
+            let _ = timeout(SENTINEL_WAIT, platform::task::spawn(async move { masters.find_master().await })).await;
         }
         let default = self.known.lock().default.clone();
         match default {

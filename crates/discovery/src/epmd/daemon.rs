@@ -50,7 +50,7 @@ pub async fn start(port: u16, ipv6: bool) -> io::Result<()> {
     let any: SocketAddr =
         if ipv6 { (Ipv6Addr::UNSPECIFIED, port).into() } else { (Ipv4Addr::UNSPECIFIED, port).into() };
     let listener = TcpListener::bind(any).await?;
-    tokio::task::spawn_local(async move {
+    platform::task::spawn_local(async move {
         let registry = Rc::new(RefCell::new(Registry::default()));
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
@@ -60,7 +60,7 @@ pub async fn start(port: u16, ipv6: bool) -> io::Result<()> {
                 continue;
             };
             let registry = registry.clone();
-            tokio::task::spawn_local(async move {
+            platform::task::spawn_local(async move {
                 let _permit = permit;
                 // Ignore errors: they concern only this connection.
                 let _ = serve(stream, from, port, &registry).await;

@@ -205,7 +205,7 @@ async fn register(client: &Rc<Client>, keys: &Keys, api: Api, ttl_secs: u64) -> 
     let lease = Rc::default();
     renew(client, keys, api, ttl_secs, &lease).await?;
     let (client, keys, renewed) = (client.clone(), keys.clone(), Rc::clone(&lease));
-    let renewal = tokio::task::spawn_local(async move {
+    let renewal = platform::task::spawn_local(async move {
         let mut is_warned = false;
         loop {
             let pause = if is_warned { 1_000 } else { ttl_secs * 1_000 / 3 };

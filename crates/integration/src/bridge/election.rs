@@ -7,9 +7,9 @@ use std::time::Duration;
 use cluster::NodeName;
 use futures_util::future::join_all;
 use node::{LifecyclePhase, Node};
+use platform::task::spawn_blocking;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::task::spawn_blocking;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::status::BridgeState;

@@ -97,7 +97,7 @@ impl OrderingGate {
     /// Starts the task of the gate unless it is running. The task ends when no record is held back.
     pub(super) fn wake(self: &Arc<OrderingGate>) {
         if !self.is_running.swap(true, Ordering::Relaxed) {
-            tokio::spawn(self.clone().run());
+            platform::task::spawn(self.clone().run());
         }
     }
 

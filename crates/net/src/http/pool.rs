@@ -77,7 +77,7 @@ impl Pool {
         let opened = Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
         let (sender, driver) = opened.map_err(|why| ConnectError::Tcp(why.to_string()))?;
         // This task ends when `sender` is dropped or the server closes the connection. An error also ends the request.
-        tokio::spawn(with_cpu_yields(driver));
+        platform::task::spawn(with_cpu_yields(driver));
         Ok(Connection { sender, idle: self.idle.clone() })
     }
 

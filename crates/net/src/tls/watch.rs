@@ -18,7 +18,7 @@ pub async fn wait_for_change(known: &mut FileVersions, files: impl Fn() -> Vec<P
 async fn versions_after_delay(files: Vec<PathBuf>) -> FileVersions {
     tokio::time::sleep(LOOK_EVERY).await;
     // Use a blocking thread, because a network file system may hang.
-    tokio::task::spawn_blocking(move || FileVersions::from_paths(&files)).await.unwrap_or_default()
+    platform::task::spawn_blocking(move || FileVersions::from_paths(&files)).await.unwrap_or_default()
 }
 
 /// Logs the outcome of reading changed files.

@@ -48,7 +48,7 @@ pub async fn accept_peers(
         }
         let (settings, local, clock, control, discovery) =
             (settings.clone(), local.clone(), clock.clone(), control.clone(), discovery.clone());
-        handshakes.push_back(tokio::task::spawn_local(async move {
+        handshakes.push_back(platform::task::spawn_local(async move {
             if let Some(message) = handshake_incoming(tcp, &settings, local(), clock, &discovery, &control).await {
                 control.sender.send(message);
             }

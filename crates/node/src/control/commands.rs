@@ -62,7 +62,7 @@ impl Control {
             }
             ControlCommand::HandoffStatuses(reply) => {
                 let statuses = self.machine.ask_handoff_statuses();
-                tokio::task::spawn_local(async move { send_reply(reply, statuses.await) });
+                platform::task::spawn_local(async move { send_reply(reply, statuses.await) });
             }
             ControlCommand::HasQueuedHandoffs(reply) => send_reply(reply, self.machine.has_queued_handoffs()),
             ControlCommand::CatchUp(reply) => send_reply(reply, self.machine.catch_up_progress()),

@@ -63,7 +63,7 @@ impl ControlIo {
     /// Runs a dial, and sends its outcome to the control thread.
     fn spawn_dial(&self, dial: impl AsyncFnOnce(Dialer) -> ControlMessage + 'static) {
         let (dialer, control) = (self.dialer.clone(), self.shared.control.sender.clone());
-        tokio::task::spawn_local(async move { control.send(dial(dialer).await) });
+        platform::task::spawn_local(async move { control.send(dial(dialer).await) });
     }
 }
 

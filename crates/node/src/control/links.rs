@@ -38,7 +38,7 @@ impl Links {
         let link = LinkId(self.serial);
         let (sender, commands) = mpsc::unbounded_channel();
         self.tasks.insert(link, sender);
-        tokio::task::spawn_local(run(link, wire, commands, control));
+        platform::task::spawn_local(run(link, wire, commands, control));
         Some(link)
     }
 

@@ -17,7 +17,7 @@ use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
 impl Control {
     pub(super) fn begin_wipe(&self, why: WipeReason) {
         let threads = Threads { shared: self.shared.clone(), shards: self.io().shards.clone() };
-        tokio::task::spawn_local(control::wipe::run(threads, why));
+        platform::task::spawn_local(control::wipe::run(threads, why));
     }
 
     /// Copies all data to the backup directory and deletes it. The receiver is signalled when the deletion is on disk.

@@ -8,7 +8,8 @@ use broker::StoredSession;
 use control::lifecycle::{LifecycleDriver, NodeFacts, ServiceState, StopSettings};
 use control::shard_task::{AskShards, ShardTask};
 use control::{CatchUpProgress, PeerHandoffStatus, delayed};
-use tokio::task::{JoinHandle, spawn_blocking, spawn_local};
+use platform::task::{spawn_blocking, spawn_local};
+use tokio::task::JoinHandle;
 
 use super::Node;
 use crate::control::message::ControlCommand;

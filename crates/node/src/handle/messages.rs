@@ -5,8 +5,8 @@ use control::delayed::{DelayedDriver, DueBatch};
 use mqtt::{Epoch, Message};
 use parking_lot::RwLockReadGuard;
 use platform::Clock;
+use platform::task::spawn_blocking;
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 
 use super::{Node, PublishReceipt, Publisher};
 use crate::control::message::RecordCommand;
@@ -86,7 +86,7 @@ impl DelayedDriver for Node {
     type Receipt = PublishReceipt;
 
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        tokio::task::spawn_local(task);
+        platform::task::spawn_local(task);
     }
 
     async fn until_enabled(&self) {

@@ -90,6 +90,6 @@ async fn download(url: &str, limit: Duration) -> Result<Vec<u8>, String> {
     let answer = client.get(url).timeout(limit).send().await?;
     let bytes = answer.require_success()?.body(LIST_BYTES_MAX).await?;
     // Parsing a long list must not block the control thread.
-    let checked = tokio::task::spawn_blocking(move || parse_crls(&bytes).map(|_| bytes)).await;
+    let checked = platform::task::spawn_blocking(move || parse_crls(&bytes).map(|_| bytes)).await;
     checked.ok().flatten().ok_or_else(|| "what comes is no revocation list".into())
 }

@@ -8,7 +8,8 @@ use config::{ClientTls, RevocationPace};
 use net::http;
 use net::tls::client_auth::parse_crls;
 use net::tls::distribution_points::{CrlCache, DOWNLOAD_BYTES_MAX, DistributionPoint};
-use tokio::task::{JoinSet, spawn_blocking};
+use platform::task::spawn_blocking;
+use tokio::task::JoinSet;
 
 /// All listeners share the lists, which outlast a change of their settings.
 pub(crate) static CACHE: LazyLock<Arc<CrlCache>> = LazyLock::new(Arc::default);

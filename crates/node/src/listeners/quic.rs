@@ -254,7 +254,7 @@ impl Acceptor {
                 (Ok(connecting), Some(shard)) => {
                     let handshake = HandshakeGuard::begin(&self.handshakes);
                     let client = QuicClient { listener, shard: shard.clone(), peer };
-                    tokio::spawn(client.serve(connecting, handshake));
+                    platform::task::spawn(client.serve(connecting, handshake));
                 }
                 (Err(error), _) => {
                     tracing::debug!(listener = %listener.id, %peer, error, "a client was refused");

@@ -80,7 +80,7 @@ impl ListenerTlsState {
     /// Runs [`Self::load_files`] on another thread: revocation lists can be large, and must not block the control thread.
     pub async fn reload(self: &Arc<Self>) -> Result<(), String> {
         let tls = self.clone();
-        let read = tokio::task::spawn_blocking(move || tls.load_files().map_err(|why| why.to_string()));
+        let read = platform::task::spawn_blocking(move || tls.load_files().map_err(|why| why.to_string()));
         read.await.map_err(|why| why.to_string())?
     }
 }

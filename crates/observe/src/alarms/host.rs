@@ -64,7 +64,7 @@ async fn watch_disk(data_dir: PathBuf, alarms: &AlarmHandle) {
     loop {
         let dir = data_dir.clone();
         // A network disk that hangs must not block the control thread.
-        let space = tokio::task::spawn_blocking(move || host::disk_space(&dir)).await;
+        let space = platform::task::spawn_blocking(move || host::disk_space(&dir)).await;
         if let Ok(Ok((available, total))) = space {
             let reserve = (total / DISK_SHARE).min(DISK_RESERVE_MAX);
             if available < reserve {

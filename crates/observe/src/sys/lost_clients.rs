@@ -33,7 +33,7 @@ pub fn start_lost_client_events(node: &Arc<Node>) {
             && let Some(node) = weak.upgrade()
         {
             let without_tenant = clients.iter().filter(|id| !mqtt::tenant::is_reserved(id)).cloned().collect();
-            tokio::task::spawn_local(publish_disconnected_events(node, name.to_owned(), without_tenant));
+            platform::task::spawn_local(publish_disconnected_events(node, name.to_owned(), without_tenant));
         }
     });
 }

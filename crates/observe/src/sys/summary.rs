@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use cluster::NodeName;
 use mqtt::QoS;
 use node::{Node, NodeEvent, Publisher};
-use tokio::task::spawn_local;
+use platform::task::spawn_local;
 use tokio::time::MissedTickBehavior;
 
 use super::{PERIOD_MIN, system_message};

@@ -6,7 +6,7 @@ use control::Timer;
 use control::lifecycle::{self, StopProgress, StopStep};
 use node::service_manager;
 use platform::log::NOTICE;
-use tokio::task::spawn_local;
+use platform::task::spawn_local;
 
 use super::RunningNode;
 use crate::stop;

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use connectors::mqtt::{Client, Status, Subscriptions};
 use node::Node;
+use platform::task::spawn_blocking;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 use xxhash_rust::xxh3::xxh3_64;
 
 const FORMAT: u32 = 1;

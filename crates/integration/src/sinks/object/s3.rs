@@ -6,8 +6,8 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use connectors::http::{ApiClient, Reply, is_timeout};
 use md5::{Digest, Md5};
+use platform::task::spawn_blocking;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
-use tokio::task::spawn_blocking;
 use url::{Position, Url};
 
 use super::{Object, ObjectSink, ObjectStore};
