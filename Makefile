@@ -1,110 +1,40 @@
 # The commands of this project. `.ci/run` calls only these. Each installs what it needs first.
 #
-# CARGO_TARGET_DIR is honoured. JOBS=n limits the build. SEED=n picks the run of `make sim`.
+# CARGO_TARGET_DIR is honoured. JOBS=n limits the build.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-all test-sample test-quick test-rust test-groups test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard bench-guard-all sim sim-planted chaos stories docs site
+# `make test-lab` is short for `make test-all ONLY=lab`.
+AREAS := rust stored install clients lab upgrade containers
+RUNS := scripts sample groups sinks unsafe
+
+.PHONY: help test-quick test test-all check fix bench cluster release cluster-stop docs site sim sim-planted bench-guard bench-guard-all
+.PHONY: chaos soak fuzz image packages dist stories $(addprefix test-,$(AREAS) $(RUNS))
 
 help:
-	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
+	@awk -F '## ' '/^## /{print $$2} /^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-16s %s\n", a[1], $$2}' Makefile
 
-release: ## the release directory _rel/emqx
-	@tools/setup.sh build
-	@tools/release.sh
+## Every day
 
-image: ## the container image and its variant for EMQX 5, as archives in _rel/image and in the storage of podman; IMAGE_MB=n limits the size of the first
-	@tools/setup.sh image
-	@tools/release.sh
-	@INSTALLATION=_rel/emqx tools/image.sh
-	@INSTALLATION=_rel/emqx tools/image.sh --emqx5
-
-packages: ## the packages for Debian and Red Hat, in _rel/packages
-	@tools/setup.sh packages
-	@tools/release.sh
-	@INSTALLATION=_rel/emqx tools/packages.sh
-
-dist: ## all files of a release, in _rel/dist; a tag v1.2.3 has to match the version in Cargo.toml. Options: SIGNING_KEY, MAINTAINER
-	@tools/setup.sh image
-	@tools/setup.sh packages
-	@tools/sign.sh --check
-	@tools/release.sh
-	@INSTALLATION=_rel/emqx tools/dist.sh
-
-cluster: ## three nodes on this host, joined; sends a message across them
+test-quick: ## units and scenarios of the state machines, without a node; CRATE="broker sim" picks crates, ONLY=wills names of tests
 	@tools/setup.sh trial
-	@tools/release.sh trial
-	@tools/cluster.sh start
+	@tools/test.sh quick $(ONLY)
 
-cluster-stop: ## ends what `make cluster` started
-	@tools/cluster.sh stop
-
-test: ## units, scenarios, a short simulation, sockets and stored data; needs no root, no server and no browser
+test: ## also all other crates, and real nodes (CRATE=it); needs no root, server or browser; CRATE= and ONLY= as above
 	@tools/setup.sh first
-	@tools/test.sh first
+	@tools/test.sh first $(ONLY)
 
-test-all: ## also servers, installations, real clients, several hosts and operator stories; ONLY="rust lab stories/leave" picks areas or scripts
-	@for area in $(or $(sort $(foreach it,$(ONLY),$(firstword $(subst /, ,$(it))))),test); do tools/setup.sh $$area; done
-	@tools/test.sh all $(ONLY)
+# test_all AREA...
+define test_all
+	@for area in $(or $(sort $(foreach it,$(1),$(firstword $(subst /, ,$(it))))),$(if $(CRATE),rust,test)); do tools/setup.sh $$area; done
+	@tools/test.sh all $(1)
+endef
 
-test-sample: ## the five minutes of `make test-all` that CI runs: a database, clients, a browser and a network split
-	@tools/setup.sh sample
-	@tools/test.sh sample
-
-test-quick: ## units, scenarios and a short simulation; builds no program and starts no node
-	@tools/setup.sh build
-	@tools/test.sh quick
-
-test-rust: ## all Rust tests, also those with servers
-	@tools/setup.sh rust
-	@tools/test.sh rust
-
-test-groups: ## all tests of replicated sessions with twelve session groups: scenarios, sockets, hosts and stories
-	@tools/setup.sh test
-	@tools/test.sh groups
-
-test-scripts: ## all of `make test-all` but units and sockets
-	@tools/setup.sh scripts
-	@tools/test.sh scripts
-
-test-stored: ## opens the stored data of each release
-	@tools/setup.sh lab
-	@tools/test.sh stored
-
-test-upgrade: ## upgrades with the real programs of earlier releases; ONLY="a b" picks some
-	@tools/setup.sh upgrade
-	@tools/test.sh upgrade $(ONLY)
-
-test-unsafe: ## the unit tests of each module with unsafe code, under valgrind
-	@tools/setup.sh unsafe
-	@tools/unsafe.sh
-
-test-sinks: ## each sink against its server, also those that `make test-all` leaves out: RabbitMQ, ClickHouse, TimescaleDB and S3
-	@tools/setup.sh sinks
-	@tools/test.sh sinks
-
-test-install: ## each way to install the program
-	@tools/setup.sh install
-	@tools/test.sh install
-
-test-containers: ## image, compose file and chart under real Docker, Podman and Kubernetes; ONLY="a b" picks some; INSTALLATION=_rel/emqx
-	@tools/setup.sh containers
-	@tools/test.sh containers $(ONLY)
-
-test-clients: ## real clients against the release
-	@tools/setup.sh clients
-	@tools/test.sh clients
-
-test-lab: ## several hosts, made of network namespaces
-	@tools/setup.sh lab
-	@tools/test.sh lab
-
-stories: ## the procedures of docs/guide on real nodes under traffic; ONLY="a b" picks some
-	@tools/setup.sh lab
-	@tools/test.sh stories $(ONLY)
+test-all: ## also long tests, servers, real clients and several hosts; CRATE= as above, ONLY="lab stories/leave" picks areas (tests/README.md)
+	$(call test_all,$(ONLY))
 
 check: ## format, lints, licences, advisories, links of the site, layout; writes nothing
 	@tools/setup.sh trial
@@ -125,9 +55,41 @@ fix: ## formats and applies lint suggestions
 	@tools/setup.sh check
 	@tools/pages.sh fix
 
-bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=compare or loads, ROUNDS=n, EMQX44=dir; ONLY=shipped for the shipped settings, ONLY=durable for sessions on disk, ONLY=rules, ONLY=gateways, ONLY=sinks, ONLY=tenants, ONLY=views, ONLY=operations
-	@tools/setup.sh bench
+bench: ## the same load on FlockMQ and on its peers; ONLY= picks loads (tools/bench.sh), BUILD=release gives the figures of the manual
+	@tools/setup.sh $(if $(filter build,$(ONLY)),trial,bench)
 	@tools/bench.sh
+
+cluster: ## three nodes on this host, joined; sends a message across them
+	@tools/setup.sh trial
+	@tools/release.sh trial
+	@tools/cluster.sh start
+
+release: ## the release directory _rel/emqx
+	@tools/setup.sh build
+	@tools/release.sh
+
+## Now and then
+
+cluster-stop: ## ends what `make cluster` started
+	@tools/cluster.sh stop
+
+image: ## the container image and its variant for EMQX 5, as archives in _rel/image and in the storage of podman; IMAGE_MB=n limits the size of the first
+	@tools/setup.sh image
+	@tools/release.sh
+	@INSTALLATION=_rel/emqx tools/image.sh
+	@INSTALLATION=_rel/emqx tools/image.sh --emqx5
+
+packages: ## the packages for Debian and Red Hat, in _rel/packages
+	@tools/setup.sh packages
+	@tools/release.sh
+	@INSTALLATION=_rel/emqx tools/packages.sh
+
+dist: ## all files of a release, in _rel/dist; a tag v1.2.3 has to match the version in Cargo.toml. Options: SIGNING_KEY, MAINTAINER
+	@tools/setup.sh image
+	@tools/setup.sh packages
+	@tools/sign.sh --check
+	@tools/release.sh
+	@INSTALLATION=_rel/emqx tools/dist.sh
 
 bench-guard: ## instruction counts of the hot path against the table in the repository; builds no node
 	@tools/setup.sh guard
@@ -166,3 +128,12 @@ docs: ## writes the generated reference pages
 site: ## the manual as a site with navigation and search, in _rel/site
 	@tools/setup.sh site
 	@tools/site.sh
+
+$(addprefix test-,$(AREAS)): test-%:
+	$(call test_all,$(or $(addprefix $*/,$(ONLY)),$*))
+
+$(addprefix test-,$(RUNS)): test-%:
+	$(call test_all,$*)
+
+stories:
+	$(call test_all,$(or $(addprefix stories/,$(ONLY)),stories))

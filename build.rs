@@ -1,18 +1,25 @@
-//! Links the program to nothing but libc, and puts the commit into it for `emqx versions`.
+//! Links the program to nothing but libc, folds its equal functions, and names its build for `emqx versions`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    link_unwinder();
-    println!("cargo::rustc-env=FLOCKMQ_COMMIT={}", commit());
+    let out = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets this variable"));
+    let is_optimised = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    link_unwinder(&out);
+    if is_optimised {
+        fold_equal_functions(&out);
+    }
+    // `tools/release.sh` names the build itself, so that a new commit does not link the program again.
+    println!("cargo::rerun-if-env-changed=FLOCKMQ_BUILD");
+    let default = || if is_optimised { commit() } else { "development build".to_owned() };
+    println!("cargo::rustc-env=FLOCKMQ_BUILD={}", std::env::var("FLOCKMQ_BUILD").unwrap_or_else(|_| default()));
 }
 
 /// Links the unwinder of the compiler's runtime (libgcc_s) statically.
-fn link_unwinder() {
+fn link_unwinder(out: &Path) {
     let gnu = std::env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|env| env == "gnu");
-    let Ok(out) = std::env::var("OUT_DIR").map(PathBuf::from) else { return };
     // The standard library links to the shared libgcc_s by name. The linker finds this script first, which names the static parts
     // of the same library instead.
     let script = "GROUP ( -lgcc_eh -lgcc )\n";
@@ -21,11 +28,27 @@ fn link_unwinder() {
     }
 }
 
-/// Returns the commit of a release. A development build does not have it, because then each commit would link the program anew.
-fn commit() -> String {
-    if !std::env::var("PROFILE").is_ok_and(|profile| profile == "release") {
-        return "development build".to_owned();
+/// Keeps one copy of functions with equal code. Several crates compile the same generic functions, and thin LTO does not merge them.
+fn fold_equal_functions(out: &Path) {
+    const OPTION: &str = "-Wl,--icf=all";
+    if linker_accepts(OPTION, out).unwrap_or(false) {
+        println!("cargo::rustc-link-arg-bins={OPTION}");
     }
+}
+
+/// Links an empty program with the option, as cargo would. The linker depends on the target, the toolchain and the user's settings.
+fn linker_accepts(option: &str, out: &Path) -> Option<bool> {
+    let variable = |name| std::env::var(name).ok();
+    std::fs::write(out.join("empty.rs"), "fn main() {}\n").ok()?;
+    let mut rustc = Command::new(variable("RUSTC")?);
+    rustc.arg(out.join("empty.rs")).arg("--out-dir").arg(out).args(["--target", &variable("TARGET")?]);
+    rustc.args(variable("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+    rustc.args(variable("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(|flag| !flag.is_empty()));
+    Some(rustc.arg(format!("-Clink-arg={option}")).output().ok()?.status.success())
+}
+
+/// Returns the commit of the sources, and lets cargo run this script again when it changes.
+fn commit() -> String {
     for file in ["HEAD", "logs/HEAD"] {
         if let Some(path) = git(&["rev-parse", "--git-path", file]) {
             println!("cargo::rerun-if-changed={path}");

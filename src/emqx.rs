@@ -4,5 +4,7 @@
 static ALLOCATOR: platform::allocator::Allocator = platform::allocator::Allocator;
 
 fn main() -> std::process::ExitCode {
-    server::cli::main(server::run::run, env!("FLOCKMQ_COMMIT"))
+    // `tools/release.sh` writes the commit over this text in the linked program, so the optimiser must leave it in one piece.
+    let build = std::hint::black_box(env!("FLOCKMQ_BUILD"));
+    server::cli::main(server::run::run, build)
 }

@@ -37,7 +37,7 @@ lean_features() {
 build_bench() { $CARGO build --workspace --locked --bin emqx_bench --test allocations "$@" ${JOBS:+-j "$JOBS"}; }
 
 # build_release_bench : builds emqx_bench with all optimisations. Naming the broker too selects the libraries that its release has built.
-build_release_bench() { $CARGO build --release --locked -p flockmq -p flockmq-bench ${JOBS:+-j "$JOBS"}; }
+build_release_bench() { $CARGO build --release --locked -p flockmq -p flockmq-bench --bin emqx_bench ${JOBS:+-j "$JOBS"}; }
 
 # python_with_paho : prints a python3 that has paho-mqtt: the first one on the PATH, or Debian's.
 python_with_paho() {

@@ -12,11 +12,12 @@ cd "$(dirname "$0")/.."
 releases='0.1 66cae53
 0.2 9598d99
 0.3 173448d6
-0.4 a1e04192'
+0.4 a1e04192
+0.5 9fbc0aaf'
 
 # compile_quick SOURCE TARGET : compiles as for the tests, and sets `program`.
 compile_quick() {
-	local here
+	local here features=()
 	here=$(target_dir)
 	# With the libraries and the profile of today, the libraries that the tests have compiled can be used again.
 	if grep -q '^name = "bindgen"' "$1/Cargo.lock"; then
@@ -34,8 +35,10 @@ compile_quick() {
 		# Cargo writes over these files, so they must not be links.
 		cp -a "$here/debug/.fingerprint" "$2/debug/"
 	fi
+	# Releases since 0.5 can link the OpenSSL of the system, as `make test` does.
+	! grep -q '^vendored-openssl' "$1/Cargo.toml" || features=($(lean_features) --features=kafka,mongo,rabbit)
 	# Naming a test selects the features that the libraries have in the tests.
-	(cd "$1" && $CARGO build -q --workspace --bin emqx --test allocations --target-dir "$2")
+	(cd "$1" && $CARGO build -q --workspace --bin emqx --test allocations "${features[@]}" --target-dir "$2")
 	program=$2/debug/emqx
 }
 

@@ -340,6 +340,6 @@ bench)
 install) lab; install ;;
 containers) containers ;;
 scripts) clients; browser; site; lab; install; postgres ;;
-test) clients; browser; site; lab; install; back_ends ;;
-*) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories" ;;
+test | groups) clients; browser; site; lab; install; back_ends ;;
+*) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories scripts upgrade containers sample groups sinks unsafe" ;;
 esac

@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh first|sample|quick|rust|groups|sinks|scripts
-#        tools/test.sh all [AREA|AREA/NAME...]     rust, servers (its second tier), install, stored, clients, lab, stories
-#        tools/test.sh install|stored|clients|lab|stories|upgrade|containers [NAME...]     NAME narrows: tests/lab/NAME.sh
+# Usage: tools/test.sh quick|first [NAME...]     the Rust tests of the first tier; NAME is a part of their names
+#        tools/test.sh all [AREA|AREA/NAME...]     rust, servers (its second tier), install, stored, clients, lab, stories; scripts (these
+#                                                  five); upgrade and containers, which run only if they are named
+#        tools/test.sh all sample|groups|sinks|unsafe     runs of their own
+#        tools/test.sh AREA [NAME...]     the same as `all AREA/NAME...`, such as tests/lab/NAME.sh
 #        tools/test.sh renew     writes the times of the last run into the lines `# Takes:` of its scripts
 #
+# CRATE="a b" narrows the Rust tests to these crates, and builds only those.
 # JOBS=n Rust tests and SCRIPTS=n scripts run at a time. LIMIT=n is the time limit of a script in seconds.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -27,12 +30,12 @@ build_programs() { build_bench --bin emqx "${features[@]}" && tools/release.sh q
 
 # Earlier releases are built before the tests, which have a time limit.
 earlier_releases() {
-	[[ $what != upgrade ]] || prepare "release ${FROM:-before this one}" tools/released.sh ${FROM:+"$FROM"}
+	[[ ${queue[*]} != *tests/upgrade/* ]] || prepare "release ${FROM:-before this one}" tools/released.sh ${FROM:+"$FROM"}
 	local release
-	for release in 0.1 0.2 0.3 0.4; do
+	for release in 0.1 0.2 0.3 0.4 0.5; do
 		[[ ${queue[*]} != *upgrade/old-* ]] || prepare "release $release" tools/released.sh $release
 		# These tests are skipped in a clone without its history.
-		[[ $release == 0.[13] || ${queue[*]} != *containers/upgrade* ]] || stage "release $release" tools/released.sh $release || true
+		[[ $release == 0.[134] || ! ${queue[*]} =~ containers/(upgrade|groups) ]] || stage "release $release" tools/released.sh $release || true
 	done
 }
 
@@ -40,25 +43,42 @@ untracked() { git ls-files --others --exclude-standard 2>/dev/null || true; }
 
 # pick AREA|AREA/NAME... : selects the Rust tests, and fills the queue of scripts.
 pick() {
-	local it scripts=()
+	local it scripts=() names=() has_all_rust=false
 	for it; do
 		case $it in
-		rust) targets=(--lib --bins --tests) filter=() repeats_scenarios=true ;;
-		servers) ((${#targets[@]})) || targets=(--lib --bins --tests) filter=(-- "${second_tier[@]}") ;;
+		rust) has_all_rust=true ;;
+		rust/*) names+=("${it#rust/}") ;;
+		servers) names+=("${second_tier[@]}") ;;
+		scripts) scripts+=(tests/{install,stored,clients,lab,stories}/*.sh) ;;
 		install | stored | clients | lab | stories | upgrade | containers) scripts+=(tests/"$it"/*.sh) ;;
+		sample | groups | sinks | unsafe) die "$it is a run of its own: name nothing beside it" ;;
 		*) is_test "tests/$it.sh" && scripts+=("tests/$it.sh") || die "there is no area or test $it" ;;
 		esac
 	done
 	enqueue "${scripts[@]}"
+	if $has_all_rust || ((${#names[@]})); then select_crates ${CRATE:-}; fi
+	$has_all_rust || filter=(-- "${names[@]}")
+	# The scenarios of replicated sessions run a second time, with twelve session groups.
+	if $has_all_rust && [[ ${SESSION_GROUPS:-1} == 1 && " ${CRATE:-sim} " == *[\ -]"sim "* ]]; then repeats_scenarios=true; fi
+	[[ ${queue[*]} != *tests/containers/* ]] || : "${LIMIT:=1800}" "${SCRIPTS:=1}"
 	# The program of `make test` serves these areas too.
 	printf '%s\n' "$@" | grep -vE '^(lab|stories|upgrade)(/|$)' >/dev/null || features=($(lean_features))
+}
+
+# pick_first_tier [NAME...]
+pick_first_tier() {
+	local name
+	export NO_SERVERS=1
+	filter=(-- "$@")
+	# Without nextest, a test with a harness of its own would take a separate word for the name of the one test to run.
+	for name in "${second_tier[@]}"; do if $has_nextest; then filter+=(--skip "$name"); else filter+=("--skip=$name"); fi; done
 }
 
 # Prints the tests that `make test` has not run.
 left_out() {
 	local area
 	say "left to \`make test-all\`, which needs root and installs servers, clients and a browser; ONLY= picks areas"
-	echo "  rust: the tests in tests/second-tier.txt, and those of the drivers for Kafka, MongoDB and RabbitMQ"
+	echo "  rust: the tests in tests/second-tier.txt, the scenarios with twelve session groups, and the drivers for Kafka, MongoDB and RabbitMQ"
 	for area in "install: packages, images and charts" "stored: all parts of the data and the answers of each release" \
 		"clients: real clients and the dashboard" "lab: several hosts and network faults" "stories: procedures of the manual under traffic"; do
 		echo "  $area ($(grep -l '^# Test: ' tests/"${area%%:*}"/*.sh | wc -l) scripts)"
@@ -66,47 +86,46 @@ left_out() {
 }
 
 mapfile -t second_tier < <(grep -v '^#\|^$' tests/second-tier.txt)
-# The scenarios of replicated sessions may run a second time, with twelve session groups.
-repeats_scenarios=false features=()
+# These crates start no node, and none of them depends on a crate that does.
+quick_crates="mqtt cluster consensus broker control rules pipeline protocols config sim"
 # The Rust tests do not run if `targets` is empty.
-what=${1:-all} targets=() filter=() scripts_beside_rust=${SCRIPTS:-4}
+packages=() targets=() filter=() features=() repeats_scenarios=false scripts_beside_rust=${SCRIPTS:-4}
+what=${1:-all}
 (($#)) && shift
+if [[ $what == all && $* =~ ^(sample|groups|sinks|unsafe)$ ]]; then what=$1; fi
 case $what in
+quick)
+	select_crates ${CRATE:-$quick_crates}
+	pick_first_tier "$@"
+	;;
 first)
-	pick rust
-	export NO_SERVERS=1
-	filter=(--) closing_note=$(left_out)
-	# Without nextest, a test with a harness of its own would take a separate word for the name of the one test to run.
-	for name in "${second_tier[@]}"; do if $has_nextest; then filter+=(--skip "$name"); else filter+=("--skip=$name"); fi; done
+	select_crates ${CRATE:-}
+	pick_first_tier "$@"
+	[[ -n ${CRATE:-}$* ]] || closing_note=$(left_out)
 	;;
+all) if (($#)); then pick "$@"; elif [[ -n ${CRATE:-} ]]; then pick rust; else pick rust scripts; fi ;;
 sample)
-	pick clients/{mosquitto,paho_python,dashboard_access} lab/{page,partition,discover-dns} stored/cluster stories/{rolling-restart,restore-backup}
-	targets=(--lib --bins --tests) filter=(-- sinks::sql::postgresql::the_example)
+	pick clients/{mosquitto,paho_python,dashboard_access} lab/{page,partition,discover-dns} stored/cluster stories/{rolling-restart,restore-backup} \
+		rust/sinks::sql::postgresql::the_example
 	;;
-all) if (($#)); then pick "$@"; else pick rust install stored clients lab stories; fi ;;
-scripts) pick install stored clients lab stories ;;
-rust) pick rust ;;
 groups)
 	export SESSION_GROUPS=12
 	# A divided node takes several times the CPU. With more clusters on two cores, a commit takes longer than the clients wait.
 	: "${SCRIPTS:=2}"
 	scripts_beside_rust=0
-	enqueue tests/stories/*.sh tests/lab/{chaos,disk-full-start,disk-reserve,stall,static}.sh
-	targets=(--lib --bins --tests) filter=(-- quorum::)
+	pick stories lab/{chaos,disk-full-start,disk-reserve,stall,static} rust/quorum::
 	;;
-quick) targets=(--lib --test scenarios --test seeds --test resources) ;;
-sinks) targets=(--lib --bins --tests) filter=(-- --include-ignored sinks::) ;;
-install | stored | clients | lab | stories | upgrade | containers)
-	if (($#)); then pick "${@/#/$what/}"; else pick "$what"; fi
-	[[ $what != containers ]] || : "${LIMIT:=1800}" "${SCRIPTS:=1}"
+sinks)
+	select_crates ${CRATE:-}
+	filter=(-- --include-ignored sinks::)
 	;;
+unsafe) exec tools/unsafe.sh ;;
 renew) renew_durations; exit ;;
-*) die "usage: tools/test.sh first|sample|all|quick|rust|groups|sinks|scripts|renew, or install|stored|clients|lab|stories|upgrade|containers [NAME...]" ;;
+*) if (($#)); then pick "${@/#/$what/}"; else pick "$what"; fi ;;
 esac
 
-[[ ${SESSION_GROUPS:-1} == 1 ]] || repeats_scenarios=false
 [[ ! $what =~ ^(first|sample|quick|groups)$ ]] || features=($(lean_features))
-rust_tests+=("${features[@]}")
+rust_tests+=("${packages[@]}" "${features[@]}")
 
 # A second Ctrl-C must not cut the clean-up short.
 trap 'trap "" INT TERM HUP PIPE; end_rust; end_scripts' EXIT

@@ -82,7 +82,7 @@ static COUNT: AtomicU32 = AtomicU32::new(0);
 /// The nodes of this process that exist.
 static NODES: AtomicU32 = AtomicU32::new(0);
 
-/// Gives a test the same share of the processors for each of its nodes, see `tools/test/own-session.sh`. With one share for all, the
+/// Gives a test the same share of the processors for each of its nodes, see `tools/test/runner.sh`. With one share for all, the
 /// heartbeats of a cluster leave no time for its work on a busy machine.
 fn set_processor_share(nodes: u32) {
     if std::env::var_os("HAS_OWN_SESSION").is_some() {

@@ -2,16 +2,37 @@
 
 if $CARGO nextest --version >/dev/null 2>&1; then
 	has_nextest=true
-	rust_tests=($CARGO nextest run --workspace --locked)
-	rust_options=(--config "target.'cfg(unix)'.runner = ['$PWD/tools/test/own-session.sh']")
-	rust_options+=(--color never --status-level pass --failure-output final ${JOBS:+-j "$JOBS"})
+	rust_tests=($CARGO nextest run --locked)
+	rust_options=(--color never --status-level pass --failure-output final ${JOBS:+-j "$JOBS"})
 else
 	has_nextest=false
-	rust_tests=($CARGO test --workspace --locked)
+	rust_tests=($CARGO test --locked)
 	rust_options=(--color never)
 	[[ -z ${JOBS:-} ]] || export RUST_TEST_THREADS=$JOBS
 fi
 rust_pid='' rust_began='' progress_pid='' rust_name='' rust_log=''
+# The filters of tools/test.sh select the tier.
+export SECOND_TIER=1
+
+# select_crates [NAME...] : sets `packages` and `targets` to all tests of these folders of crates/, or of the whole workspace. The name
+# `it` stands for tests/it.
+select_crates() {
+	local name test
+	packages=(--workspace) targets=(--lib --bins --tests)
+	(($#)) || return 0
+	# Cargo takes the features of the libraries from the named packages. With these two they are those of the whole workspace, so
+	# nothing is compiled a second time. Neither package has a library, so `--lib` builds nothing of them.
+	packages=(-p flockmq -p flockmq-bench) targets=()
+	for name in "${@#flockmq-}"; do
+		[[ $name != it ]] || { targets+=(--test it); continue; }
+		[[ -f crates/$name/Cargo.toml ]] || die "there is no crate $name; there are: it $(ls crates | xargs)"
+		packages+=(-p "$(sed -n '2s/name = "\(.*\)"/\1/p' "crates/$name/Cargo.toml")")
+		[[ ${targets[*]} == *--lib* ]] || targets+=(--lib)
+		for test in "crates/$name"/tests/{*.rs,*/main.rs}; do
+			[[ ! -f $test ]] || targets+=(--test "$(basename "${test%/main.rs}" .rs)")
+		done
+	done
+}
 
 # build_rust TARGET...
 build_rust() { "${rust_tests[@]}" --no-run "$@"; }
