@@ -129,6 +129,12 @@ for link in $(grep -oE 'docs/guide/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u
 	grep -qxF "${link#*#}" <<<"$anchors" || fault "tests/README.md names the heading $link, which does not exist"
 done
 
+# Each line of the second tier names a test or a module, or the beginning of a test's name.
+known=$(git grep -ohE '\b(fn|mod) \w+' -- '*.rs' | cut -d ' ' -f 2 | sort -u)
+for name in $(sed -n '/^[^#]/ { s/::$//; s/.*:://; p }' tests/second-tier.txt); do
+	[[ $'\n'$known == *$'\n'"$name"* ]] || fault "tests/second-tier.txt names $name, which does not exist"
+done
+
 # The program, the changelog and the files for containers name one version, and no earlier release has it.
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) newest=$(sed -n '/^## /{s///p;q}' CHANGELOG.md)
 [[ $version == "$newest" || $version == "$newest.0" ]] || fault "Cargo.toml has version $version, but CHANGELOG.md begins with $newest"

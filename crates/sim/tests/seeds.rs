@@ -54,6 +54,16 @@ fn a_denied_excuse_fails_the_run() {
     assert_eq!(failure.and_then(|failure| failure.violation.explanation), Some(denied));
 }
 
+/// The tests below run many more seeds of these kinds, and most of them are in the second tier.
+#[test]
+fn the_first_seed_of_each_kind_passes() {
+    let others = [0, EXCLUSIVE, EVACUATIONS, STORED, OPERATIONS];
+    let replicated = [QUORUM, QUORUM_BURSTS, QUORUM_STORIES, QUORUM_ROUTINE, QUORUM_PAIRS, QUORUM_CROWDS, QUORUM_SMALL];
+    let kinds = others.into_iter().chain(replicated).chain([QUORUM_BURSTS + WITH_SINK]);
+    let all: Vec<Counts> = kinds.flat_map(|first| runs(first, 1, CHAOS)).collect();
+    assert_seen!(all, delivered, resumed, faults, acknowledged, elections, rows);
+}
+
 #[test]
 fn sessions_in_memory_lose_no_acknowledged_message_and_the_cluster_converges() {
     let all = runs(0, 40, CHAOS);
