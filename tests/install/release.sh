@@ -14,10 +14,12 @@ for entry in * .cargo; do [[ $entry == _rel ]] || ln -s "$PWD/$entry" "$tree/"; 
 end() { end_node "$dir/moved here"; "$tree/tools/cluster.sh" stop >/dev/null 2>&1 || true; rm -rf "$dir"; }
 trap end EXIT
 for d in bin etc data log; do [[ -d $INSTALLATION/$d ]] || fail "no $INSTALLATION/$d"; done
-# A build on Debian 12 has to run on Red Hat 9, which has glibc 2.34. Packed relocations would need 2.36.
+# A build on Debian 12 has to run on Ubuntu 22.04 and Red Hat 9.7. Both have glibc 2.34, and the function of 2.35 that the unwinder
+# needs. Packed relocations would need 2.36.
 if [[ $(getconf GNU_LIBC_VERSION) == "glibc 2.36" ]]; then
-	needed=$(readelf --version-info $INSTALLATION/bin/emqx | grep -o 'Name: GLIBC_[^ ]*' | sort -uV | tail -n 1)
-	printf '%s\n' "$needed" "Name: GLIBC_2.34" | sort -CV || fail "it needs a later glibc than 2.34: $needed"
+	later=$(objdump -T $INSTALLATION/bin/emqx | grep -E 'GLIBC_2\.3[5-9]' | grep -v _dl_find_object || true)
+	[[ -z $later ]] || fail "it needs a later glibc: $later"
+	[[ $(readelf --dynamic $INSTALLATION/bin/emqx) != *RELR* ]] || fail "it has packed relocations"
 fi
 [[ -z $(ldd $INSTALLATION/bin/emqx | grep -vE 'linux-vdso|libc\.|libm\.|libgcc_s|libpthread|libdl|librt|ld-linux') ]] || fail "it needs more than libc: $(ldd $INSTALLATION/bin/emqx)"
 
