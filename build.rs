@@ -3,18 +3,26 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+const DEVELOPMENT: &str = "development build";
+
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let out = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets this variable"));
-    let is_optimised = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
     link_unwinder(&out);
-    if is_optimised {
+    let build = build_name();
+    println!("cargo::rustc-env=FLOCKMQ_BUILD={build}");
+    // A folded function has the name of any of its copies, which would mislead a profile or a backtrace.
+    if !build.starts_with(DEVELOPMENT) {
         fold_equal_functions(&out);
     }
+}
+
+/// Returns the words after the version in `emqx versions`.
+fn build_name() -> String {
     // `tools/release.sh` names the build itself, so that a new commit does not link the program again.
     println!("cargo::rerun-if-env-changed=FLOCKMQ_BUILD");
-    let default = || if is_optimised { commit() } else { "development build".to_owned() };
-    println!("cargo::rustc-env=FLOCKMQ_BUILD={}", std::env::var("FLOCKMQ_BUILD").unwrap_or_else(|_| default()));
+    let is_release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    std::env::var("FLOCKMQ_BUILD").unwrap_or_else(|_| if is_release { commit() } else { DEVELOPMENT.to_owned() })
 }
 
 /// Links the unwinder of the compiler's runtime (libgcc_s) statically.
