@@ -3,7 +3,8 @@
 #
 # Usage: tools/cache.sh restore|save debug|release|measure     the folder in cargo's target directory
 #
-# BUILD_CACHE names the directory of the cache; an empty one switches it off. It has one archive for each folder.
+# BUILD_CACHE names the directory of the cache; an empty one switches it off. CI_CACHE is another name for it. The cache has one archive
+# for each folder.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh

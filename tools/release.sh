@@ -36,8 +36,9 @@ trial)
 *) die "usage: tools/release.sh [measure|quick|trial]" ;;
 esac
 
-# The libraries of an optimised build take as long as this project. The tests have built the quick program already.
+# Only the libraries of the optimised builds are worth the disk of a cache.
 cache() { [[ $profile != release && $profile != measure ]] || tools/cache.sh "$1" $folder; }
+# The tests have built the program already.
 if [[ -z ${PROGRAM_IS_BUILT:-} ]]; then
 	cache restore
 	$CARGO build --profile $profile --locked "${packages[@]}" $features ${JOBS:+-j "$JOBS"}
