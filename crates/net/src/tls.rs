@@ -9,6 +9,7 @@
 
 mod certificates;
 pub mod client_auth;
+mod crl_update;
 pub mod distribution_points;
 mod endpoint;
 mod error;

@@ -90,6 +90,21 @@ pub struct Verifier {
 }
 
 impl ClientAuth {
+    /// Checks that a download may replace the list of its URL. This takes a while for a long list.
+    ///
+    /// # Errors
+    /// The reason why the download counts as failed.
+    pub fn check_fetched(&self, url: &str, bytes: &[u8]) -> Result<(), String> {
+        let present =
+            self.revoked.as_ref().and_then(|lists| parse_crls(&lists.fetched.crl_for_url(url)?)).unwrap_or_default();
+        let authorities = read_chain(&self.cacertfile).map_err(|why| why.to_string())?;
+        super::crl_update::check_update(
+            &parse_crls(bytes).ok_or("what comes is no revocation list")?,
+            &present,
+            &authorities,
+        )
+    }
+
     pub fn build_verifier(&self) -> Result<Verifier, TlsError> {
         let broken = |why: ErrorStack| TlsError::Config(openssl_error_text(&why));
         let all = read_chain(&self.cacertfile)?;

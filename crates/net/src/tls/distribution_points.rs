@@ -15,6 +15,8 @@ use openssl_sys as sys;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::client_auth::parse_crls;
+use super::crl_update::check_update;
 use super::ffi;
 
 /// Maximum size of one download.
@@ -90,6 +92,22 @@ impl CrlCache {
         let mut due: Vec<_> = state.entries.iter().filter(|(_, entry)| entry.is_requested || is_old(entry)).collect();
         due.sort_by_key(|(_, entry)| (!entry.is_requested, entry.tried_at));
         due.into_iter().map(|(point, _)| point.clone()).collect()
+    }
+
+    /// Stores the lists of a download, if they may replace the present ones. This takes a while for a long list.
+    ///
+    /// # Errors
+    /// The reason why the download counts as failed.
+    pub fn take_download(&self, point: &DistributionPoint, bytes: &[u8]) -> Result<(), String> {
+        let mut lists = parse_crls(bytes).unwrap_or_default();
+        lists.retain(|list| point.is_authentic(list));
+        if lists.is_empty() {
+            return Err("the answer has no list that the issuer has signed".into());
+        }
+        let present = self.state.lock().entries.get(point).map(|entry| entry.lists.clone()).unwrap_or_default();
+        check_update(&lists, &present, std::slice::from_ref(&point.issuer))?;
+        self.finish_download(point, Some((lists, bytes.len())));
+        Ok(())
     }
 
     /// Stores the lists of a download with its size. After a failure the previous lists stay until they expire.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use config::secrets::concealed_url;
 use config::{ClientTls, RevocationPace};
 use net::http;
-use net::tls::client_auth::parse_crls;
+use net::tls::client_auth::ClientAuth;
 use tokio::task::JoinSet;
 
 use super::Listeners;
@@ -23,12 +23,12 @@ pub async fn fetch_all_crls(listeners: &Arc<Listeners>, pace: RevocationPace) ->
     let mut fetching = JoinSet::new();
     let urls_of = |tls: Arc<ListenerTlsState>| {
         let urls = tls.revocation_lists().map(|lists| lists.urls.clone()).unwrap_or_default();
-        urls.into_iter().map(move |url| (tls.id.clone(), url))
+        urls.into_iter().map(move |url| (tls.id.clone(), tls.client_auth().cloned(), url))
     };
-    for (id, url) in listeners.tls_states().flat_map(urls_of) {
+    for (id, rules, url) in listeners.tls_states().flat_map(urls_of) {
         let listeners = listeners.clone();
         fetching.spawn_local(async move {
-            match download(&url, pace.limit).await {
+            match download(&url, rules, pace.limit).await {
                 Ok(bytes) => install_crl(&listeners, &id, &url, bytes.into()).await,
                 Err(why) => {
                     tracing::warn!(url = concealed_url(&url), why, "a revocation list cannot be fetched");
@@ -61,7 +61,7 @@ pub(super) async fn preload_crls(
         let failed = |why| format!("the revocation list {} cannot be fetched: {why}", concealed_url(url));
         let list = match before.and_then(|before| before.revocation_lists()?.fetched.crl_for_url(url)) {
             Some(list) => list,
-            None => download(url, limit).await.map_err(failed)?.into(),
+            None => download(url, tls.client_auth().cloned(), limit).await.map_err(failed)?.into(),
         };
         lists.fetched.put(url, Some(list));
     }
@@ -85,11 +85,12 @@ async fn install_crl(listeners: &Listeners, id: &str, url: &String, list: Arc<[u
     outcome.is_ok()
 }
 
-async fn download(url: &str, limit: Duration) -> Result<Vec<u8>, String> {
+async fn download(url: &str, rules: Option<ClientAuth>, limit: Duration) -> Result<Vec<u8>, String> {
     let client = http::Client::new(url, &ClientTls::default())?;
     let answer = client.get(url).timeout(limit).send().await?;
     let bytes = answer.require_success()?.body(LIST_BYTES_MAX).await?;
     // Parsing a long list must not block the control thread.
-    let checked = platform::task::spawn_blocking(move || parse_crls(&bytes).map(|_| bytes)).await;
-    checked.ok().flatten().ok_or_else(|| "what comes is no revocation list".into())
+    let (url, rules) = (url.to_owned(), rules.unwrap_or_default());
+    let checked = platform::task::spawn_blocking(move || rules.check_fetched(&url, &bytes).map(|()| bytes));
+    checked.await.map_err(|why| why.to_string())?
 }

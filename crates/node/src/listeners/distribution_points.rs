@@ -6,7 +6,6 @@ use std::time::Duration;
 use config::secrets::concealed_url;
 use config::{ClientTls, RevocationPace};
 use net::http;
-use net::tls::client_auth::parse_crls;
 use net::tls::distribution_points::{CrlCache, DOWNLOAD_BYTES_MAX, DistributionPoint};
 use platform::task::spawn_blocking;
 use tokio::task::JoinSet;
@@ -52,9 +51,5 @@ async fn download(point: DistributionPoint, limit: Duration) -> Result<(), Strin
     let answer = client.get(&point.url).timeout(limit).send().await?;
     let bytes = answer.require_success()?.body(DOWNLOAD_BYTES_MAX).await?;
     // Parsing a long list must not block the control thread.
-    let stored = spawn_blocking(move || {
-        let lists: Vec<_> = parse_crls(&bytes)?.into_iter().filter(|list| point.is_authentic(list)).collect();
-        (!lists.is_empty()).then(|| CACHE.finish_download(&point, Some((lists, bytes.len()))))
-    });
-    stored.await.ok().flatten().ok_or_else(|| "the answer has no list that the issuer has signed".into())
+    spawn_blocking(move || CACHE.take_download(&point, &bytes)).await.map_err(|why| why.to_string())?
 }

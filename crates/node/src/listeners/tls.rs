@@ -30,6 +30,10 @@ pub(super) struct ListenerTlsState {
 }
 
 impl ListenerTlsState {
+    pub fn client_auth(&self) -> Option<&net::tls::client_auth::ClientAuth> {
+        self.settings.client_auth.as_ref()
+    }
+
     /// Returns `None` for a listener without TLS. Does not read the files yet.
     pub fn new(listener: &config::Listener) -> Result<Option<Arc<ListenerTlsState>>, String> {
         let Some(from) = &listener.tls else { return Ok(None) };

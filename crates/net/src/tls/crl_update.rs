@@ -1,0 +1,109 @@
+//! Decides whether a downloaded revocation list replaces the present one. A cache or an attacker may answer with an old list.
+
+use std::cmp::Ordering;
+
+use openssl::asn1::Asn1Time;
+use openssl::x509::{X509, X509Crl};
+use x509_parser::num_bigint::BigUint;
+
+/// Checks that each list is authentic and current, and not older than a present list of its issuer that is still current.
+///
+/// An issuer that is not among `authorities` may be an intermediate CA that only clients send. Its signature is checked when a client
+/// comes, and its list must not take the place of another issuer's.
+///
+/// # Errors
+/// The reason why the present lists stay.
+pub fn check_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X509]) -> Result<(), String> {
+    let has_issuer = |list: &X509Crl, name| list.issuer_name().try_cmp(name).is_ok_and(Ordering::is_eq);
+    let present = Vec::from_iter(present.iter().filter(|list| check_dates(list).is_ok()));
+    for list in new {
+        let issuers = Vec::from_iter(authorities.iter().filter(|it| has_issuer(list, it.subject_name())));
+        let has_signed = |issuer: &&X509| issuer.public_key().and_then(|key| list.verify(&key)).unwrap_or(false);
+        let mut earlier = present.iter().filter(|it| has_issuer(it, list.issuer_name())).peekable();
+        let is_authentic = if issuers.is_empty() {
+            present.is_empty() || earlier.peek().is_some()
+        } else {
+            issuers.iter().any(has_signed)
+        };
+        if !is_authentic {
+            return Err("the issuer has not signed the list".into());
+        }
+        check_dates(list)?;
+        // An issuer may have several lists in one answer, each for a part of its certificates.
+        if earlier.peek().is_some() && earlier.all(|it| is_older(list, it)) {
+            return Err("the list is older than the present one".into());
+        }
+    }
+    Ok(())
+}
+
+fn check_dates(list: &X509Crl) -> Result<(), String> {
+    let now = Asn1Time::days_from_now(0).map_err(|why| why.to_string())?;
+    match list.next_update() {
+        _ if list.last_update() > now => Err(format!("the list is not valid before {}", list.last_update())),
+        Some(end) if end < now => Err(format!("the list has expired on {end}")),
+        _ => Ok(()),
+    }
+}
+
+/// The number decides, if both lists have one (RFC 5280, 5.2.3).
+fn is_older(list: &X509Crl, other: &X509Crl) -> bool {
+    let number = |list: &X509Crl| -> Option<BigUint> {
+        x509_parser::parse_x509_crl(&list.to_der().ok()?).ok()?.1.crl_number().cloned()
+    };
+    let by_number = number(list).zip(number(other)).map(|(own, other)| own.cmp(&other));
+    by_number.filter(|order| order.is_ne()).map_or(list.last_update() < other.last_update(), Ordering::is_lt)
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{
+        BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod,
+        KeyPair,
+    };
+
+    use super::*;
+
+    /// Returns a CA with this name, and its lists with a number and the years of their validity.
+    fn authority(name: &str) -> (X509, impl Fn(u64, i32, i32) -> X509Crl) {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let certificate = X509::from_der(params.self_signed(&key).unwrap().der()).unwrap();
+        let issuer = Issuer::new(params, key);
+        (certificate, move |number: u64, from, until| {
+            let list = CertificateRevocationListParams {
+                this_update: rcgen::date_time_ymd(from, 1, 1),
+                next_update: rcgen::date_time_ymd(until, 1, 1),
+                crl_number: number.into(),
+                issuing_distribution_point: None,
+                revoked_certs: Vec::new(),
+                key_identifier_method: KeyIdMethod::Sha256,
+            };
+            X509Crl::from_der(list.signed_by(&issuer).unwrap().der()).unwrap()
+        })
+    }
+
+    #[test]
+    fn a_list_is_taken_only_if_it_is_authentic_current_and_not_older() {
+        let ((ca, list), (_, forged), (_, unknown)) = (authority("ca"), authority("ca"), authority("other"));
+        let current = || Some(list(5, 2020, 2200));
+        for (new, present, refusal) in [
+            (list(6, 2019, 2200), current(), ""),
+            (list(5, 2020, 2200), current(), ""),
+            (list(4, 2021, 2200), current(), "older"),
+            (list(4, 2021, 2200), Some(list(5, 2020, 2021)), ""),
+            (list(6, 2020, 2021), current(), "expired"),
+            (list(6, 2199, 2200), current(), "not valid before"),
+            (list(6, 2020, 2021), None, "expired"),
+            (forged(6, 2020, 2200), current(), "not signed"),
+            (forged(6, 2020, 2200), None, "not signed"),
+            (unknown(6, 2020, 2200), current(), "not signed"),
+            (unknown(6, 2020, 2200), None, ""),
+            (unknown(6, 2020, 2200), Some(unknown(7, 2020, 2200)), "older"),
+        ] {
+            let why = check_update(&[new], present.as_slice(), std::slice::from_ref(&ca)).err().unwrap_or_default();
+            assert!(why.contains(refusal) && why.is_empty() == refusal.is_empty(), "{why}, not {refusal}");
+        }
+    }
+}
