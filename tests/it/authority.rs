@@ -74,6 +74,13 @@ impl Authority {
         Authority::with(CertifiedIssuer::self_signed(authority(name), key).unwrap(), folder, name)
     }
 
+    /// Creates a root authority that ends at the start of a year.
+    pub fn ending_in(folder: &Path, name: &str, year: i32) -> Authority {
+        let mut params = authority(name);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        Authority::with(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(), folder, name)
+    }
+
     fn with(issuer: CertifiedIssuer<'static, KeyPair>, folder: &Path, name: &str) -> Authority {
         let file = folder.join(format!("{name}.pem"));
         fs::write(&file, issuer.pem()).unwrap();

@@ -310,6 +310,44 @@ fn a_given_ca_signs_for_nodes_and_a_renewal_keeps_a_foreign_certificate_for_clie
     assert!(station.path("a/etc/certs/node-cert.pem.old1").exists() && !station.path("ca.key").exists());
 }
 
+impl Workstation {
+    fn certificate(&self, host: &str) -> String {
+        let mut openssl = std::process::Command::new("openssl");
+        openssl.args(["x509", "-noout", "-text", "-in"]).arg(self.path(&format!("{host}/etc/certs/node-cert.pem")));
+        String::from_utf8(openssl.output().unwrap().stdout).unwrap()
+    }
+}
+
+#[test]
+fn a_later_run_keeps_the_earlier_names_and_drops_only_what_it_is_told() {
+    let station = Workstation::new();
+    station.init("--hosts 127.0.0.1 --names old.example").ok();
+    let names = || ["old.example", "new.example"].map(|name| station.certificate("127.0.0.1").contains(name));
+    station.init("--renew --names new.example").has("old.example, new.example").ok();
+    assert_eq!(names(), [true, true]);
+    station.refuses("--renew --drop-names odd.example", "no earlier run has named it");
+    station.init("--renew --drop-names old.example").ok();
+    assert_eq!(names(), [false, true]);
+
+    station.init("--hosts 127.0.0.2 --drop-hosts 127.0.0.1").ok();
+    let node = station.start("127.0.0.2");
+    let password = node.ctl(&["users", "add", "ann", "--generate"]).ok().to_owned();
+    until("the host serves", || {
+        Connect::new(station.address("127.0.0.2", 0), "c").login("ann", &password).attempt().is_some()
+    });
+    node.ctl(&["cluster", "doctor"]).ok();
+}
+
+#[test]
+fn a_certificate_ends_with_its_ca() {
+    let station = Workstation::new();
+    let next_year = 1971 + (std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 40 * 86_400) / 31_556_952;
+    Authority::ending_in(&station.0.root, "root", next_year as i32).write_key();
+    let end = format!("Jan  1 00:00:00 {next_year} GMT");
+    station.init("--hosts a --cacert root.pem --cakey root-key.pem").has(&format!("The CA ends on {end}")).ok();
+    assert!(station.certificate("a").contains(&format!("Not After : {end}")));
+}
+
 fn file_name(path: &Path) -> &str {
     path.file_name().unwrap().to_str().unwrap()
 }

@@ -198,7 +198,9 @@ async fn discovery_finding(admin: &Admin) -> Option<Finding> {
             let outcomes = answer.candidates.iter().map(|c| format!("{} ({})", c.node, c.outcome));
             let all: Vec<String> = outcomes.chain(answer.remarks.iter().cloned()).collect();
             let found = format!("asked {}: {}", answer.asked, all.join(", "));
-            if is_alone {
+            let names_only_itself =
+                strategy == "static" && matches!(&answer.candidates[..], [only] if only.node == admin.node.name());
+            if is_alone && !names_only_itself {
                 let advice = "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer";
                 (Verdict::Wrong, found, advice)
             } else {

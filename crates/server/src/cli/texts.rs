@@ -98,7 +98,9 @@ A later run keeps the installations that exist, and adds those of new hosts.
 
   --hosts a,b,c               host names or IP addresses. 127.0.0.1,127.0.0.2,127.0.0.3 run on one machine
   --renew                     renew the certificates of these hosts, or of all. The old files stay as NAME.old1 and so on
-  --names a,b                 further names in each new certificate, such as that of a load balancer
+  --names a,b                 further names in each new certificate, such as that of a load balancer. Earlier names stay
+  --drop-names a,b            leave these names out of new certificates
+  --drop-hosts a,b            forget lost hosts, so that new ones do not wait for them
   --ipv6                      listen on IPv6 too; automatic for a host that is an IPv6 address
   --cert FILE --key FILE      show this certificate to clients. {host} in a path stands for each host
   --cacert FILE               use it between the nodes too, and trust this CA instead of a new private one

@@ -44,6 +44,8 @@ struct Plan {
     state: State,
     authority_files: Vec<NewFile>,
     hosts: Vec<(Host, Change, Vec<NewFile>)>,
+    /// Further lines for the report.
+    remarks: Vec<String>,
 }
 
 impl Plan {
@@ -75,8 +77,10 @@ impl Plan {
             };
             hosts.push((host.clone(), change, files));
         }
+        let mut remarks = report::remarks(options, &state);
+        remarks.extend(issuer.warning());
         let authority_files = issuer.new_files;
-        Ok(Plan { state, authority_files, hosts })
+        Ok(Plan { state, authority_files, hosts, remarks })
     }
 
     fn execute(mut self, dir: &Path) -> Result<(), String> {
@@ -92,7 +96,7 @@ impl Plan {
             }
         }
         let changes: Vec<(&Host, Change)> = self.hosts.iter().map(|(host, change, _)| (host, *change)).collect();
-        writeln!(io::stdout(), "{}", report::text(dir, &self.state, &changes))
+        writeln!(io::stdout(), "{}", report::text(dir, &self.state, &changes, &self.remarks))
             .map_err(|error| format!("The report cannot be printed: {error}"))?;
         self.state.has_printed_secrets = true;
         self.state.write(dir)

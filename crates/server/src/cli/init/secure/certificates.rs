@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use openssl::asn1::Asn1Time;
+use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::bn::BigNum;
 use openssl::ec::{EcGroup, EcKey};
 use openssl::error::ErrorStack;
@@ -78,6 +78,9 @@ impl Identity {
         // A common name has at most 64 characters.
         let name = subject(host.get(..64).unwrap_or(host))?;
         let mut builder = begin_certificate(&name, &key, HOST_DAYS)?;
+        if let Some(end) = self.early_end() {
+            builder.set_not_after(end)?;
+        }
         builder.set_issuer_name(issuer.subject_name())?;
         let mut alternatives = SubjectAlternativeName::new();
         for name in std::iter::once(host).chain(names.iter().copied().filter(|name| *name != host)) {
@@ -99,6 +102,14 @@ impl Identity {
         builder.sign(&self.key, digest)?;
         let intermediates = self.chain.iter().filter(|it| it.issued(it) != X509VerifyResult::OK).cloned();
         Ok(Identity { chain: std::iter::once(builder.build()).chain(intermediates).collect(), key })
+    }
+
+    /// The end of this CA or of one above it, if that comes before the usual end of a new certificate.
+    pub fn early_end(&self) -> Option<&Asn1TimeRef> {
+        let issuer_of = |own: &&X509| self.chain.iter().find(|it| it != own && it.issued(own) == X509VerifyResult::OK);
+        let path = std::iter::successors(self.chain.first(), issuer_of).take(self.chain.len());
+        let end = path.map(|it| it.not_after()).reduce(|one, other| if other < one { other } else { one })?;
+        Asn1Time::days_from_now(HOST_DAYS).is_ok_and(|usual| end < usual).then_some(end)
     }
 
     pub fn key_as_pem(&self) -> Vec<u8> {

@@ -73,6 +73,14 @@ impl<'a> Issuer<'a> {
         Ok(Issuer { options, state, trusted, authority, new_files })
     }
 
+    /// The warning for a CA that shortens the new certificates.
+    pub fn warning(&self) -> Option<String> {
+        let end = self.authority.as_ref()?.early_end()?;
+        Some(format!(
+            "WARNING: The CA ends on {end}, and the certificates end with it. Clients and nodes need a new CA before then."
+        ))
+    }
+
     /// Returns the files in `etc/certs` of a new installation.
     pub fn first_files(&self, host: &Host) -> Result<Vec<NewFile>, String> {
         let given = self.given(host)?;

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use super::host::Host;
 
 const FLAGS: [&str; 3] = ["--secure", "--renew", "--ipv6"];
-const WITH_VALUE: [&str; 6] = ["--hosts", "--names", "--cacert", "--cakey", "--cert", "--key"];
+const WITH_VALUE: [&str; 8] =
+    ["--hosts", "--names", "--drop-hosts", "--drop-names", "--cacert", "--cakey", "--cert", "--key"];
 
 pub(super) struct Options {
     pub dir: PathBuf,
@@ -14,6 +15,9 @@ pub(super) struct Options {
     pub hosts: Vec<Host>,
     /// Further names in each certificate, such as that of a load balancer.
     pub names: Vec<Host>,
+    /// Hosts and names of earlier runs that are gone.
+    pub dropped_hosts: Vec<Host>,
+    pub dropped_names: Vec<Host>,
     pub renew: bool,
     pub ipv6: bool,
     pub cacert: Option<PathBuf>,
@@ -56,6 +60,8 @@ impl Options {
             dir: dir.into(),
             hosts: parse_hosts(value("--hosts"))?,
             names: parse_hosts(value("--names"))?,
+            dropped_hosts: parse_hosts(value("--drop-hosts"))?,
+            dropped_names: parse_hosts(value("--drop-names"))?,
             renew: value("--renew").is_some(),
             ipv6: value("--ipv6").is_some(),
             cacert: value("--cacert").map(PathBuf::from),

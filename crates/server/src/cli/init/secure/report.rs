@@ -8,6 +8,7 @@ use super::etc::local_address;
 use super::files::{CA_CERT, CA_KEY, STATE};
 use super::host::Host;
 use super::issuer::{FOR_CLIENTS, FOR_NODES};
+use super::options::Options;
 use super::state::State;
 
 /// The effect of a run on one installation.
@@ -18,17 +19,23 @@ pub(super) enum Change {
     Kept,
 }
 
-pub(super) fn text(dir: &Path, state: &State, changes: &[(&Host, Change)]) -> String {
+pub(super) fn text(dir: &Path, state: &State, changes: &[(&Host, Change)], remarks: &[String]) -> String {
     // scp would take a relative path with a colon for a host.
     let dir = &std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let with = |wanted: Change| changes.iter().filter(move |(_, change)| *change == wanted).map(|(host, _)| *host);
     let mut lines: Vec<String> = changes.iter().map(|(host, change)| change_line(&host.root(dir), *change)).collect();
+    lines.extend_from_slice(remarks);
     if !state.has_printed_secrets {
         lines.extend(first_report(dir, state, changes));
-    } else if with(Change::Created).next().is_some() {
-        lines.push(
-            "\nA new node joins by itself, and gets the users and the values of `conf set` from the cluster.".into(),
-        );
+    } else if let Some(new) = with(Change::Created).next() {
+        lines.push(match state.earlier_hosts(new).join(",") {
+            earlier if earlier.is_empty() => "\nThe nodes find each other by themselves.".into(),
+            earlier => format!(
+                "\nA new node joins by itself, and gets the users and the values of `conf set` from the cluster.\n\
+                 For that one of {earlier} has to run. If all of them are lost, move the new directories away, and repeat this \
+                 command with --drop-hosts {earlier}. Nodes that run already need `emqx_ctl cluster join`."
+            ),
+        });
         lines.push("If you have edited files on the other hosts, repeat that in its etc. Then start it:".into());
         lines.extend(with(Change::Created).map(|host| start_command(dir, host)));
     } else if with(Change::Renewed).next().is_none() {
@@ -44,6 +51,15 @@ pub(super) fn text(dir: &Path, state: &State, changes: &[(&Host, Change)]) -> St
         }
     }
     lines.join("\n")
+}
+
+/// The lines about the hosts and names that earlier runs have left.
+pub(super) fn remarks(options: &Options, state: &State) -> Vec<String> {
+    let line = |title: &str, all: &[Host]| {
+        (!all.is_empty()).then(|| format!("{title}: {}", Vec::from_iter(all.iter().map(Host::as_str)).join(", ")))
+    };
+    let dropped = [options.dropped_hosts.clone(), options.dropped_names.clone()].concat();
+    line("Further names in each new certificate", &state.names).into_iter().chain(line("Dropped", &dropped)).collect()
 }
 
 fn change_line(root: &Path, change: Change) -> String {

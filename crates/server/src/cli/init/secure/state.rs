@@ -13,6 +13,9 @@ pub(super) struct State {
     /// The hosts that each run has added.
     runs: Vec<Vec<Host>>,
     pub names: Vec<Host>,
+    /// The hosts and names that a run has dropped.
+    #[serde(default)]
+    dropped: Vec<Host>,
     pub ipv6: bool,
     /// True if the certificates that clients see come from `--cert`.
     pub has_given_certificates: bool,
@@ -73,6 +76,7 @@ impl State {
         if self.runs.is_empty() && options.renew {
             return Err(format!("{} has no {STATE}, so there is nothing to renew", options.dir.display()));
         }
+        self.forget(options)?;
         if self.runs.is_empty() && options.hosts.is_empty() {
             return Err("Name the hosts of the cluster: --hosts a,b,c".to_owned());
         }
@@ -97,14 +101,37 @@ impl State {
         if !new.is_empty() || options.renew {
             self.ipv6 |= options.ipv6;
             self.has_given_certificates |= options.cert_and_key.is_some();
-            if !options.names.is_empty() {
-                self.names.clone_from(&options.names);
-            }
+            let added = Vec::from_iter(options.names.iter().filter(|name| !self.names.contains(name)).cloned());
+            self.names.extend(added);
         }
         if !new.is_empty() {
             self.runs.push(new);
         }
         Ok(())
+    }
+
+    /// Removes the dropped hosts and names. The same command may run again, so one that is gone already is no mistake.
+    fn forget(&mut self, options: &Options) -> Result<(), String> {
+        let is_known = |it: &&Host| self.hosts().chain(&self.names).chain(&self.dropped).any(|known| known == *it);
+        if let Some(unknown) = options.dropped_hosts.iter().chain(&options.dropped_names).find(|it| !is_known(it)) {
+            return Err(format!("{unknown} cannot be dropped, as no earlier run has named it"));
+        }
+        if let Some(both) = options.dropped_hosts.iter().find(|it| options.hosts.contains(it)) {
+            return Err(format!(
+                "{both} is in --hosts and in --drop-hosts: drop it first, and move its directory away"
+            ));
+        }
+        for run in &mut self.runs {
+            self.dropped.extend(run.extract_if(.., |host| options.dropped_hosts.contains(host)));
+        }
+        self.runs.retain(|run| !run.is_empty());
+        self.dropped.extend(self.names.extract_if(.., |name| options.dropped_names.contains(name)));
+        Ok(())
+    }
+
+    /// The hosts through which a new host finds its cluster. The hosts of the first run find each other instead.
+    pub fn earlier_hosts(&self, host: &Host) -> Vec<&str> {
+        self.runs.iter().take_while(|run| !run.contains(host)).flatten().map(Host::as_str).collect()
     }
 
     /// Returns the value of `cluster.static.seeds`. Hosts that are added together do not name each other. Otherwise they could
