@@ -13,6 +13,7 @@ use crate::http_api::{API, send};
 use crate::node::{CommandOutput, Node};
 use crate::plugins::{change, configure};
 use crate::process::{Process, wait_for};
+use crate::rules::bad_records::GIVEN_UP_WITHIN;
 
 const PLUGIN: &str = "emqx_bridge_mqtt";
 const BOTH_WAYS: &str = "forwards = both/#,both/+; subscription.1.topic = both/#; subscription.1.qos = 2";
@@ -221,7 +222,7 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
     let broker = mosquitto(&node, "acl_file acl\nmax_packet_size 300");
     let (mut device, mut reader) = (node.start().client("device"), subscribed(far(&node, "reader"), "t/open"));
     // Before 5.0 Mosquitto acknowledges a denied message, and closes the connection after a large one.
-    for (version, count, cause) in [("mqttv5", 4, "not_authorized"), ("mqttv4", 1, "ends each connection")] {
+    for (version, count, cause) in [("mqttv5", 4, "not_authorized"), ("mqttv4", 1, "connection")] {
         reload(
             &node,
             &lines("b", node.port(6), &format!("forwards = t/#; max_inflight_size = 2; proto_ver = {version}")),
@@ -229,7 +230,7 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
         (0..3).for_each(|_| device.publish("t/closed", "denied", 1));
         device.publish("t/open", &"large".repeat(100), 1);
         device.publish("t/open", version, 1);
-        assert_eq!(next(&mut reader).text(), version);
+        assert_eq!(reader.message_within(GIVEN_UP_WITHIN).unwrap().text(), version);
         reaches(&node, "/queue/queued", json!(0));
         bridges(&node, "show b").has(&format!("dead letters : {count}"));
         bridges(&node, "dead-letters b").has(cause).has("payload=largelarge");

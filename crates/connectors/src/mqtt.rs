@@ -11,6 +11,7 @@ mod identifiers;
 mod incoming;
 mod options;
 mod outgoing;
+mod pace;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -44,6 +45,8 @@ pub struct Client {
     hurry: Arc<Notify>,
     connections: Arc<AtomicU64>,
     status: watch::Receiver<Status>,
+    /// True until the next attempt to connect has ended, if a message may have ended the last connection. That is no outage.
+    is_returning: watch::Receiver<bool>,
 }
 
 impl Client {
@@ -53,6 +56,7 @@ impl Client {
         let (drains, drain_queue) = mpsc::channel(1);
         let (wanted, wishes) = watch::channel(Some(DesiredSubscriptions::default()));
         let (reports, status) = watch::channel(Status::Connecting);
+        let (returns, is_returning) = watch::channel(false);
         let (hurry, abandons) = (Arc::new(Notify::new()), Arc::<AtomicBool>::default());
         let connections = Arc::<AtomicU64>::default();
         let channels = Channels {
@@ -63,9 +67,20 @@ impl Client {
             abandons: abandons.clone(),
             hurry: hurry.clone(),
             status: reports,
+            is_returning: returns,
         };
         let driver = Box::new(Driver::new(server, options, consumer, channels));
-        Client { unstarted: Mutex::new(Some(driver)), jobs, drains, wanted, abandons, hurry, connections, status }
+        Client {
+            unstarted: Mutex::new(Some(driver)),
+            jobs,
+            drains,
+            wanted,
+            abandons,
+            hurry,
+            connections,
+            status,
+            is_returning,
+        }
     }
 
     pub fn status(&self) -> watch::Receiver<Status> {
@@ -108,6 +123,7 @@ impl Client {
         if let Some(driver) = self.unstarted.lock().take() {
             platform::task::spawn(driver.run());
         }
+        drop(self.is_returning.clone().wait_for(|is_returning| !is_returning).await);
         match self.status().wait_for(|status| *status != Status::Connecting).await.as_deref() {
             Ok(Status::Connected(_)) => Ok(()),
             Ok(Status::Down(why)) => Err(why.clone()),

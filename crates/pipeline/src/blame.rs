@@ -1,35 +1,36 @@
-//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (ADR 0066, 0074, 0117).
+//! Decides whether a record that fails on its own is a bad record, or whether the receiver is at fault (ADR 0146).
 //!
-//! A failure is *confirmed* if, since the previous failure, the receiver has passed a health probe or accepted another
-//! record. For the error of a web server only the records of other keys count.
+//! A record is bad only if it goes on failing after the receiver has taken another one. No pattern of failures replaces that proof.
 
 use std::collections::BTreeMap;
 
 use mqtt::Now;
 
 use crate::health::{DeliveryCounters, ReceiverHealth};
-use crate::record::order_key;
-use crate::stall::{FailureStreak, MANY_KEYS};
 
-/// Time after which a record that keeps failing counts as bad (a poison message). No attempt is made that would end later.
+/// Time for which a record has to fail before it is given up, or before a later record of its key is tried.
 pub(crate) const PATIENCE_MS: u64 = 20_000;
 /// An attempt that takes at least this long to fail has probably timed out.
 pub(crate) const SLOW_MS: u64 = 1_000;
-const CONFIRMED_MIN: u32 = 2;
 /// The time of slow attempts counts towards the patience only once a record has had this many. Otherwise a single stall of
 /// the receiver could use up the patience of a record that has failed by chance before.
 const SLOW_FAILURES_MIN: u32 = 3;
+/// The receiver has to take one record for each failing key, or this many.
+pub(crate) const MANY_KEYS: usize = 10;
+/// Interval of the repeats that confirm a bad record, for each failing key, and at most. They are frequent, so that a receiver which
+/// takes only some of its requests is unlikely to miss them all.
+const REPEAT_MS: u64 = 100;
+const REPEAT_MS_MAX: u64 = 1_000;
+/// After this many failures that each followed a delivery, no further record has to be tried.
+const PROOFS_ENOUGH: u32 = 6;
 /// Time for which an ordering key (such as a client id) stays suspect after its last bad record.
 const KNOWN_MS: u64 = 60_000;
 const KNOWN_KEYS_MAX: usize = 4_096;
-/// Number of confirmed failures that make a record bad if its key had bad records recently. The next constant is the
-/// interval between its retries.
-const QUICK_CONFIRMED: u32 = 3;
+/// Number and interval of the early retries for a key that had bad records recently.
+const QUICK_RETRIES: u32 = 3;
 const QUICK_MS: u64 = 25;
-/// Once a key has had this many bad records, one failure marks its next record as bad, provided that the receiver has worked
-/// within `MOMENT_MS`.
+/// Once a key has had this many bad records, the first failure of a record lets the later ones be tried.
 const HABIT_FROM: u32 = 3;
-const MOMENT_MS: u64 = 2_000;
 /// Minimum interval between two health probes, unless the early retry of a suspect key's record waits for a probe.
 const PROBE_INTERVAL_MS: u64 = 250;
 
@@ -46,128 +47,147 @@ struct SuspectKey {
     /// Number of this key's records that kept failing (`bad`), and that made the receiver reject a whole batch (`rejected`).
     bad: u32,
     rejected: u32,
-    /// Number of bad records since the key's last delivery.
-    bad_in_a_row: u32,
-    /// The hash of the last error text, and the receiver's delivery counters at that time.
-    cause: u64,
+    /// The receiver's delivery counters at the last bad record.
     history: DeliveryCounters,
-    /// True if the receiver has written another record between two failures of this key. See [`RecordEvidence`].
-    is_proven: bool,
+    /// The last record that has failed in a look-ahead scan, and its first failure. All waiting records before it have failed too.
+    tried: Option<(u64, Moment)>,
+    /// The records up to this number have failed before the deliveries that proved a bad record. So one more failure is enough.
+    condemned_until: Option<u64>,
+}
+
+/// A time, with the receiver's delivery counters at that time.
+#[derive(Clone, Copy)]
+struct Moment(Now, DeliveryCounters);
+
+impl Moment {
+    /// True if the receiver has taken a record that was sent after this moment.
+    fn precedes_delivery(self, health: &ReceiverHealth) -> bool {
+        health.has_delivered_since(self.0) && health.delivered_since(self.1) > 0
+    }
 }
 
 /// The evidence that one failing record is bad.
 pub(crate) struct RecordEvidence {
     pub number: u64,
-    /// The start of the record's first failed attempt, and the receiver's delivery counters at the end of that attempt.
-    since: Now,
-    history: DeliveryCounters,
-    /// The time at which the record's last attempt has failed.
-    failed_at: Now,
+    /// The start of the record's first failed attempt, and the end of its last one.
+    first: Moment,
+    last: Moment,
     failures: u32,
-    confirmed: u32,
+    /// Number of the failures that followed a delivery.
+    proofs: u32,
     /// Number of slow attempts among the failures, and their total duration.
     slow_failures: u32,
     slow_ms: u64,
-    /// The first failure before which the receiver had taken a record for each failing key.
+    /// The failure since which this record fails while others pass.
     singled_out_at: Option<Now>,
-    /// True if the receiver has written another record between two failures of this key, so they do not indicate an outage.
-    is_proven: bool,
 }
 
 impl RecordEvidence {
-    fn new(
-        &FailedAttempt { number, sent, now, .. }: &FailedAttempt<'_>,
-        history: DeliveryCounters,
-    ) -> Box<RecordEvidence> {
-        let (failures, confirmed, slow_failures, slow_ms, singled_out_at, is_proven) = Default::default();
+    fn new(number: u64, first: Moment) -> Box<RecordEvidence> {
+        let (failures, proofs, slow_failures, slow_ms, singled_out_at) = Default::default();
         Box::new(RecordEvidence {
             number,
-            since: sent,
-            history,
-            failed_at: now,
+            first,
+            last: first,
             failures,
-            confirmed,
+            proofs,
             slow_failures,
             slow_ms,
             singled_out_at,
-            is_proven,
         })
     }
 
-    fn add_failure(&mut self, &FailedAttempt { sent, now, .. }: &FailedAttempt<'_>, sign: HealthEvidence) {
-        self.failed_at = now;
+    /// Adds a failure, and returns true if the receiver has taken a record since the previous one.
+    fn add_failure(&mut self, failure: &FailedAttempt, health: &ReceiverHealth) -> bool {
+        let &FailedAttempt { sent, now, failing_keys, .. } = failure;
+        let has_proof = self.failures > 0 && self.last.precedes_delivery(health);
+        let is_only_record = failing_keys == 1 && failure.waiting == 0;
+        // The test write of a probe repeats an old record. It may pass while all new ones fail, so it stands in only for
+        // records that do not exist.
+        let has_witness = is_only_record
+            && !failure.is_blocked
+            && now.since(self.first.0) >= failure.confirmation_ms()
+            && health.probes.has_written_since(self.last.0);
+        if has_witness || (has_proof && health.delivered_since(self.first.1) >= failing_keys.min(MANY_KEYS) as u64) {
+            self.singled_out_at.get_or_insert(now);
+        } else if !has_proof && health.has_new_suspect && !is_only_record && self.proofs < PROOFS_ENOUGH {
+            self.singled_out_at = None;
+        }
+        self.last = Moment(now, health.history);
         self.failures = self.failures.saturating_add(1);
-        self.confirmed = self.confirmed.saturating_add(u32::from(sign > HealthEvidence::None));
-        self.is_proven |= sign == HealthEvidence::Writes;
+        self.proofs = self.proofs.saturating_add(u32::from(has_proof));
         if now.since(sent) >= SLOW_MS {
             self.slow_failures = self.slow_failures.saturating_add(1);
             self.slow_ms += now.since(sent);
         }
+        has_proof
     }
 
     /// The time for which the record will have failed after one more attempt like this one. See [`SLOW_FAILURES_MIN`].
-    fn age_ms(&self, &FailedAttempt { sent, now, .. }: &FailedAttempt<'_>) -> u64 {
+    fn age_ms(&self, &FailedAttempt { sent, now, .. }: &FailedAttempt) -> u64 {
         match self.slow_failures {
-            1..SLOW_FAILURES_MIN => now.since(self.since).saturating_sub(self.slow_ms),
-            _ => now.since(self.since) + now.since(sent),
+            1..SLOW_FAILURES_MIN => now.since(self.first.0).saturating_sub(self.slow_ms),
+            _ => now.since(self.first.0) + now.since(sent),
         }
     }
 
-    /// True if the record has failed for the whole patience while the receiver took other records. A server that recovers
-    /// takes some records that had failed, which discards this evidence.
-    fn has_failed_beside_others(&mut self, failure: &FailedAttempt<'_>, health: &ReceiverHealth) -> bool {
-        health.delivered_since(self.history) >= failure.failing_keys.min(MANY_KEYS) as u64
-            && failure.now.since(*self.singled_out_at.get_or_insert(failure.now)) >= failure.patience_ms
+    /// The time for which the record has failed without a sign that the receiver works.
+    fn unproven_ms(&self) -> u64 {
+        self.singled_out_at.unwrap_or(self.last.0).since(self.first.0)
+    }
+
+    /// True if the record has failed for `ms` since it was singled out. That takes two failures, because a load balancer with one
+    /// broken server lets every second request fail.
+    fn is_confirmed_for(&self, ms: u64) -> bool {
+        self.singled_out_at.is_some_and(|at| self.last.0.since(at) >= ms.max(1))
     }
 }
 
-/// The strength of the evidence that the receiver works.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum HealthEvidence {
-    None,
-    Answers,
-    Writes,
-}
-
 /// The failed attempt of one record.
-pub(crate) struct FailedAttempt<'a> {
+pub(crate) struct FailedAttempt {
     pub number: u64,
     pub key: u64,
-    pub cause: &'a str,
     /// True if the outcome was [`crate::Outcome::Blocked`]: an error that usually concerns all records.
     pub is_blocked: bool,
-    /// True if the outcome was [`crate::Outcome::ServerError`].
-    pub is_server_error: bool,
     /// Number of keys that fail now, with this one.
     pub failing_keys: usize,
-    pub created: Now,
-    /// True if the record must not be given up, regardless of the evidence.
-    pub is_spared: bool,
-    /// Number of records of the same key that are queued behind this record.
+    /// Number of records of the same key that are queued behind this record, and the number of the last one.
     pub waiting: usize,
-    /// True if the buffer or read window has free space, so the pipeline already sees the records of all keys.
-    pub has_room: bool,
+    pub last_waiting: Option<u64>,
+    /// True if a record beyond the read window is there to be tried.
+    pub has_sample: bool,
     pub sent: Now,
     pub now: Now,
     pub patience_ms: u64,
 }
 
-impl FailedAttempt<'_> {
-    /// True if a few failing keys fill the buffer or read window, so that no other key can show whether the receiver works.
-    fn hides_other_keys(&self, is_known: bool, health: &ReceiverHealth) -> bool {
-        let is_stalled = health.stall.as_ref().is_some_and(|stall| self.now.since(stall.since) >= self.patience_ms);
-        !self.has_room && self.failing_keys < MANY_KEYS && (is_known || is_stalled)
+impl FailedAttempt {
+    /// The time for which a record has to go on failing after the receiver has taken others.
+    fn confirmation_ms(&self) -> u64 {
+        self.patience_ms / 4
     }
 }
 
 pub(crate) enum BadRecordVerdict {
     Bad,
-    /// Undecided: the record is retried after the usual back-off.
-    Open,
-    /// Undecided: before the retry, the later records of the same key are sent, to test whether the receiver works.
-    Scan,
-    /// The record's key has had bad records recently, so the record is retried early, at this time.
-    RepeatAt(Now),
+    /// The record is retried. With a scan, the later records of its key are tried first.
+    Open(NextRetry, Option<ScanKind>),
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum NextRetry {
+    /// After the usual back-off, but not later than this.
+    BackOff(Option<Now>),
+    /// The record's key has had bad records recently, so the failure is no sign of an outage.
+    At(Now),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScanKind {
+    /// All later records, in their order.
+    Full,
+    /// Only the records after this number, which have not failed yet.
+    After(u64),
 }
 
 impl BadRecordDetector {
@@ -175,103 +195,64 @@ impl BadRecordDetector {
     pub fn judge_failure(
         &mut self,
         suspicion: &mut Option<Box<RecordEvidence>>,
-        failure: &FailedAttempt<'_>,
+        failure: &FailedAttempt,
         health: &mut ReceiverHealth,
     ) -> BadRecordVerdict {
-        let &FailedAttempt { number, key, is_blocked, sent, now, patience_ms, .. } = failure;
-        let (cause, doubt) = (order_key(failure.cause.as_bytes()), health.suspect_since());
-        let (bad_before, bad_in_a_row, was_proven) = self
-            .keys
-            .get(&key)
-            .filter(|it| now < it.until && doubt.is_none() && health.is_reliable_since(it.history))
-            .filter(|it| !is_blocked || it.cause == cause)
-            .map_or((0, 0, false), |it| (it.bad, it.bad_in_a_row, it.is_proven));
-        let needs_others = failure.is_server_error && !failure.hides_other_keys(bad_before > 0, health);
-        let needs_probe = !is_blocked || bad_before > 0;
-        let sign_since = |time| {
-            if health.has_delivered_since(time) || (needs_probe && health.probes.has_written_since(time)) {
-                HealthEvidence::Writes
-            } else if needs_probe && !needs_others && health.probes.has_passed_since(time) {
-                HealthEvidence::Answers
-            } else {
-                HealthEvidence::None
-            }
-        };
+        let &FailedAttempt { number, key, sent, now, .. } = failure;
+        let entry = self.keys.get(&key);
+        let known = entry.filter(|it| now < it.until && health.is_reliable_since(it.history));
+        let (bad_before, condemned_until) = known.map_or((0, None), |it| (it.bad, it.condemned_until));
+        let tried_until = entry.and_then(|it| it.tried).map_or(number, |(last, _)| last.max(number));
 
         let earlier = suspicion.take().filter(|it| {
-            it.number == number && health.is_reliable_since(it.history) && !health.has_failed_probe_since(it.failed_at)
+            it.number == number && health.is_reliable_since(it.first.1) && !health.has_failed_probe_since(it.last.0)
         });
-        let sign = earlier.as_ref().map_or(HealthEvidence::None, |it| sign_since(it.failed_at));
-        let recent_sign = sign_since(Now(sent.0.saturating_sub(MOMENT_MS)));
-        let has_answered = earlier.as_ref().is_some_and(|it| health.probes.has_passed_since(it.failed_at));
-        let mut evidence = earlier.unwrap_or_else(|| RecordEvidence::new(failure, health.history));
-        evidence.add_failure(failure, sign);
-        evidence.is_proven |= was_proven;
+        let has_answered = earlier.as_ref().is_some_and(|it| health.probes.has_passed_since(it.last.0));
+        health.has_new_suspect |= earlier.is_none() && bad_before == 0;
+        let mut evidence = earlier.unwrap_or_else(|| RecordEvidence::new(number, Moment(sent, health.history)));
+        let has_proof = evidence.add_failure(failure, health);
+        health.record_suspect_failure(failure.failing_keys, now);
 
-        let stall = health.stall.get_or_insert_with(|| FailureStreak::new(now));
-        (stall.is_slow, stall.has_room) = (now.since(sent) >= SLOW_MS, failure.has_room);
-        if !evidence.is_proven {
-            stall.add_failing_key(key, bad_before as usize + 1 + failure.waiting);
-        }
-        let sign_min = if stall.looks_like_outage() { HealthEvidence::Writes } else { HealthEvidence::Answers };
-        // Do not try later records if a lock or a standby blocks the receiver: if the block ended meanwhile, a good record
-        // would be judged bad.
-        let may_scan = failure.waiting > 0 && !needs_others && !(is_blocked && stall.is_slow);
-        let is_scan_due = may_scan && now >= stall.scan_at;
-
-        // If the receiver itself may be faulty, wait as long as it had been suspect when this record first failed. The wait
-        // then grows, so fewer and fewer records are rejected.
-        let patience_ms = doubt.map_or(0, |doubt| evidence.since.since(doubt)).max(patience_ms);
-        let age_ms = evidence.age_ms(failure);
-        let (has_outlasted, has_bad_run) = match needs_others {
-            true => (
-                evidence.has_failed_beside_others(failure, health),
-                bad_in_a_row >= HABIT_FROM && health.has_delivered_since(failure.created),
-            ),
-            false => (
-                sign >= sign_min && age_ms >= patience_ms && evidence.confirmed >= CONFIRMED_MIN,
-                bad_before >= HABIT_FROM,
-            ),
+        let is_quick = bad_before > 0 && evidence.unproven_ms() < failure.confirmation_ms() + 3 * now.since(sent);
+        let has_untried = failure.last_waiting > Some(tried_until) || failure.has_sample;
+        let untried = has_untried.then_some(ScanKind::After(tried_until));
+        let verdict = if Some(number) <= condemned_until {
+            BadRecordVerdict::Bad
+        } else if is_quick {
+            let may_scan = has_answered || (bad_before >= HABIT_FROM && health.probes.has_passed_since(Now(0)));
+            judge_known(&evidence, failure, untried.filter(|_| may_scan))
+        } else {
+            judge_unknown(&evidence, failure, (has_proof, has_answered), untried, health)
         };
-        // A probe follows each early retry, but the records of other keys come at their own pace.
-        let retries = if needs_others { evidence.failures - 1 } else { evidence.confirmed };
-        let is_confirmed = has_outlasted || (sign >= sign_min && bad_before > 0 && retries >= QUICK_CONFIRMED);
-        let is_habit = has_bad_run && !health.breaker.is_down() && recent_sign >= sign_min;
-        let is_bad = (is_confirmed || is_habit) && !failure.is_spared;
-        let is_quick = !is_bad && bad_before > 0 && evidence.failures <= QUICK_CONFIRMED;
 
-        if needs_probe || (may_scan && 2 * age_ms >= patience_ms) {
-            health.probes.request(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, !needs_probe, now);
-        }
-        if !is_bad {
+        let is_early = is_quick && evidence.failures <= QUICK_RETRIES;
+        health.probes.request(if is_early { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, now);
+        if !matches!(verdict, BadRecordVerdict::Bad) {
             *suspicion = Some(evidence);
-            let scans = is_scan_due && age_ms >= patience_ms && has_answered && sign < HealthEvidence::Writes;
-            return match is_quick {
-                true => BadRecordVerdict::RepeatAt(now.plus(QUICK_MS)),
-                false if scans => BadRecordVerdict::Scan,
-                false => BadRecordVerdict::Open,
-            };
+        } else if let Some(known) = self.track_key(key, now) {
+            (known.bad, known.history) = (bad_before.saturating_add(1), health.history);
+            let proven = known.tried.filter(|(_, failed)| failed.precedes_delivery(health));
+            known.condemned_until = condemned_until.max(proven.map(|(last, _)| last));
         }
-        health.record_bad_record(evidence.since, bad_before == 0);
-        if let Some(known) = self.track_key(key, now) {
-            (known.bad, known.cause, known.history) = (bad_before.saturating_add(1), cause, health.history);
-            (known.bad_in_a_row, known.is_proven) = (bad_in_a_row.saturating_add(1), evidence.is_proven);
-        }
-        BadRecordVerdict::Bad
+        verdict
     }
 
-    pub fn record_good_record(&mut self, key: u64) {
-        if let Some(known) = self.keys.get_mut(&key) {
-            known.bad_in_a_row = 0;
+    /// Records that a record behind a suspect has failed too. Returns true if that is its first failure.
+    pub fn record_scanned_failure(&mut self, key: u64, number: u64, health: &ReceiverHealth, now: Now) -> bool {
+        let Some(known) = self.track_key(key, now) else { return true };
+        let is_first = known.tried.is_none_or(|(last, _)| last < number);
+        if is_first {
+            known.tried = Some((number, Moment(now, health.history)));
         }
+        is_first
     }
 
-    /// Records proof of a bad record: the receiver has refused a record of this key, and has accepted a later record.
-    pub fn record_proven_bad(&mut self, key: u64, cause: &str, health: &ReceiverHealth, now: Now) {
-        if let Some(known) = self.track_key(key, now) {
-            (known.bad, known.cause) = (known.bad.saturating_add(1), order_key(cause.as_bytes()));
-            (known.history, known.is_proven) = (health.history, true);
-        }
+    /// Records a delivery. Returns true if the record had failed in a scan, which shows that the receiver was at fault.
+    pub fn record_delivery(&mut self, key: u64, number: u64) -> bool {
+        let Some(known) = self.keys.get_mut(&key) else { return false };
+        let had_failed = known.tried.take_if(|(last, _)| number <= *last).is_some();
+        known.condemned_until.take_if(|_| had_failed);
+        had_failed
     }
 
     /// Records that the receiver has rejected a batch because of a record of this key.
@@ -307,4 +288,45 @@ impl BadRecordDetector {
             self.keys.retain(|_, known| now < known.until);
         }
     }
+}
+
+/// Judges a record whose key has had bad records recently. It needs no patience, or many bad records would build a backlog.
+fn judge_known(evidence: &RecordEvidence, failure: &FailedAttempt, scan: Option<ScanKind>) -> BadRecordVerdict {
+    let (now, unproven_ms) = (failure.now, evidence.unproven_ms());
+    match evidence.singled_out_at {
+        Some(_) if evidence.is_confirmed_for(unproven_ms / 4) => BadRecordVerdict::Bad,
+        Some(_) => BadRecordVerdict::Open(NextRetry::At(now.plus(unproven_ms / 16)), None),
+        None if evidence.failures <= QUICK_RETRIES => BadRecordVerdict::Open(NextRetry::At(now.plus(QUICK_MS)), scan),
+        None => BadRecordVerdict::Open(NextRetry::BackOff(None), scan),
+    }
+}
+
+/// `has_proof` and `has_answered` say whether a record or a probe has passed since the previous failure.
+fn judge_unknown(
+    evidence: &RecordEvidence,
+    failure: &FailedAttempt,
+    (has_proof, has_answered): (bool, bool),
+    untried: Option<ScanKind>,
+    health: &ReceiverHealth,
+) -> BadRecordVerdict {
+    let &FailedAttempt { sent, now, waiting, .. } = failure;
+    let left_ms = failure.patience_ms.saturating_sub(evidence.age_ms(failure));
+    if left_ms > 0 {
+        return BadRecordVerdict::Open(NextRetry::BackOff(Some(now.plus(left_ms))), None);
+    }
+    let wants_proof = evidence.proofs < PROOFS_ENOUGH || evidence.singled_out_at.is_none();
+    let recent_ms = 2 * failure.confirmation_ms() + now.since(sent);
+    let is_proof_recent = has_proof || health.has_delivered_since(Now(sent.0.saturating_sub(recent_ms)));
+    // A lock or a standby that lets attempts time out would hold up the later records too.
+    let may_scan = waiting > 0 && !(failure.is_blocked && now.since(sent) >= SLOW_MS);
+    if evidence.is_confirmed_for(failure.confirmation_ms()) && (!wants_proof || is_proof_recent || !may_scan) {
+        return BadRecordVerdict::Bad;
+    }
+    let is_singled_out = evidence.singled_out_at.is_some();
+    let scans = may_scan && wants_proof && if has_proof { !is_singled_out } else { has_answered };
+    let repeat_at = now.plus((REPEAT_MS * failure.failing_keys as u64).min(REPEAT_MS_MAX));
+    // Right after a delivery there is no outage, so the scans of several keys need no pause between them.
+    let untried = untried.filter(|_| is_proof_recent && !is_singled_out);
+    let retry = NextRetry::BackOff((is_singled_out || has_proof || untried.is_some()).then_some(repeat_at));
+    BadRecordVerdict::Open(retry, scans.then_some(untried.unwrap_or(ScanKind::Full)))
 }

@@ -400,14 +400,21 @@ impl Consumer {
         let share = free.unwrap_or(0).div_ceil(self.statuses().filter(|status| status.is_owner).count().max(1) as u64);
         for at in 0..self.feeds.len() {
             let feed = &self.feeds[at];
-            let room = if feed.is_stalled { 0 } else { share };
+            let polls_sample = free.is_none() && feed.cursor.is_some() && self.pipeline.wants_sample();
+            let room = match polls_sample {
+                _ if feed.is_stalled => 0,
+                true => self.options.read_bytes_min,
+                false => share,
+            };
             if feed.poll.map_or(now >= feed.poll_at, |(_, asked)| asked == 0 && room > 0) {
                 // If the feed holds no records, read from the head of the buffer, so that no record is left behind the cursor.
                 let cursor = feed.cursor.filter(|_| feed.known_count() > 0);
+                let cursor = feed.sample_cursor.filter(|_| polls_sample).or(cursor);
                 let (bytes_max, letter_bytes_max) =
                     (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
                 let reaches_sink = if self.check.is_stopped { Some(false) } else { self.check.result };
                 let poll = BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink };
+                self.feeds[at].polls_sample = polls_sample;
                 self.feeds[at].poll =
                     Some((self.send_query(at, BufferOperation::Poll(self.buffer.clone(), poll), out), room));
             }
@@ -418,7 +425,13 @@ impl Consumer {
         let feed = &mut self.feeds[at];
         feed.status = reading.status;
         // A feed without records in the pipeline starts anew without disturbing the records of the other feeds.
-        if reading.is_sequel || (feed.held == 0 && !self.marks.is_empty()) {
+        if feed.polls_sample && (reading.is_sequel || (feed.held == 0 && reading.cursor.is_some())) {
+            feed.sample_cursor = reading.cursor;
+            let stored = reading.records.into_iter().filter_map(|(_, stored)| stored);
+            for record in stored.filter_map(|(created, bytes)| format::decode(created, time.epoch, &bytes)) {
+                self.pipeline.offer_sample(&record);
+            }
+        } else if reading.is_sequel || (feed.held == 0 && !self.marks.is_empty()) {
             self.push_records_to_pipeline(at, reading, time, out);
         } else {
             feed.begin_rewind(Some(reading));
@@ -435,6 +448,7 @@ impl Consumer {
     ) {
         let has_read = !reading.records.is_empty();
         self.feeds[at].cursor = reading.cursor;
+        self.feeds[at].sample_cursor.take_if(|_| has_read);
         for (mark, stored) in reading.records {
             if let Some(record) = stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes)) {
                 let number = self.last_number + 1;

@@ -43,11 +43,6 @@ impl DeadLetters {
         }
     }
 
-    /// True if adding a dead letter of `weight` bytes would evict the oldest dead letter.
-    pub fn would_evict_oldest(&self, weight: u64, bytes_max: u64) -> bool {
-        self.letters.len() >= LETTERS_MAX || (self.bytes > 0 && self.bytes + weight > bytes_max)
-    }
-
     pub fn trim(&mut self, bytes_max: u64) {
         while (self.letters.len() > LETTERS_MAX || self.bytes > bytes_max)
             && let Some(oldest) = self.letters.pop_front()

@@ -13,6 +13,9 @@ pub(crate) struct Feed {
     /// The query id and the requested bytes of the poll that has no answer yet.
     pub poll: Option<(u64, u64)>,
     pub poll_at: Now,
+    /// True if that poll looks for a sample beyond the full read window. `sample_cursor` is the place up to which it has looked.
+    pub polls_sample: bool,
+    pub sample_cursor: Option<BufferCursor>,
     /// Number of records of this group in the pipeline.
     pub held: usize,
     pub finished: PendingReport,
@@ -62,5 +65,6 @@ impl Feed {
 
     pub fn begin_rewind(&mut self, next: Option<BufferReadResult>) {
         (self.is_rewinding, self.next, self.cursor, self.poll) = (true, next, None, None);
+        self.sample_cursor = None;
     }
 }

@@ -1,4 +1,4 @@
-//! Judges from deliveries, bad records and probes whether the receiver of a pipeline works.
+//! Judges from deliveries, failures and probes whether the receiver of a pipeline works.
 
 mod breaker;
 mod probes;
@@ -14,10 +14,6 @@ use probes::Probes;
 const VOUCHED_MS: u64 = 1_000;
 /// A receiver is unreliable if more than one record in this many fails on its own and is delivered later.
 const RELIABLE_FROM: u64 = 100;
-/// The receiver is considered faulty, even if its health probes pass, after this many bad records from `DOUBT_KEYS` keys
-/// without any delivery.
-const DOUBT_RECORDS: u32 = 500;
-const DOUBT_KEYS: u32 = 10;
 /// Time in which the first bad record of every failing key is expected to be rejected. If failures go on for longer,
 /// attempts are throttled as in an outage.
 const FIRST_WAVE_MS: u64 = 30_000;
@@ -31,7 +27,8 @@ pub(crate) struct ReceiverHealth {
     pub failing_since: Option<Now>,
     /// The start of the latest attempt that has delivered a record.
     delivered_at: Option<Now>,
-    drought: Option<BadRecordStreak>,
+    /// True if a record has begun to fail on its own since the last delivery.
+    pub has_new_suspect: bool,
     pub stall: Option<FailureStreak>,
 }
 
@@ -42,13 +39,6 @@ pub(crate) struct DeliveryCounters {
     recovered: u64,
     /// Number of outages that ended when a record that had failed on its own was delivered.
     outages: u64,
-}
-
-/// Counts the bad records, and their keys, since the last delivery.
-struct BadRecordStreak {
-    since: Now,
-    keys: u32,
-    records: u32,
 }
 
 impl ReceiverHealth {
@@ -67,7 +57,7 @@ impl ReceiverHealth {
     pub fn record_delivery(&mut self, sent: Now) {
         self.record_answer();
         self.history.delivered += 1;
-        (self.delivered_at, self.drought, self.stall) = (self.delivered_at.max(Some(sent)), None, None);
+        (self.delivered_at, self.has_new_suspect, self.stall) = (self.delivered_at.max(Some(sent)), false, None);
         self.probes.cancel_requested_until(sent);
     }
 
@@ -81,34 +71,17 @@ impl ReceiverHealth {
 
     /// True if a trusted probe has just passed, so that failures can be attributed to their records.
     pub fn has_recent_passed_probe(&self, now: Now) -> bool {
-        self.probes.passed_at.is_some_and(|at| now.since(at) < VOUCHED_MS) && self.trusts_probes(now)
+        self.probes.passed_at.is_some_and(|at| now.since(at) < VOUCHED_MS) && !self.has_long_failure_streak(now)
     }
 
-    fn trusts_probes(&self, now: Now) -> bool {
-        self.suspect_since().is_none_or(|since| now.since(since) < FIRST_WAVE_MS) && !self.has_long_failure_streak(now)
-    }
-
-    /// Returns true if the failures have long looked like an outage, while the receiver answered probes without a test
-    /// write.
+    /// Returns true if several keys have long been failing without any delivery. Probes do not show every outage.
     fn has_long_failure_streak(&self, now: Now) -> bool {
-        let is_long = |stall: &FailureStreak| stall.looks_like_outage() && now.since(stall.since) >= FIRST_WAVE_MS;
-        !self.probes.has_written && self.stall.as_ref().is_some_and(is_long)
+        self.stall.as_ref().is_some_and(|stall| stall.failing_keys > 1 && now.since(stall.since) >= FIRST_WAVE_MS)
     }
 
-    /// Records that a record, which has been failing from the time `since`, is given up as bad.
-    pub fn record_bad_record(&mut self, since: Now, is_first_of_key: bool) {
-        let drought = self.drought.get_or_insert(BadRecordStreak { since, keys: 0, records: 0 });
-        drought.keys = drought.keys.saturating_add(u32::from(is_first_of_key));
-        drought.records = drought.records.saturating_add(1);
-    }
-
-    pub fn bad_records_since_delivery(&self) -> usize {
-        self.drought.as_ref().map_or(0, |drought| drought.records as usize)
-    }
-
-    /// The time since which the receiver has passed its probes but accepted no record, although many keys were tried.
-    pub fn suspect_since(&self) -> Option<Now> {
-        self.drought.as_ref().filter(|it| it.keys >= DOUBT_KEYS && it.records >= DOUBT_RECORDS).map(|it| it.since)
+    /// Records that a record has failed on its own.
+    pub fn record_suspect_failure(&mut self, failing_keys: usize, now: Now) {
+        self.stall.get_or_insert_with(|| FailureStreak::new(now)).failing_keys = failing_keys;
     }
 
     /// Records the outcome of a health probe. See [`crate::Batch::is_probe`].
@@ -119,7 +92,7 @@ impl ReceiverHealth {
             }
         } else if self.has_long_failure_streak(now) {
             self.breaker.begin_outage();
-        } else if self.trusts_probes(now) && !self.probes.is_for_blocked {
+        } else {
             self.breaker.end_outage();
         }
     }

@@ -1,4 +1,4 @@
-//! The state machine that buffers, batches and retries the records for a sink (ADR 0038, 0039, 0066, 0074).
+//! The state machine that buffers, batches and retries the records for a sink (ADR 0038, 0039, 0066, 0146).
 //!
 //! The caller pushes records, calls [`Pipeline::run_due_work`], sends the batches of the [`Effects`], and returns each batch
 //! with its outcomes.

@@ -16,7 +16,7 @@ use crate::record::{Record, Time};
 use crate::stats::Stats;
 use crate::streams::{Phase, STREAM_BYTES, Stream, StreamId, Streams};
 use crate::turns::{CrossBufferOrder, PipelineActivity};
-use scan::LookaheadScan;
+use scan::{LookaheadScan, Sample};
 
 /// Maximum number of data bytes in a batch. Only a batch of a single record may be larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -45,6 +45,7 @@ pub struct Pipeline {
     /// The sequence number of the record that an operator has asked to skip.
     skipped: Option<u64>,
     scan: Option<LookaheadScan>,
+    sample: Option<Sample>,
     health: ReceiverHealth,
     blame: BadRecordDetector,
     dead: DeadLetters,
@@ -105,6 +106,7 @@ impl Pipeline {
             weight: 0,
             skipped: None,
             scan: None,
+            sample: None,
             health: ReceiverHealth::new(seed),
             blame: BadRecordDetector::default(),
             dead: DeadLetters::default(),
@@ -129,6 +131,7 @@ impl Pipeline {
 
     /// Adds a record. `number` must be higher than the numbers of all records in the pipeline.
     pub fn push(&mut self, number: u64, record: Record, time: Time, out: &mut Effects) {
+        self.sample = None;
         self.count += 1;
         self.weight += record.memory_bytes();
         if matches!(self.options.capacity, Capacity::Buffer(max) if record.memory_bytes() + STREAM_BYTES > max) {
@@ -427,7 +430,7 @@ impl Pipeline {
             records.push((number, record));
         }
         self.turns.rewind();
-        (self.skipped, self.scan) = (None, None);
+        (self.skipped, self.scan, self.sample) = (None, None, None);
         self.count -= records.len() as u64;
         self.weight -= records.iter().map(|(_, record)| record.memory_bytes()).sum::<u64>();
         records

@@ -41,16 +41,11 @@ pub fn order_key(text: &[u8]) -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Delivered,
-    /// The receiver is unreachable or busy. The record is retried for as long as the buffer keeps it.
+    /// The receiver is unreachable, busy or at a limit. The record is retried, in its order, for as long as the buffer keeps it.
     Retry(String),
-    /// The record may be at fault. It is retried, and rejected after 20 s in which the receiver has passed its health probes
-    /// or has accepted other records.
+    /// The record may be at fault. It is retried, and rejected only if it fails for 20 s while the receiver accepts other records.
     Failed(String),
-    /// An error of a web server's handler, which no probe reaches. The record is retried, and rejected 20 s after the receiver
-    /// has begun to accept the records of other keys.
-    ServerError(String),
-    /// An error that usually affects all records and that no health probe detects: a missing table or privilege, or a lock.
-    /// The record is retried, and rejected only after 20 s in which the receiver has accepted other records.
+    /// The same for an error that usually affects all records and that no health probe detects: a missing table or privilege, or a lock.
     Blocked(String),
     /// The receiver will never take this record.
     Rejected(String),

@@ -1,70 +1,49 @@
-//! Tracks the records that have failed since the last delivery. If a health probe cannot write, only the pattern of these
-//! failures distinguishes an outage from bad records (ADR 0074).
-
-use std::collections::BTreeSet;
+//! The failures since the last delivery, and the pace of the look-ahead scans among them (ADR 0146).
 
 use mqtt::Now;
 
-/// An outage is considered only if at least this many consecutive records of one key have failed or wait behind a failure.
-const RUN_FROM: usize = 4;
-/// If the read window is full, an outage is assumed only with this many failing keys. The bad records of fewer keys could
-/// fill the window and hide the good records of other keys.
-pub(crate) const MANY_KEYS: usize = 10;
-/// Minimum and maximum pause after a look-ahead scan that has delivered no record. The pause doubles after each such scan.
-const PAUSE_MS_MIN: u64 = 1_000;
-const PAUSE_MS_MAX: u64 = 60_000;
-/// Look-ahead scans take at most 1/`SCAN_SHARE` of the time, because good records are rejected if the receiver recovers
-/// during a scan.
-const SCAN_SHARE: u64 = 100;
-const SCAN_MS: u64 = 250;
+/// A short scan finds a good record right behind a few bad ones. A long one gets past a whole run of bad records.
+const SHORT_SCAN: ScanLimit = ScanLimit { records: 4, ms: 250 };
+const LONG_SCAN_MS: u64 = 8_000;
+/// Minimum pause after a scan that has delivered no record.
+const PAUSE_MS_MIN: u64 = 4_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ScanLimit {
+    pub records: usize,
+    /// The scan tries no further record after this time.
+    pub ms: u64,
+}
 
 pub(crate) struct FailureStreak {
     pub since: Now,
-    /// Up to [`MANY_KEYS`] failing keys whose records have not been proven bad.
-    keys: BTreeSet<u64>,
-    has_run: bool,
-    /// State at the last failure: whether it was a timeout (`is_slow`), and whether more records could be read (`has_room`).
-    pub is_slow: bool,
-    pub has_room: bool,
-    pause_ms: u64,
-    pub scan_at: Now,
+    /// Number of keys that were failing at the last failure.
+    pub failing_keys: usize,
+    scan_at: Now,
+    long_scan_at: Now,
 }
 
 impl FailureStreak {
     pub fn new(since: Now) -> FailureStreak {
-        FailureStreak {
-            since,
-            keys: BTreeSet::new(),
-            has_run: false,
-            is_slow: false,
-            has_room: true,
-            pause_ms: PAUSE_MS_MIN,
-            scan_at: since,
+        FailureStreak { since, failing_keys: 0, scan_at: since, long_scan_at: since }
+    }
+
+    /// The limit of a scan that begins now; `None` during the pause after the last one.
+    pub fn scan_limit(&self, now: Now) -> Option<ScanLimit> {
+        (now >= self.scan_at).then(|| if now >= self.long_scan_at { self.long_scan(now) } else { SHORT_SCAN })
+    }
+
+    /// Its time grows with the streak, so that no run of bad records is too long.
+    pub fn long_scan(&self, now: Now) -> ScanLimit {
+        ScanLimit { records: usize::MAX, ms: LONG_SCAN_MS.max(now.since(self.since) / 20) }
+    }
+
+    /// Scans take a small share of the time, because one record changes its place if the receiver recovers during a scan.
+    pub fn record_inconclusive_scan(&mut self, limit: ScanLimit, began: Now, now: Now) {
+        let took = now.since(began);
+        self.scan_at = now.plus(PAUSE_MS_MIN.max(4 * took.min(SHORT_SCAN.ms + LONG_SCAN_MS / 2)));
+        if limit != SHORT_SCAN {
+            self.long_scan_at = now.plus((200 * took).min(100_000 + 20 * took));
         }
-    }
-
-    /// Adds a failing key, of which `records` records have been given up or are waiting.
-    pub fn add_failing_key(&mut self, key: u64, records: usize) {
-        if self.keys.len() < MANY_KEYS {
-            self.keys.insert(key);
-        }
-        self.has_run |= records >= RUN_FROM;
-    }
-
-    /// Returns true if the failures suggest an outage rather than bad records: several keys fail continuously, or the
-    /// failures are timeouts.
-    pub fn looks_like_outage(&self) -> bool {
-        let keys = self.keys.len();
-        self.has_run && (keys > 1 || self.is_slow) && (self.has_room || keys >= MANY_KEYS)
-    }
-
-    /// The maximum duration of a scan, after which it tries no further record.
-    pub fn scan_ms_max(&self, now: Now) -> u64 {
-        SCAN_MS.max(now.since(self.since) / SCAN_SHARE)
-    }
-
-    pub fn record_inconclusive_scan(&mut self, began: Now, now: Now) {
-        self.scan_at = now.plus(self.pause_ms.max(SCAN_SHARE * now.since(began)));
-        self.pause_ms = PAUSE_MS_MAX.min(2 * self.pause_ms);
     }
 }

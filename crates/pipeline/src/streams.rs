@@ -111,6 +111,10 @@ impl Streams {
         }
     }
 
+    pub fn contains(&self, id: StreamId) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
     pub fn has_isolated_keys(&self) -> bool {
         !self.parked_keys.is_empty()
     }
@@ -171,6 +175,10 @@ impl Stream {
 
     pub fn first_number(&self) -> Option<u64> {
         self.waiting.front().map(|(number, _)| *number)
+    }
+
+    pub fn last_number(&self) -> Option<u64> {
+        self.waiting.back().map(|(number, _)| *number)
     }
 
     /// Inserts a record in order of its number: a new record at the end, a record to be retried at its old position.

@@ -51,10 +51,13 @@ pub fn run(seed: u64, chaos: u64) -> Counts {
     }
     run.fault_at = None;
     run.set_condition(Condition::Healthy);
-    // A bad record has to end without other traffic.
-    let deadline = run.now + RECOVERY;
-    run.publish_at = deadline;
+    let (deadline, created) = (run.now + RECOVERY, run.oracle.created());
+    run.poison_left = 0;
     while run.oracle.first_open().is_some() || run.machine.queued_count() > 0 {
+        // A bad record ends only while others pass.
+        if run.oracle.first_open().is_none_or(|first| first >= created) {
+            run.publish_at = deadline;
+        }
         assert!(
             run.now < deadline,
             "record {:?} never ends, with {:?} and {:?}",

@@ -10,7 +10,7 @@ use crate::node::{Node, until_within};
 use crate::web_hooks::load;
 
 /// A bad record is given up after 20 s of failures, and a good one has to outlast that.
-const GIVEN_UP_WITHIN: Duration = Duration::from_secs(150);
+pub const GIVEN_UP_WITHIN: Duration = Duration::from_secs(150);
 const OUTLASTED_MS: u64 = 27_000;
 
 /// Asks seldom, as the wait is long.
@@ -54,7 +54,7 @@ fn refused_with(node: &Node, id: &str, status: u16, delivery: &str) -> std::sync
 }
 
 #[test]
-fn the_answer_500_makes_a_dead_letter_only_beside_the_records_of_other_clients() {
+fn a_failing_record_is_a_dead_letter_only_beside_records_that_pass() {
     let node = started();
     let mut device = node.client("device");
     let waiting = [500, 401, 404, 409, 429, 502, 504].map(|status| {
@@ -69,6 +69,10 @@ fn the_answer_500_makes_a_dead_letter_only_beside_the_records_of_other_clients()
         (0..5).for_each(|_| client.publish("outage", "reading", 1));
     }
     ["reading", "welcome"].into_iter().for_each(|payload| device.publish("unknown", payload, 1));
+    let greeted = refused_with(&node, "greeted", 500, "best_effort");
+    for mut client in ["x", "y", "z"].map(|id| node.client(id)) {
+        ["online", "welcome"].into_iter().for_each(|payload| client.publish("greeted", payload, 1));
+    }
     let hook = Receiver::start();
     hook.answer_with(500);
     load(&node, &hook.url, "message.publish", "web.hook.request_timeout = 60s");
@@ -79,6 +83,8 @@ fn the_answer_500_makes_a_dead_letter_only_beside_the_records_of_other_clients()
     until("the event is a dead letter", || get(&node, "web_hook")[0]["dead_letters"] == 1);
     gives_up_a_record(&node, "unknown");
     assert_eq!(unknown.accepted(), ["welcome"]);
+    until("each greeting is a dead letter", || metric(&node, "greeted", "dead_letters") == 3);
+    assert_eq!(greeted.accepted(), ["welcome"; 3]);
     keeps_its_records(&node, "outage");
     // A request of a healthy device for each failing one shows that the server works.
     (0..2).for_each(|_| device.publish("outage", "welcome", 1));

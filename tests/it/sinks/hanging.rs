@@ -36,7 +36,7 @@ fn pass(mut client: TcpStream, port: u16) -> io::Result<()> {
     server.shutdown(Shutdown::Both)
 }
 
-/// The resource reaches its server through a [`relay`], and the action sends the payload. A lone record that hangs is given up.
+/// The resource reaches its server through a [`relay`], and the action sends the payload. A record that hangs gives way to the next one.
 #[track_caller]
 pub fn gives_up_a_hanging_record(node: &Node, (kind, config): (&str, Value), (action, mut params): (&str, Value)) {
     data(node, "POST resources", json!({"id": "hang", "type": kind, "config": config}));
@@ -45,8 +45,8 @@ pub fn gives_up_a_hanging_record(node: &Node, (kind, config): (&str, Value), (ac
     data(node, "POST rules", json!({"id": "hang", "rawsql": "SELECT payload FROM hang", "actions": actions}));
     let mut device = node.client("device");
     device.publish("hang", MARK, 1);
+    device.publish("hang", "next", 1);
     gives_up_a_record(node, "hang");
     assert!(get(node, "rules/hang/dead_letters")[0]["error"].to_string().contains("no answer"));
-    device.publish("hang", "next", 1);
     becomes(1.into(), || metric(node, "hang", "success"));
 }

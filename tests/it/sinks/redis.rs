@@ -134,7 +134,7 @@ fn an_unknown_error_or_a_time_out_makes_a_dead_letter_and_a_missing_privilege_or
     let config = json!({"server": paused.address(), "request_timeout": "2s"});
     data(&node, "POST resources", json!({"id": "paused", "type": "backend_redis_single", "config": config}));
     for (id, resource, cmd) in [
-        ("odd", "redis", "EVAL return{err=ARGV[1]} 0 ${payload}"),
+        ("odd", "redis", "EVAL return(ARGV[1]==ARGV[2])and(1)or{err=ARGV[1]} 0 ${payload} fine"),
         ("denied", "redis", "RPUSH list ${payload}"),
         ("paused", "paused", "RPUSH list ${payload}"),
     ] {
@@ -142,6 +142,7 @@ fn an_unknown_error_or_a_time_out_makes_a_dead_letter_and_a_missing_privilege_or
         data(&node, "POST rules", json!({"id": id, "rawsql": format!("SELECT * FROM {id}"), "actions": actions}));
         node.client("device").publish(id, "ODD reading", 1);
     }
+    node.client("device").publish("odd", "fine", 1);
     let config = json!({"server": relay(server.port), "request_timeout": "5s"});
     let action = ("data_to_redis", json!({"cmd": "SET last ${payload}"}));
     gives_up_a_hanging_record(&node, ("backend_redis_single", config), action);

@@ -175,7 +175,8 @@ impl<'a> Resource<'a> {
             self.ends(id, [1, 0]);
         }
         run(&trigger("after", "t_quota", "true"));
-        ["rising", "quota"].into_iter().for_each(|id| self.publish(id, json!([4])));
+        self.publish("rising", json!([4, 6]));
+        self.publish("quota", json!([4]));
         self.publish("one", json!([1, -1, 2]));
         self.publish("every", json!([1]));
         self.ends("every", [1, 0]);
@@ -186,6 +187,7 @@ impl<'a> Resource<'a> {
         gives_up_a_record(self.node, "one");
         self.ends("one", [2, 1]);
         gives_up_a_record(self.node, "rising");
+        self.ends("rising", [2, 1]);
         ["every", "missing", "quota"].into_iter().for_each(|id| keeps_its_records(self.node, id));
         assert_eq!(run("select v from t_one order by v"), "1\n2", "a probe leaves no row");
         run("drop table t_every; create table t_every (v int); create table t_missing (v int)");

@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::{bridges, buffers, rules};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 
 const TEXT_CHARS_MAX: usize = 65_536;
+/// Number of the newest and of the oldest dead letters in which a resend looks for a warning.
+const INSPECTED: usize = 50;
 const WEB_HOOK: &str = "web_hook";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -81,11 +83,17 @@ pub(super) struct RefusedRecord {
     target: String,
     /// The first 65,536 characters.
     payload: String,
+    /// Why a correction of the action does not reach this record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct DeadLetterCount {
     count: usize,
+    /// Why some of the resent records will probably fail again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 impl DeadLetterOwner {
@@ -105,10 +113,10 @@ impl DeadLetterOwner {
         })
     }
 
-    fn answer_with_count(self, replies: Vec<(String, ChangedCount)>) -> Result<Answer> {
+    fn answer_with_count(self, replies: Vec<(String, ChangedCount)>, warning: Option<String>) -> Result<Answer> {
         let count = replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
         match self {
-            DeadLetterOwner::Buffer | DeadLetterOwner::Rule => Answer::data(&DeadLetterCount { count }),
+            DeadLetterOwner::Buffer | DeadLetterOwner::Rule => Answer::data(&DeadLetterCount { count, warning }),
             DeadLetterOwner::WebHook | DeadLetterOwner::Bridge => Answer::ok(),
         }
     }
@@ -132,18 +140,40 @@ async fn list(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Resul
 
 async fn resend(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let (nodes, name) = holder.resolve_request(admin, &request).await?;
-    holder.answer_with_count(match holder {
+    let warning = find_warning(admin, holder, &name).await;
+    let replies = match holder {
         DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Resend(name)).await?,
         _ => query::ask_scope(admin, nodes, ResendOfBuffer(name)).await?,
-    })
+    };
+    holder.answer_with_count(replies, warning)
+}
+
+async fn find_warning(admin: &Admin, holder: DeadLetterOwner, name: &str) -> Option<String> {
+    let read = async |page| {
+        let (page, name) = (Page { page, limit: INSPECTED }, || name.to_owned());
+        match holder {
+            DeadLetterOwner::Rule => {
+                paging::collect_page(admin, Scope::Cluster, page, |part| List(name(), part)).await.ok()
+            }
+            DeadLetterOwner::Buffer => {
+                paging::collect_page(admin, Scope::Cluster, page, |part| ListOfBuffer(name(), part)).await.ok()
+            }
+            DeadLetterOwner::WebHook | DeadLetterOwner::Bridge => None,
+        }
+    };
+    let newest = read(1).await?;
+    let oldest =
+        if newest.count > INSPECTED { read(newest.count.div_ceil(INSPECTED)).await?.items } else { Vec::new() };
+    newest.items.into_iter().chain(oldest).find_map(|letter| letter.warning)
 }
 
 async fn delete(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let (nodes, name) = holder.resolve_request(admin, &request).await?;
-    holder.answer_with_count(match holder {
+    let replies = match holder {
         DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Delete(name)).await?,
         _ => query::ask_scope(admin, nodes, DeleteOfBuffer(name)).await?,
-    })
+    };
+    holder.answer_with_count(replies, None)
 }
 
 /// Turns the oldest waiting record of all nodes and actions into a dead letter. Only one, as the others may be valid.
@@ -155,7 +185,7 @@ async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Resul
         Some((_, node)) => query::ask_one(admin, Scope::Node(node), SkipHead(name, is_rule)).await?,
         None => false,
     };
-    Answer::data(&DeadLetterCount { count: has_skipped.into() })
+    Answer::data(&DeadLetterCount { count: has_skipped.into(), warning: None })
 }
 
 /// Among the queues of a rule or buffer, returns the queue whose first record is the oldest, and the age of that record.
@@ -228,6 +258,7 @@ async fn local_dead_letters(
             error,
             target,
             payload,
+            warning: shown["warning"].as_str().map(str::to_owned),
         }
     });
     ListSlice::new(items.collect(), count, part)

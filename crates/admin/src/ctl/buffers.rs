@@ -54,5 +54,9 @@ pub(super) fn skip_oldest_record(call: &mut CommandCall<'_>, path: String) -> Ou
 
 fn change_dead_letters(call: &mut CommandCall<'_>, method: Method, path: String, verb: &str) -> Outcome {
     let done: Value = call.api.send(method, &path, None)?;
-    call.print(&done, format!("Dead letters {verb}: {}\n", done["count"]))
+    call.print(&done, format!("Dead letters {verb}: {}\n{}", done["count"], resend_warning(&done)))
+}
+
+pub(super) fn resend_warning(done: &Value) -> String {
+    done["warning"].as_str().map(|why| format!("WARNING: for some or all of them, {why}.\n")).unwrap_or_default()
 }

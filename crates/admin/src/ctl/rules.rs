@@ -89,7 +89,7 @@ fn print_saved(call: &mut CommandCall<'_>, kind: &str, saved: &Value, verb: &str
 
 fn change_rule(call: &mut CommandCall<'_>, method: Method, part: &str) -> Outcome {
     let done: Value = call.api.send(method, &(item_path("rules", &call.arg(0)) + part), None)?;
-    call.print(&done, "ok\n")
+    call.print(&done, format!("ok\n{}", super::buffers::resend_warning(&done)))
 }
 
 fn list_dead_letters(call: &mut CommandCall<'_>) -> Outcome {
@@ -98,7 +98,7 @@ fn list_dead_letters(call: &mut CommandCall<'_>) -> Outcome {
 
 pub(super) fn dead_letter_line(letter: &Value) -> String {
     let time = local_time(letter["time"].as_u64().unwrap_or_default());
-    let mut names = vec!["node", "action", "error", "target", "payload"];
+    let mut names = vec!["node", "action", "error", "target", "payload", "warning"];
     names.retain(|name| !letter[name].is_null());
     format!("dead_letter(time='{time}', {})\n", quoted_fields(letter, &names))
 }

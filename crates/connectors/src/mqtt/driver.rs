@@ -16,13 +16,15 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::options::{DesiredSubscriptions, Options, reason_text};
-use super::outgoing::Outcomes;
+use super::outgoing::{Outcomes, PublishError};
 use super::session::{DisconnectCause, Session, SubscribeResults};
 use crate::Server;
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Maximum reconnect delay, unless the broker refuses the CONNECT. A connection that lasts this long resets the back-off.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The same after a connection that a message may have ended. The other messages wait for the next one.
+const SUSPECT_PAUSE_MAX: Duration = Duration::from_millis(800);
 /// Interval at which a client that is connected to a fallback tries the port of the first server.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 /// Milliseconds that the exchanges in flight get to finish when the client is closed.
@@ -69,6 +71,7 @@ pub(super) struct Channels {
     pub hurry: Arc<Notify>,
     pub connections: Arc<AtomicU64>,
     pub status: watch::Sender<Status>,
+    pub is_returning: watch::Sender<bool>,
 }
 
 pub(super) struct Driver {
@@ -132,12 +135,12 @@ impl Driver {
                     }
                 },
             };
-            let now = self.now();
-            let is_strike =
-                matches!(&end, DisconnectCause::ByBroker(why) if self.session.outgoing.handle_broker_close(why, now));
-            self.on_disconnected(&end);
+            let is_suspect =
+                matches!(end, DisconnectCause::ByBroker(_)) && self.session.outgoing.has_inflight_messages();
+            self.on_disconnected(&end, is_suspect);
             self.current = next;
-            pause = if is_strike || began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
+            pause = if began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
+            pause_max = if is_suspect { SUSPECT_PAUSE_MAX } else { pause_max };
             pause = pause.min(pause_max).min(self.options.reconnect_max).max(PAUSE_MIN);
             self.run_while_offline(timeout(pause, hurry.notified())).await;
         }
@@ -148,12 +151,13 @@ impl Driver {
         let (mut work, mut wanted) = (pin!(work), self.channels.wanted.clone());
         loop {
             self.pass_batch_to_consumer();
+            let is_returning = *self.channels.is_returning.borrow();
             tokio::select! {
                 biased;
                 () = async { drop(wanted.wait_for(Option::is_none).await) } => return None,
                 // Drop a publish request while offline: the client handle then fails it with the error from the connection
                 // status.
-                Some(_refused) = self.channels.jobs.recv() => {}
+                Some(_refused) = self.channels.jobs.recv(), if !is_returning => {}
                 () = await_consumer(&mut self.consuming) => self.session.acknowledge_consumed(self.now()),
                 result = &mut work => return Some(result),
             }
@@ -272,6 +276,7 @@ impl Driver {
         }
         if let Some(grants) = self.session.take_subscribe_results() {
             self.channels.status.send_replace(Status::Connected(grants));
+            self.channels.is_returning.send_replace(false);
         }
         if self.session.out.is_empty()
             && let Some(outcomes) = self.session.outgoing.take_outcomes()
@@ -298,9 +303,12 @@ impl Driver {
         }
     }
 
-    fn on_disconnected(&mut self, (DisconnectCause::ByBroker(why) | DisconnectCause::Other(why)): &DisconnectCause) {
+    fn on_disconnected(&mut self, end: &DisconnectCause, is_suspect: bool) {
+        let (DisconnectCause::ByBroker(why) | DisconnectCause::Other(why)) = end;
         let why = format!("{}: {why}", self.servers[self.current].address);
-        let outcomes = self.session.outgoing.abort(&why);
+        let error = if is_suspect { PublishError::Suspect } else { PublishError::Failed };
+        let outcomes = self.session.outgoing.abort(&error(why.clone()));
+        self.channels.is_returning.send_replace(is_suspect);
         self.session.incoming.on_disconnected();
         self.channels.status.send_replace(Status::Down(why));
         self.send_outcomes(outcomes);

@@ -1,21 +1,25 @@
-//! Messages to the remote broker: the inflight window, the outcomes of a batch, and the detection of poison messages.
+//! Messages to the remote broker: the inflight window, and the outcomes of a batch.
+//!
+//! The caller decides whether a suspect message is given up (ADR 0146).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use mqtt::packet::{Ack, AckKind, ForwardedPublish};
 use mqtt::{Epoch, Message, Now, QoS, Reason, Version};
 
 use super::denials::DenialTracker;
 use super::options::{Limits, reason_text};
+use super::pace::Pace;
 
 /// High watermark of the output buffer: at this size no further message is encoded.
 const OUTPUT_BYTES_HIGH: usize = 256 << 10;
 /// Highest packet identifier for PUBLISH. Higher identifiers are reserved for SUBSCRIBE and UNSUBSCRIBE.
 pub(super) const MESSAGE_ID_MAX: u16 = 60_000;
-/// A message is suspected of causing a disconnect (a *strike*) if the broker has answered a ping, receives only this
-/// message, and disconnects within this many milliseconds.
-const STRIKE_MS: u64 = 2_000;
-const STRIKES_MAX: u8 = 3;
+/// A message that has had no answer in the full time gets this long for each further attempt, or ten times as long as the slowest
+/// recent answer. Otherwise it would stop all other messages for the full time again.
+const REPEAT_ANSWER_MS: u64 = 2_000;
+/// After this many time-outs of QoS 2 without any PUBREC, the broker is taken not to support it. AWS IoT Core is such a broker.
+const QOS2_SILENCES_MAX: u8 = 2;
 /// Inflight window for QoS 2 before MQTT 5.0, where a broker cannot announce its limit. Mosquitto's default is 20.
 const OLD_QOS2_WINDOW: u16 = 16;
 
@@ -24,8 +28,8 @@ const OLD_QOS2_WINDOW: u16 = 16;
 pub enum PublishError {
     /// Another attempt may succeed. The broker may also have the message already.
     Failed(String),
-    /// The account may lack its rights for all topics.
-    Denied(String),
+    /// The same, but this message may be the cause: the broker has denied or ignored it, or closed the connection.
+    Suspect(String),
     /// The broker will never accept this message.
     Refused(String),
 }
@@ -42,10 +46,16 @@ pub(super) struct OutgoingBatch {
     /// Unfinished QoS 2 exchanges of an earlier connection. Each resumes when its message is retried, to avoid a duplicate.
     interrupted: Vec<(u16, Message, AckKind)>,
     last_id: u16,
-    /// Number of messages to send one at a time, because one of them may have made the broker close the last connection.
-    probes: usize,
-    suspect: Option<(Message, u8)>,
-    last_start: Now,
+    /// The cause for which the rest of the batch is not sent: it must not overtake a message that a throttle has refused.
+    throttled: Option<String>,
+    /// The last message that was the only one without an answer at a time-out.
+    unanswered: Option<Message>,
+    /// Number of time-outs of QoS 2; `None` once the broker has answered such a message.
+    qos2_silences: Option<u8>,
+    /// The longest recent wait for an acknowledgement, and the start of the present one.
+    answer_ms: u64,
+    waits_since: Now,
+    pace: Pace,
     denials: DenialTracker,
 }
 
@@ -53,7 +63,7 @@ impl OutgoingBatch {
     /// `last_id` should be random, to avoid packet identifiers that a persistent session still has from before a node
     /// restart.
     pub fn new(last_id: u16) -> OutgoingBatch {
-        OutgoingBatch { last_id, ..OutgoingBatch::default() }
+        OutgoingBatch { last_id, qos2_silences: Some(0), ..OutgoingBatch::default() }
     }
 
     pub fn begin(&mut self, batch: Vec<Message>) {
@@ -64,8 +74,15 @@ impl OutgoingBatch {
         !self.inflight.is_empty()
     }
 
-    pub fn is_sending_one_by_one(&self) -> bool {
-        self.probes > 0
+    /// The time limit for an answer if it is shorter than usual. See [`REPEAT_ANSWER_MS`].
+    pub fn short_answer_ms(&self) -> Option<u64> {
+        let is_repeat = matches!(&self.batch[..], [only] if self.unanswered.as_ref() == Some(only));
+        is_repeat.then(|| REPEAT_ANSWER_MS.max(10 * self.answer_ms))
+    }
+
+    /// The time at which the pace allows the next message, if that is later than `now`.
+    pub fn paused_until(&self, now: Now) -> Option<Now> {
+        Some(self.pace.next_at()).filter(|at| *at > now && self.outcomes.len() < self.batch.len())
     }
 
     pub fn forget_session(&mut self) {
@@ -74,19 +91,25 @@ impl OutgoingBatch {
 
     /// Encodes messages while the window and the output have capacity.
     pub fn encode_pending(&mut self, limits: &Limits, now: Now, epoch: Epoch, out: &mut Vec<u8>) {
+        if let Some(why) = self.throttled.take() {
+            self.outcomes.resize(self.batch.len(), Err(PublishError::Failed(why)));
+        }
+        if self.inflight.is_empty() {
+            self.waits_since = now;
+        }
         while out.len() < OUTPUT_BYTES_HIGH
+            && self.pace.next_at() <= now
             && let Some(message) = self.batch.get(self.outcomes.len()).cloned()
             && self.inflight.len() < self.inflight_limit_for(&message, limits).into()
         {
             let outcome = self.start_publish(&message, limits, epoch, out);
             self.outcomes.push(outcome.map_err(PublishError::Refused));
-            self.last_start = now;
+            self.pace.record_sent(now);
         }
     }
 
     fn inflight_limit_for(&self, next: &Message, limits: &Limits) -> u16 {
         match next.view().qos {
-            _ if self.is_sending_one_by_one() => 1,
             QoS::ExactlyOnce if !limits.version.is_v5() => limits.window.min(OLD_QOS2_WINDOW),
             _ => limits.window,
         }
@@ -100,10 +123,11 @@ impl OutgoingBatch {
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let (message, version) = (&owned.view(), limits.version);
+        let ignores_qos2 = self.qos2_silences >= Some(QOS2_SILENCES_MAX);
         let mut packet = ForwardedPublish {
             message,
             dup: false,
-            qos: message.qos.min(limits.qos_max),
+            qos: message.qos.min(limits.qos_max).min(if ignores_qos2 { QoS::AtLeastOnce } else { QoS::ExactlyOnce }),
             retain: message.retain && limits.retains,
             packet_id: 0,
             expiry: message.seconds_left(epoch),
@@ -155,7 +179,14 @@ impl OutgoingBatch {
     }
 
     /// Handles a PUBACK, PUBREC or PUBCOMP. Returns false if no message is waiting for it.
-    pub fn handle_ack(&mut self, kind: AckKind, id: u16, code: u8, version: Version, out: &mut Vec<u8>) -> bool {
+    pub fn handle_ack(
+        &mut self,
+        kind: AckKind,
+        (id, code): (u16, u8),
+        version: Version,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> bool {
         let Some((at, awaited)) = self.inflight.get_mut(&id).filter(|(_, awaited)| *awaited == kind) else {
             // Mosquitto repeats the PUBREC of an exchange that this node has forgotten in a restart.
             if kind == AckKind::Pubrec && self.interrupted.iter().all(|(other, ..)| *other != id) {
@@ -163,80 +194,76 @@ impl OutgoingBatch {
             }
             return false;
         };
+        let (at, waited_ms) = (*at, now.since(std::mem::replace(&mut self.waits_since, now)));
+        self.answer_ms = waited_ms.max(self.answer_ms - self.answer_ms / 64);
+        self.qos2_silences.take_if(|_| kind == AckKind::Pubrec);
         // After a reconnection, an error in a PUBCOMP only means that the first PUBREL had arrived.
         if code >= 0x80 && kind != AckKind::Pubcomp {
-            let why = format!("the broker has answered {}", reason_text(code));
-            if Reason::from_code(code) == Some(Reason::NotAuthorized) {
-                self.denials.record_denied(*at, why.clone());
-            }
-            self.outcomes[*at] = Err(match Reason::from_code(code) {
-                Some(Reason::QuotaExceeded | Reason::PacketIdInUse | Reason::ReceiveMaximumExceeded) => {
-                    PublishError::Failed(why)
-                }
-                _ => PublishError::Refused(why),
-            });
+            self.outcomes[at] = Err(self.error_for(code, at));
         } else if kind == AckKind::Pubrec {
             *awaited = AckKind::Pubcomp;
             encode_pubrel(id, version, out);
             return true;
-        } else if version.is_v5() {
-            self.denials.record_accepted(*at, &self.batch[*at]);
+        } else {
+            self.denials.record_accepted(&self.batch[at]);
+            self.pace.record_accepted(now);
         }
-        self.suspect.take_if(|(suspect, _)| *suspect == self.batch[*at]);
+        self.unanswered.take_if(|message| *message == self.batch[at]);
         self.inflight.remove(&id);
-        self.probes = self.probes.saturating_sub(1);
         true
+    }
+
+    fn error_for(&mut self, code: u8, at: usize) -> PublishError {
+        let why = format!("the broker has answered {}", reason_text(code));
+        match Reason::from_code(code) {
+            Some(Reason::TopicNameInvalid | Reason::PayloadFormatInvalid | Reason::PacketTooLarge) => {
+                PublishError::Refused(why)
+            }
+            Some(Reason::NotAuthorized) if self.denials.record_denied(&self.batch[at]) => PublishError::Refused(why),
+            reason if reason.is_some_and(is_throttle) || reason == Some(Reason::PacketIdInUse) => {
+                self.pace.slow_down();
+                self.throttled = Some(why.clone());
+                PublishError::Failed(why)
+            }
+            _ => PublishError::Suspect(why),
+        }
     }
 
     /// Takes the outcomes of the batch, if all are known.
     pub fn take_outcomes(&mut self) -> Option<Outcomes> {
         (self.inflight.is_empty() && self.outcomes.len() == self.batch.len()).then(|| {
-            self.denials.set_denied_outcomes(&std::mem::take(&mut self.batch), &mut self.outcomes);
+            (self.batch, self.throttled) = (Vec::new(), None);
             std::mem::take(&mut self.outcomes)
         })
     }
 
-    /// Handles a disconnect by the broker, which before MQTT 5.0 is its only way to refuse a message. Returns true if a
-    /// single message is suspected of causing it.
-    pub fn handle_broker_close(&mut self, why: &str, now: Now) -> bool {
-        self.denials.make_denials_final();
-        let is_strike = self.is_sending_one_by_one() && now.since(self.last_start) <= STRIKE_MS;
-        self.probes = self.probes.max(self.inflight.len());
-        let Some(&(at, _)) = self.inflight.values().next().filter(|_| is_strike) else { return false };
-        let earlier = self.suspect.take().filter(|(suspect, _)| *suspect == self.batch[at]);
-        let strikes = earlier.map_or(1, |(_, strikes)| strikes + 1);
-        if strikes < STRIKES_MAX {
-            self.suspect = Some((self.batch[at].clone(), strikes));
-        } else {
-            self.inflight.clear();
-            self.outcomes[at] = Err(PublishError::Refused(format!("this message ends each connection: {why}")));
+    pub fn slow_down(&mut self) {
+        self.pace.slow_down();
+    }
+
+    /// Handles a time-out at a broker that answers pings. It has dropped the messages in flight, because of them or of their rate.
+    pub fn record_silence(&mut self) {
+        if let Some((at, _)) = self.inflight.values().next().filter(|_| self.inflight.len() == 1) {
+            self.unanswered = Some(self.batch[*at].clone());
         }
-        true
-    }
-
-    /// Handles a timeout: marks the messages that the broker has skipped as refused, because a broker must acknowledge the
-    /// messages of one QoS in order [MQTT-4.6.0-2].
-    pub fn fail_skipped_messages(&mut self) {
-        let open = BTreeSet::from_iter(self.inflight.values().map(|(at, _)| *at));
-        let qos = |at: usize| self.batch[at].view().qos;
-        let answered = || (0..self.outcomes.len()).rev().filter(|at| self.outcomes[*at].is_ok() && !open.contains(at));
-        let last_of = [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|it| (it, answered().find(|at| qos(*at) == it)));
-        let is_ignored = |at| last_of.iter().any(|(it, last)| qos(at) == *it && Some(at) < *last);
-        self.inflight.retain(|_, (at, awaited)| {
-            let stays = *awaited == AckKind::Pubcomp || !is_ignored(*at);
-            if !stays {
-                self.outcomes[*at] =
-                    Err(PublishError::Refused("the broker acknowledges only the later messages".into()));
+        if self.inflight.values().any(|(_, awaited)| *awaited == AckKind::Pubrec)
+            && let Some(silences) = &mut self.qos2_silences
+        {
+            *silences += 1;
+            if *silences == QOS2_SILENCES_MAX {
+                tracing::warn!("another broker does not answer messages with QoS 2, so they go with QoS 1");
             }
-            stays
-        });
+        } else if self.batch.len() > 1 {
+            self.pace.slow_down();
+        }
     }
 
-    /// Ends the batch because its connection has ended. All unfinished messages fail.
-    pub fn abort(&mut self, why: &str) -> Outcomes {
-        let failed = Err(PublishError::Failed(why.to_owned()));
+    /// Ends the batch because its connection has ended. The messages in flight get this error, and the unsent ones fail.
+    pub fn abort(&mut self, error: &PublishError) -> Outcomes {
+        let (PublishError::Failed(why) | PublishError::Suspect(why) | PublishError::Refused(why)) = error;
+        let failed = Err(PublishError::Failed(why.clone()));
         for (id, (at, awaited)) in std::mem::take(&mut self.inflight) {
-            self.outcomes[at] = failed.clone();
+            self.outcomes[at] = Err(error.clone());
             if awaited != AckKind::Puback {
                 self.interrupted.push((id, self.batch[at].clone(), awaited));
             }
@@ -244,6 +271,13 @@ impl OutgoingBatch {
         self.outcomes.resize(self.batch.len(), failed);
         self.take_outcomes().unwrap_or_default()
     }
+}
+
+pub(super) fn is_throttle(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::QuotaExceeded | Reason::MessageRateTooHigh | Reason::ReceiveMaximumExceeded | Reason::ServerBusy
+    )
 }
 
 fn encode_pubrel(id: u16, version: Version, out: &mut Vec<u8>) {

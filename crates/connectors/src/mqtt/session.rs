@@ -10,7 +10,7 @@ use super::drain::DrainDetector;
 use super::identifiers::{filter_from_identifier, identifier_for_filter};
 use super::incoming::IncomingQueue;
 use super::options::{DesiredSubscriptions, Limits, Options, Subscriptions, reason_text};
-use super::outgoing::{MESSAGE_ID_MAX, OutgoingBatch};
+use super::outgoing::{MESSAGE_ID_MAX, OutgoingBatch, is_throttle};
 
 /// Maximum size of an incoming packet. A larger PUBLISH is skipped, and any other larger packet ends the connection.
 pub(super) const PACKET_BYTES_MAX: usize = 32 << 20;
@@ -27,7 +27,7 @@ pub type SubscribeResults = BTreeMap<String, Result<(), String>>;
 /// The end of a connection, with its cause.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum DisconnectCause {
-    /// The broker has closed the connection, perhaps because of a message.
+    /// The broker has closed the connection, or has answered only pings. A message in flight may be the cause.
     ByBroker(String),
     Other(String),
 }
@@ -72,6 +72,8 @@ struct ConnectionState {
     pinged: Option<Now>,
     /// While any other answer is outstanding: the time of the last progress.
     waiting: Option<Now>,
+    /// The time at which the pace allows the next message.
+    paused_until: Option<Now>,
 }
 
 impl Session {
@@ -97,9 +99,6 @@ impl Session {
         if !connack.session_present {
             self.outgoing.forget_session();
             self.incoming.forget_session();
-        }
-        if self.outgoing.is_sending_one_by_one() {
-            self.ping(now);
         }
     }
 
@@ -148,7 +147,7 @@ impl Session {
             match mqtt::frame_for_version(self.limits.version, rest, PACKET_BYTES_MAX) {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
-                    self.handle_packet(&frame, epoch)?;
+                    self.handle_packet(&frame, now, epoch)?;
                     rest = &rest[frame.length..];
                 }
                 Err(FrameError(Reason::PacketTooLarge)) if rest[0] >> 4 == kind::PUBLISH => {
@@ -166,13 +165,17 @@ impl Session {
         Ok(input.len() - rest.len())
     }
 
-    fn handle_packet(&mut self, frame: &Frame<'_>, epoch: Epoch) -> Result<(), DisconnectCause> {
+    fn handle_packet(&mut self, frame: &Frame<'_>, now: Now, epoch: Epoch) -> Result<(), DisconnectCause> {
         let version = self.limits.version;
         // Reason codes are read without the codec, because brokers send some that the standard does not allow in the packet.
         let (frame, code) = match (frame.kind, frame.body) {
             (kind::PUBACK..=kind::PUBCOMP, [_, _, code, ..]) => (Frame { body: &frame.body[..2], ..*frame }, *code),
             (kind::DISCONNECT, body) => {
-                return Err(disconnect_cause(body.first().copied().unwrap_or_default()));
+                let code = body.first().copied().unwrap_or_default();
+                if Reason::from_code(code).is_some_and(is_throttle) {
+                    self.outgoing.slow_down();
+                }
+                return Err(disconnect_cause(code));
             }
             _ => (*frame, 0),
         };
@@ -188,7 +191,7 @@ impl Session {
                 self.incoming.handle_pubrel(ack.packet_id, version, &mut self.out)
             }
             Packet::Ack(ack) => {
-                if self.outgoing.handle_ack(ack.kind, ack.packet_id, code, version, &mut self.out) {
+                if self.outgoing.handle_ack(ack.kind, (ack.packet_id, code), version, now, &mut self.out) {
                     self.conn.waiting = None;
                 }
             }
@@ -259,8 +262,12 @@ impl Session {
     /// Sends the packets that are due. Call it after each input, and at [`Session::wake_at`].
     pub fn send_due_packets(&mut self, now: Now, epoch: Epoch) -> Result<(), DisconnectCause> {
         if self.response_deadline().is_some_and(|at| at <= now) {
-            self.outgoing.fail_skipped_messages();
-            return Err(DisconnectCause::Other(format!("no answer in {} s", self.answer_ms.div_ceil(1_000))));
+            let why = format!("no answer in {} s", self.answer_limit_ms().div_ceil(1_000));
+            if self.conn.pinged.is_some() || !self.outgoing.has_inflight_messages() {
+                return Err(DisconnectCause::Other(why));
+            }
+            self.outgoing.record_silence();
+            return Err(DisconnectCause::ByBroker(why));
         }
         if self.next_ping().is_some_and(|at| at <= now) {
             self.ping(now);
@@ -271,10 +278,10 @@ impl Session {
         if self.conn.requests.is_empty() && !self.conn.changes.is_empty() {
             self.send_changes();
         }
-        let must_prove_health = self.outgoing.is_sending_one_by_one() && self.conn.pinged.is_some();
-        if !self.is_subscribing() && !must_prove_health {
+        if !self.is_subscribing() {
             self.outgoing.encode_pending(&self.limits, now, epoch, &mut self.out);
         }
+        self.conn.paused_until = self.outgoing.paused_until(now);
         let waits = self.is_subscribing() || self.outgoing.has_inflight_messages() || !self.out.is_empty();
         self.conn.waiting = waits.then(|| self.conn.waiting.unwrap_or(now));
         Ok(())
@@ -322,17 +329,25 @@ impl Session {
 
     /// Returns the time of the next ping. Other traffic does not postpone it, as QoS 0 messages would hide a dead broker.
     fn next_ping(&self) -> Option<Now> {
-        (self.limits.keep_alive_secs > 0)
-            .then(|| self.conn.last_ping.plus(u64::from(self.limits.keep_alive_secs) * 900))
+        let keep_alive_ms = u64::from(self.limits.keep_alive_secs) * 900;
+        let regular = (keep_alive_ms > 0).then(|| self.conn.last_ping.plus(keep_alive_ms));
+        // A ping halfway to a time-out tells a broker that ignores a message from one that hangs.
+        let halfway = self.conn.waiting.map(|since| since.plus(self.answer_limit_ms() / 2));
+        regular.into_iter().chain(halfway.filter(|at| *at > self.conn.last_ping)).min()
+    }
+
+    fn answer_limit_ms(&self) -> u64 {
+        self.outgoing.short_answer_ms().map_or(self.answer_ms, |short| short.min(self.answer_ms))
     }
 
     fn response_deadline(&self) -> Option<Now> {
-        let since = self.conn.waiting.into_iter().chain(self.conn.pinged).min();
-        since.filter(|_| !self.incoming.is_full()).map(|since| since.plus(self.answer_ms))
+        let for_answer = self.conn.waiting.map(|since| since.plus(self.answer_limit_ms()));
+        let for_ping = self.conn.pinged.map(|since| since.plus(self.answer_ms));
+        for_answer.into_iter().chain(for_ping).min().filter(|_| !self.incoming.is_full())
     }
 
     pub fn wake_at(&self) -> Option<Now> {
-        self.response_deadline().into_iter().chain(self.next_ping()).min()
+        [self.response_deadline(), self.next_ping(), self.conn.paused_until].into_iter().flatten().min()
     }
 }
 

@@ -130,7 +130,7 @@ fn qos_2_goes_on_where_the_connection_has_ended() {
     session.outgoing.begin(batch.to_vec());
     session.after(&publish(7, QoS::ExactlyOnce, b"in"));
     assert_eq!(session.after(&[0x50, 2, 0, 1]), "Pubrel 1");
-    assert!(session.outgoing.abort("lost").iter().all(Result::is_err));
+    assert!(session.outgoing.abort(&PublishError::Failed("lost".into())).iter().all(Result::is_err));
     session.incoming.on_disconnected();
     session.resume(&[]);
     session.outgoing.begin(batch.to_vec());
@@ -141,66 +141,84 @@ fn qos_2_goes_on_where_the_connection_has_ended() {
 }
 
 #[test]
-fn only_a_message_that_alone_ends_healthy_connections_is_refused() {
-    let mut session = Session::with(&[]);
-    let mut attempt = |input: &[u8], closed_at| {
-        session.resume(&[]);
-        session.outgoing.begin(["bad", "good"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
-        session.after(input);
-        session.outgoing.handle_broker_close("closed", Now(closed_at));
-        session.outgoing.abort("closed").iter().position(|outcome| matches!(outcome, Err(PublishError::Refused(_))))
-    };
-    assert!((0..9).all(|_| attempt(&[], 0).is_none() && attempt(PINGRESP, 5_000).is_none()));
-    assert_eq!([(); 3].map(|()| attempt(PINGRESP, 0)), [None, None, Some(0)]);
-}
-
-#[test]
-fn a_denied_message_is_refused_only_while_the_account_has_other_rights() {
+fn a_denied_message_is_refused_only_if_its_topic_is_denied_before_and_after_an_accepted_one() {
     let (mut session, mut id) = (Session::with(&[]), 0);
-    // All messages have the same topic. An outcome is done (`+`), to be repeated (`r`) or refused (`x`).
-    let mut answer = |codes: &[u8]| {
-        session.outgoing.begin(vec![message("a", QoS::AtLeastOnce); codes.len()]);
+    // A capital is a topic that the broker denies. An outcome is done (`+`), suspect (`?`) or refused (`x`).
+    let mut answer = |topics: &str| {
+        let with_topic = |topic: char| {
+            MessageRef { topic: &topic.to_lowercase().to_string(), ..message("", QoS::AtLeastOnce).view() }.to_message()
+        };
+        session.outgoing.begin(topics.chars().map(with_topic).collect());
         session.after(&[]);
-        for code in codes {
+        for topic in topics.chars() {
             id += 1;
-            session.after(&[0x40, 3, 0, id, *code]);
+            session.after(&[0x40, 3, 0, id, if topic.is_uppercase() { 0x87 } else { 0 }]);
         }
         String::from_iter(session.outgoing.take_outcomes().unwrap().iter().map(|outcome| match outcome {
             Ok(()) => '+',
             Err(PublishError::Refused(_)) => 'x',
-            Err(_) => 'r',
+            Err(_) => '?',
         }))
     };
-    let batches: [&[u8]; 6] = [&[0x87], &[0x87, 0], &[0x87], &[0], &[0x87, 0x87], &[0x87]];
-    assert_eq!(batches.map(&mut answer), ["r", "x+", "x", "+", "rr", "r"]);
+    // The account has no rights, gets them within a batch, and loses them again. Then only one topic is withdrawn.
+    assert_eq!(["AB", "Ab", "a", "ABC", "abc"].map(&mut answer), ["??", "?+", "+", "???", "+++"]);
+    assert_eq!(["A", "bAA", "A", "a", "A"].map(&mut answer), ["?", "+xx", "x", "+", "?"]);
+}
+
+impl Session {
+    /// Sends a batch on a new connection, to a broker that answers pings and the first `accepted` messages. Returns the first packets,
+    /// the time until the client gives up the connection, and the outcomes.
+    fn ignored_after(&mut self, accepted: u8, batch: &[Message]) -> (String, u64, Vec<Result<(), PublishError>>) {
+        self.resume(&[Property::ServerKeepAlive(0)]);
+        self.outgoing.begin(batch.to_vec());
+        let sent = self.sent_at(0);
+        (1..=accepted).for_each(|id| _ = self.after(&[0x40, 2, 0, id]));
+        assert_eq!(self.sent_at(self.wake_at().unwrap().0), "Pingreq");
+        self.receive(PINGRESP, Now(0), Epoch(0)).unwrap();
+        let end = self.wake_at().unwrap();
+        assert!(matches!(self.send_due_packets(end, Epoch(0)), Err(DisconnectCause::ByBroker(_))));
+        (sent, end.0, self.outgoing.abort(&PublishError::Suspect("silence".into())))
+    }
 }
 
 #[test]
-fn a_withdrawn_topic_is_refused_once_the_broker_has_accepted_another_one() {
-    let mut session = Session::with(&[]);
-    let other = mqtt::MessageRef { topic: "other", ..message("a", QoS::AtLeastOnce).view() }.to_message();
-    let mut answer = |id: u8, message: &Message, code: u8| {
-        session.outgoing.begin(vec![message.clone()]);
-        session.after(&[]);
-        session.after(&[0x40, 3, 0, id, code]);
-        session.outgoing.take_outcomes().unwrap().remove(0)
-    };
-    let withdrawn = message("a", QoS::AtLeastOnce);
-    assert!(answer(1, &withdrawn, 0).is_ok());
-    assert!(matches!(answer(2, &withdrawn, 0x87), Err(PublishError::Failed(_))));
-    assert!(answer(3, &other, 0).is_ok());
-    assert!(matches!(answer(4, &withdrawn, 0x87), Err(PublishError::Refused(_))));
+fn messages_that_a_throttle_drops_are_repeated_at_half_of_the_accepted_rate() {
+    let (mut session, batch) = (Session::with(&[]), vec![message("a", QoS::AtLeastOnce); 30]);
+    let (_, _, outcomes) = session.ignored_after(20, &batch);
+    assert!(matches!(outcomes[19..], [Ok(()), Err(PublishError::Suspect(_)), .., Err(PublishError::Failed(_))]));
+    session.resume(&[]);
+    session.outgoing.begin(batch);
+    assert_eq!((&*session.sent_at(0), session.wake_at()), ("a 29 0011", Some(Now(100))));
+    assert_eq!([99, 100].map(|ms| session.sent_at(ms)), ["", "a 30 0011"]);
 }
 
 #[test]
-fn a_message_that_the_broker_passes_over_is_refused_after_the_time_limit() {
-    let mut session = Session::with(&[]);
-    session.outgoing.begin(["a", "b", "c"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
+fn no_message_is_sent_behind_one_that_exceeds_a_quota() {
+    let mut session = Session::with(&[Property::ReceiveMax(1)]);
+    session.outgoing.begin(["a", "b"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
     session.after(&[]);
-    session.after(&[0x40, 2, 0, 2]);
-    assert!(session.send_due_packets(Now(20_000), Epoch(0)).is_err());
-    let outcomes = session.outgoing.abort("silence");
-    assert!(matches!(outcomes[..], [Err(PublishError::Refused(_)), Ok(()), Err(PublishError::Failed(_))]));
+    assert_eq!(session.after(&[0x40, 3, 0, 1, 0x97]), "");
+    let outcomes = session.outgoing.take_outcomes().unwrap();
+    assert!(matches!(outcomes[..], [Err(PublishError::Failed(_)), Err(PublishError::Failed(_))]));
+}
+
+#[test]
+fn an_ignored_message_stops_the_others_only_once_for_the_full_time() {
+    let (mut session, batch) = (Session::with(&[]), [message("a", QoS::AtLeastOnce)]);
+    assert_eq!([(); 3].map(|()| session.ignored_after(0, &batch).1), [20_000, 2_000, 2_000]);
+    assert_eq!(session.ignored_after(0, &[message("b", QoS::AtLeastOnce)]).1, 20_000);
+}
+
+#[test]
+fn qos_2_goes_as_qos_1_only_to_a_broker_that_has_never_answered_it() {
+    let (mut session, batch) = (Session::with(&[]), [message("a", QoS::ExactlyOnce)]);
+    assert_eq!([(); 3].map(|()| session.ignored_after(0, &batch).0), ["a 1 0101", "a 1 1101", "a 2 0011"]);
+
+    let mut session = Session::with(&[]);
+    session.outgoing.begin(batch.to_vec());
+    [&[][..], &[0x50, 2, 0, 1], &[0x70, 2, 0, 1]].into_iter().for_each(|input| _ = session.after(input));
+    assert_eq!(session.outgoing.take_outcomes(), Some(vec![Ok(())]));
+    assert_eq!([(); 3].map(|()| session.ignored_after(0, &batch).0), ["a 2 0101", "a 2 1101", "a 2 1101"]);
 }
 
 #[test]
@@ -215,7 +233,16 @@ fn a_broker_that_answers_no_ping_or_only_pings_is_left() {
     busy.sent_at(0);
     busy.sent_at(9_000);
     busy.receive(&[PINGRESP, &[0x40, 2, 0, 99]].concat(), Now(19_000), Epoch(0)).unwrap();
-    assert_eq!(busy.send_due_packets(Now(20_000), Epoch(0)), silence);
+    assert_eq!(
+        busy.send_due_packets(Now(20_000), Epoch(0)),
+        Err(DisconnectCause::ByBroker("no answer in 20 s".into()))
+    );
+
+    let mut hanging = Session::with(&[Property::ServerKeepAlive(0)]);
+    hanging.outgoing.begin(vec![message("a", QoS::AtLeastOnce)]);
+    hanging.sent_at(0);
+    assert_eq!((hanging.wake_at(), &*hanging.sent_at(10_000)), (Some(Now(10_000)), "Pingreq"));
+    assert_eq!(hanging.send_due_packets(Now(20_000), Epoch(0)), silence);
 }
 
 #[test]

@@ -115,8 +115,8 @@ async fn send_retained(setup: &BridgeSetup, node: &Node, sink: &MqttSink) {
 /// Makes one attempt. Returns false if the connection has ended.
 async fn send(sink: &MqttSink, bridge: &str, records: &[Record]) -> bool {
     let outcomes = sink.send(0, records).await;
-    if let Some(Outcome::Rejected(why) | Outcome::Blocked(why)) =
-        outcomes.iter().find(|outcome| matches!(outcome, Outcome::Rejected(_) | Outcome::Blocked(_)))
+    if let Some(Outcome::Rejected(why) | Outcome::Failed(why)) =
+        outcomes.iter().find(|outcome| matches!(outcome, Outcome::Rejected(_) | Outcome::Failed(_)))
     {
         tracing::warn!(bridge, why, "the other broker refuses a retained message or the state of a bridge");
     }

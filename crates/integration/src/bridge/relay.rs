@@ -41,7 +41,8 @@ pub type RelayAnswer = Result<Vec<RelayedOutcome>, String>;
 pub enum RelayedOutcome {
     Delivered,
     Retry(String),
-    Blocked(String),
+    #[serde(rename = "Blocked")]
+    Suspect(String),
     Rejected(String),
 }
 
@@ -49,11 +50,9 @@ impl From<Outcome> for RelayedOutcome {
     fn from(outcome: Outcome) -> RelayedOutcome {
         match outcome {
             Outcome::Delivered => RelayedOutcome::Delivered,
-            Outcome::Blocked(why) => RelayedOutcome::Blocked(why),
+            Outcome::Blocked(why) | Outcome::Failed(why) => RelayedOutcome::Suspect(why),
             Outcome::Rejected(why) => RelayedOutcome::Rejected(why),
-            Outcome::Retry(why) | Outcome::Failed(why) | Outcome::ServerError(why) | Outcome::BatchRejected(why) => {
-                RelayedOutcome::Retry(why)
-            }
+            Outcome::Retry(why) | Outcome::BatchRejected(why) => RelayedOutcome::Retry(why),
             Outcome::Skipped => RelayedOutcome::Retry("the attempt has ended".into()),
         }
     }
@@ -79,7 +78,7 @@ pub(super) async fn send(node: &Node, peer: &str, bridge: &str, batch: &[Record]
     let outcome = |outcome| match outcome {
         RelayedOutcome::Delivered => Outcome::Delivered,
         RelayedOutcome::Retry(why) => Outcome::Retry(why),
-        RelayedOutcome::Blocked(why) => Outcome::Blocked(why),
+        RelayedOutcome::Suspect(why) => Outcome::Failed(why),
         RelayedOutcome::Rejected(why) => Outcome::Rejected(why),
     };
     Ok(answer.into_iter().map(outcome).chain(std::iter::repeat(Outcome::Skipped)).take(batch.len()).collect())

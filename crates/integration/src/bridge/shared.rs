@@ -221,7 +221,13 @@ impl Sink for SharedConnection {
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
-        Box::pin(async { Err(mqtt::NO_PROBE.into()) })
+        Box::pin(async {
+            match self.own_sink() {
+                Some(sink) => sink.probe().await,
+                // The other node shows an outage by the outcomes of the records.
+                None => Ok(ProbeResult::Answers),
+            }
+        })
     }
 
     fn limits(&self) -> SinkLimits {

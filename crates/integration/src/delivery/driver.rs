@@ -250,6 +250,9 @@ impl Driver {
     fn buffer_records(&mut self, mut records: Vec<Record>, state: &mut QueueState, time: Time) {
         if let Some(disk) = &mut self.disk {
             state.unread += records.len() as u64;
+            if state.machine.free_window_bytes() < READ_BYTES_MIN {
+                records.iter().for_each(|record| state.machine.offer_sample(record));
+            }
             return disk.next.new.append(&mut records);
         }
         for record in records {

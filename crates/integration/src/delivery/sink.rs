@@ -33,6 +33,7 @@ pub trait Sink: Any + Send + Sync {
     /// The limits for batches and parallel requests. The driver reads them before it forms batches.
     fn limits(&self) -> SinkLimits;
 
-    /// Describes the data of a record in readable form, without secrets: `{"target": TEXT, "payload": TEXT}`.
+    /// Describes the data of a record in readable form, without secrets: `{"target": TEXT, "payload": TEXT}`. A `warning`
+    /// says why a correction of the action does not reach this record.
     fn describe(&self, data: &[u8]) -> serde_json::Value;
 }

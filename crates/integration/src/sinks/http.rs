@@ -278,11 +278,13 @@ fn classify_status(status: u16) -> Outcome {
     match status {
         200..300 => Outcome::Delivered,
         // 409 means that an earlier request with the same `Idempotency-Key` is still being processed, and may still fail.
-        409 | 429 | 502..=504 => Outcome::Retry(cause()),
-        // These statuses come from a wrong setting, a deployment or a quota, and so affect all records.
-        300..=399 | 401..=405 | 407 | 507 | 509 | 511 | 520..=530 => Outcome::Blocked(cause()),
+        409 | 425 => Outcome::Retry(cause()),
+        // A throttle or a quota; an outage, also as Cloudflare reports it.
+        402 | 420 | 429 | 507 | 509 | 502..=504 | 521..=523 | 525 | 526 | 529 | 530 => Outcome::Retry(cause()),
+        // These statuses come from a wrong setting, a deployment or a lock, and so usually affect all records.
+        300..=399 | 401..=405 | 407 | 410 | 421 | 423 | 424 | 426 | 511 | 520..=530 => Outcome::Blocked(cause()),
         408 => Outcome::Failed(cause()),
         _ if status / 100 == 4 => Outcome::Rejected(cause()),
-        _ => Outcome::ServerError(cause()),
+        _ => Outcome::Failed(cause()),
     }
 }

@@ -17,9 +17,19 @@ use super::witness::LastDelivered;
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
 pub use action::{BACKEND_INFLUXDB_HTTP, BACKEND_INFLUXDB_HTTP_V2, DATA_TO_INFLUXDB};
 
-/// Substrings of status 400 errors that indicate a bad point. A wrong setting, such as HTTP to a TLS port, also gives 400.
-const BAD_POINT: [&str; 6] =
-    ["partial write", "unable to parse", "parsing failed", "line protocol", "conflict", "retention period"];
+/// Substrings of the errors 400 and 422 that indicate a bad point. A wrong setting, such as HTTP to a TLS port, also gives 400.
+const BAD_POINT: [&str; 7] = [
+    "partial write",
+    "unable to parse",
+    "parsing failed",
+    "line protocol",
+    "conflict",
+    "retention period",
+    "retention policy",
+];
+/// Substrings of those that name a limit of the server, also within a partial write. Except for the number of databases, such a
+/// limit concerns only the points that would add a table, a column or a series.
+const LIMIT: [&str; 4] = ["would exceed", "limit exceeded", "limit of", "series limit"];
 /// Substrings of status 500 errors that indicate an overloaded server, and not a bad point.
 const OVERLOAD: [&str; 5] =
     ["timeout", "cache-max-memory-size", "cache maximum memory", "no space left", "queue is full"];
@@ -51,9 +61,14 @@ impl InfluxSink {
     fn classify(&self, reply: &Reply) -> Outcome {
         match reply.status {
             204 => Outcome::Delivered,
-            400 if body_contains_any(reply, &BAD_POINT) => Outcome::BatchRejected(self.describe_error(reply)),
-            413 | 422 => Outcome::BatchRejected(self.describe_error(reply)),
-            401 | 403 | 404 | 429 | 502..=504 => Outcome::Retry(self.describe_error(reply)),
+            400 | 422 if reply.body.contains("databases") && body_contains_any(reply, &LIMIT) => {
+                Outcome::Retry(self.describe_error(reply))
+            }
+            400 | 422 if body_contains_any(reply, &LIMIT) => Outcome::Blocked(self.describe_error(reply)),
+            400 | 422 if body_contains_any(reply, &BAD_POINT) => Outcome::BatchRejected(self.describe_error(reply)),
+            413 => Outcome::BatchRejected(self.describe_error(reply)),
+            422 => Outcome::Blocked(self.describe_error(reply)),
+            401..=404 | 429 | 502..=504 | 507 => Outcome::Retry(self.describe_error(reply)),
             500 if body_contains_any(reply, &OVERLOAD) => Outcome::Retry(self.describe_error(reply)),
             _ => Outcome::Failed(self.describe_error(reply)),
         }

@@ -22,7 +22,6 @@ use own_echoes::OwnEchoes;
 
 /// Maximum number of records in a batch. It is large, because the inflight window runs empty at the end of each batch.
 pub(crate) const BATCH_MAX: usize = 4_096;
-pub(crate) const NO_PROBE: &str = "a broker cannot be asked whether it would accept a message";
 
 pub(crate) struct MqttSink {
     /// The MQTT clients, one for each lane of parallel batches.
@@ -55,7 +54,7 @@ impl MqttSink {
         let outcome = |result| match result {
             Ok(()) => Outcome::Delivered,
             Err(PublishError::Failed(why)) => Outcome::Retry(why),
-            Err(PublishError::Denied(why)) => Outcome::Blocked(why),
+            Err(PublishError::Suspect(why)) => Outcome::Failed(why),
             Err(PublishError::Refused(why)) => Outcome::Rejected(why),
         };
         results.into_iter().map(outcome).collect()
@@ -85,10 +84,9 @@ impl Sink for MqttSink {
         Box::pin(self.clients[0].check_connection())
     }
 
-    /// Always fails, because a broker cannot be probed: a test message with QoS 0 gets no answer. The connection itself
-    /// recognises denied messages.
+    /// Unlike `check`, this does not shorten the pause before the next connection.
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
-        Box::pin(async { Err(NO_PROBE.into()) })
+        Box::pin(async { self.clients[0].wait_connected().await.map(|()| ProbeResult::Answers) })
     }
 
     fn limits(&self) -> SinkLimits {

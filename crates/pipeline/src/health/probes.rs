@@ -10,22 +10,18 @@ pub(crate) struct Probes {
     /// The time for the next probe, and the time of the latest failure that has requested it.
     wanted: Option<(Now, Now)>,
     is_running: bool,
-    /// True if the probe was requested for an `Outcome::Blocked` failure. Probes cannot detect those, so passing ends no
-    /// outage.
-    pub(super) is_for_blocked: bool,
     pub(super) last: Now,
     /// The start of the last probe that passed; `None` if a later probe has failed.
     pub(super) passed_at: Option<Now>,
     /// True if the last probe has written a test record, and has not merely got an answer.
-    pub(super) has_written: bool,
+    has_written: bool,
     /// The end of the last probe that failed. A probe that times out ends after the retry that it was meant to judge.
     pub(super) failed_at: Option<Now>,
 }
 
 impl Probes {
     /// Requests a probe after a failure, at least `interval_ms` after the last probe. A delivery in the meantime cancels it.
-    pub fn request(&mut self, interval_ms: u64, is_for_blocked: bool, now: Now) {
-        self.is_for_blocked = is_for_blocked;
+    pub fn request(&mut self, interval_ms: u64, now: Now) {
         let at = now.plus(interval_ms / 5).max(self.last.plus(interval_ms));
         self.wanted = Some((self.wanted.map_or(at, |(earlier, _)| earlier.min(at)), now));
     }

@@ -3,13 +3,15 @@
 use mqtt::Now;
 
 use super::{Batch, Effects, InflightBatch, Pipeline, next_batch_due};
-use crate::blame::{BadRecordVerdict, FailedAttempt, PATIENCE_MS, SLOW_MS};
+use crate::blame::{BadRecordVerdict, FailedAttempt, NextRetry, PATIENCE_MS, SLOW_MS};
 use crate::options::KeyOrdering;
 use crate::record::{Outcome, Record, Time};
 use crate::streams::{Phase, Stream, StreamId};
 
 /// A batch that has failed slowly is split into this many parts, because repeated halving would take too long.
 const SLOW_PARTS: usize = 128;
+/// A delivery after this long without one ends the back-off of all failing records.
+const RECOVERY_AFTER_MS: u64 = 5_000;
 
 /// A finished attempt to send a batch: its number of records, its start time and its end time.
 #[derive(Clone, Copy)]
@@ -17,29 +19,37 @@ pub(super) struct Attempt {
     size: usize,
     pub sent: Now,
     pub time: Time,
-    /// True if the buffer or read window has free space, so the pipeline already sees the records of all keys.
-    has_room: bool,
     /// Number of streams that wait for a retry.
     retrying: usize,
 }
 
 /// The consequence of an outcome for the stream of its record.
 #[derive(Clone, Copy)]
-pub(super) enum NextStep {
+enum NextStep {
     /// The receiver has taken or rejected the record.
     Answered,
     /// The record is given up as bad, and the next record of its key may be bad too.
     GivenUp,
     /// An unknown record of the batch has caused the failure, so the batch is split to find it.
     Search,
-    BackOff,
+    /// With the latest time for the retry.
+    BackOff(Option<Now>),
     RepeatAt(Now),
     Skipped,
 }
 
 impl Pipeline {
     /// Ends an attempt. There is an outcome for each record; missing ones are [`Outcome::Skipped`].
-    pub fn complete_attempt(&mut self, mut batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
+    pub fn complete_attempt(&mut self, batch: Batch, outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
+        let was_stalled = self.health.stall.as_ref().is_some_and(|it| time.now.since(it.since) >= RECOVERY_AFTER_MS);
+        self.apply_batch_outcomes(batch, outcomes, time, out);
+        // The receiver may work only for a moment, and a good record must not miss that.
+        if was_stalled && self.health.stall.is_none() {
+            self.streams.make_all_due_now(time.now);
+        }
+    }
+
+    fn apply_batch_outcomes(&mut self, mut batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
         if batch.is_probe() {
             return self.health.end_probe(outcomes.first(), time.now);
         }
@@ -53,7 +63,7 @@ impl Pipeline {
             return;
         }
         let retrying = self.streams.retrying.len() + self.streams.parked.len();
-        let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.free_window_bytes() > 0, retrying };
+        let attempt = Attempt { size: batch.records.len(), sent, time, retrying };
         outcomes.resize(attempt.size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
             // Treat a batch without any attempt as a failure, so that the back-off keeps the sink from being called in a
@@ -61,14 +71,18 @@ impl Pipeline {
             outcomes[0] = Outcome::Retry("the sink has made no attempt".into());
         }
         if let Some(scan) = self.scan.take_if(|scan| scan.is_in_flight && scan.stream == stream) {
-            self.end_scan_attempt(scan, (numbers[0], batch.records.remove(0)), outcomes.remove(0), attempt, out);
+            let tried = (numbers.first().copied(), batch.records.remove(0));
+            self.end_scan_attempt(scan, tried, outcomes.remove(0), attempt, out);
             return self.make_room(out);
+        }
+        if numbers.is_empty() {
+            // The scan of this sample has ended meanwhile.
+            return self.streams.edit(stream, |stream| stream.phase = Phase::Retrying(time.now));
         }
         // Take the streams out of `self`, so that a stream and the pipeline can be borrowed mutably at the same time.
         let mut streams = std::mem::take(&mut self.streams);
         let by_lane = self.limits.order == KeyOrdering::ByLane;
-        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::ServerError(_) | Outcome::Blocked(_)]) =
-            (by_lane, stream, &outcomes[..])
+        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) = (by_lane, stream, &outcomes[..])
         {
             // Only the failed record moves to its key's own stream now. Later records of that key follow when they reach the
             // front of the lane.
@@ -104,7 +118,7 @@ impl Pipeline {
                 (suspects, last_suspect) = (suspects + 1, number);
             }
             next = match (next, step) {
-                (NextStep::BackOff, _) | (_, NextStep::Skipped) | (NextStep::Search, NextStep::Answered) => next,
+                (NextStep::BackOff(_), _) | (_, NextStep::Skipped) | (NextStep::Search, NextStep::Answered) => next,
                 _ => step,
             };
         }
@@ -116,12 +130,7 @@ impl Pipeline {
         }
     }
 
-    pub(super) fn schedule_next_batch(
-        &mut self,
-        stream: &mut Stream,
-        step: NextStep,
-        Attempt { sent, time, .. }: Attempt,
-    ) {
+    fn schedule_next_batch(&mut self, stream: &mut Stream, step: NextStep, Attempt { sent, time, .. }: Attempt) {
         let by_key = self.limits.order == KeyOrdering::ByKey;
         if stream.first_number().is_none_or(|first| first > stream.search_until) {
             stream.batch_max = stream.batch_max.map(|max| 2 * max).filter(|max| *max < self.batch_size());
@@ -129,7 +138,7 @@ impl Pipeline {
         match step {
             NextStep::Answered => (stream.failures, stream.is_stuck) = (0, false),
             NextStep::GivenUp | NextStep::RepeatAt(_) => (stream.failures, stream.is_stuck) = (0, by_key),
-            NextStep::BackOff => {
+            NextStep::BackOff(_) => {
                 let is_own_fault = stream.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
                 if stream.failures == 0 && !is_own_fault {
                     self.health.breaker.record_new_failure();
@@ -143,8 +152,9 @@ impl Pipeline {
         }
         stream.phase = match step {
             // The back-off counts from the start of the attempt, so it includes any wait for a timeout.
-            NextStep::BackOff => {
-                Phase::Retrying(sent.plus(self.health.breaker.back_off_ms(stream.failures)).max(time.now))
+            NextStep::BackOff(latest) => {
+                let at = sent.plus(self.health.breaker.back_off_ms(stream.failures));
+                Phase::Retrying(latest.map_or(at, |latest| at.min(latest)).max(time.now))
             }
             NextStep::RepeatAt(at) => Phase::Retrying(at),
             NextStep::Search => Phase::Retrying(time.now),
@@ -154,11 +164,21 @@ impl Pipeline {
         };
     }
 
-    /// Returns true if a new dead letter would evict one that was added since the last delivery. That record may be good,
-    /// and have failed only in an undetected outage.
-    fn would_evict_recent_letter(&self, weight: u64) -> bool {
-        self.dead.would_evict_oldest(weight, self.dead_letter_bytes_max())
-            && self.health.bad_records_since_delivery() >= self.dead.letters.len()
+    /// Finishes a record that the attempt which began at `sent` has delivered.
+    pub(super) fn deliver(
+        &mut self,
+        number: u64,
+        record: &Record,
+        was_suspect: bool,
+        (sent, time): (Now, Time),
+        out: &mut Effects,
+    ) {
+        match self.blame.record_delivery(record.key, number) || was_suspect {
+            true => self.health.record_recovery(sent),
+            false => self.health.record_delivery(sent),
+        }
+        self.stats.count_delivery(time.age(record), time.epoch);
+        self.finish_record(number, record, out);
     }
 
     /// Finishes a record, or returns it to its stream.
@@ -167,21 +187,15 @@ impl Pipeline {
         stream: &mut Stream,
         (number, record): (u64, Record),
         outcome: Outcome,
-        Attempt { size, sent, time, has_room, retrying }: Attempt,
+        Attempt { size, sent, time, retrying }: Attempt,
         out: &mut Effects,
     ) -> NextStep {
         let is_blocked = matches!(outcome, Outcome::Blocked(_));
-        let is_server_error = matches!(outcome, Outcome::ServerError(_));
         let is_alone = size == 1 || self.limits.order == KeyOrdering::ByKey;
         let (step, cause) = match outcome {
             Outcome::Delivered => {
-                match stream.suspicion.take().filter(|it| it.number == number) {
-                    Some(_) => self.health.record_recovery(sent),
-                    None => self.health.record_delivery(sent),
-                }
-                self.blame.record_good_record(record.key);
-                self.stats.count_delivery(time.age(&record), time.epoch);
-                self.finish_record(number, &record, out);
+                let was_suspect = stream.suspicion.take().is_some_and(|it| it.number == number);
+                self.deliver(number, &record, was_suspect, (sent, time), out);
                 return NextStep::Answered;
             }
             Outcome::BatchRejected(_) if size > 1 => {
@@ -200,37 +214,35 @@ impl Pipeline {
             Outcome::Rejected(cause) => (NextStep::Answered, cause),
             Outcome::Retry(cause) => {
                 stream.suspicion = None;
-                (NextStep::BackOff, cause)
+                (NextStep::BackOff(None), cause)
             }
-            Outcome::Failed(cause) | Outcome::ServerError(cause) | Outcome::Blocked(cause) if !is_alone => {
-                (NextStep::Search, cause)
-            }
-            Outcome::Failed(cause) | Outcome::ServerError(cause) | Outcome::Blocked(cause) => {
+            Outcome::Failed(cause) | Outcome::Blocked(cause) if !is_alone => (NextStep::Search, cause),
+            Outcome::Failed(cause) | Outcome::Blocked(cause) => {
                 // Give up a bad record within half of the time to live, so that the records behind it do not expire with it.
                 let patience_ms = self.options.ttl_ms.map_or(PATIENCE_MS, |ttl| PATIENCE_MS.min(ttl / 2));
                 let failure = FailedAttempt {
                     number,
                     key: record.key,
-                    cause: &cause,
                     is_blocked,
-                    is_server_error,
                     failing_keys: retrying + 1,
-                    created: Now(time.now.0.saturating_sub(time.age(&record))),
                     waiting: stream.count(),
-                    has_room,
-                    is_spared: has_room && self.would_evict_recent_letter(record.memory_bytes() + cause.len() as u64),
+                    last_waiting: stream.last_number(),
+                    has_sample: self.has_sample(),
                     sent,
                     now: time.now,
                     patience_ms,
                 };
                 match self.blame.judge_failure(&mut stream.suspicion, &failure, &mut self.health) {
                     BadRecordVerdict::Bad => (NextStep::GivenUp, cause),
-                    BadRecordVerdict::Open => (NextStep::BackOff, cause),
-                    BadRecordVerdict::Scan => {
-                        self.begin_scan(record.key, (number, cause.clone()), is_blocked, time.now);
-                        (NextStep::BackOff, cause)
+                    BadRecordVerdict::Open(retry, scan) => {
+                        if let Some(kind) = scan {
+                            self.begin_scan(kind, record.key, number, time.now);
+                        }
+                        match retry {
+                            NextRetry::BackOff(latest) => (NextStep::BackOff(latest), cause),
+                            NextRetry::At(at) => (NextStep::RepeatAt(at), cause),
+                        }
                     }
-                    BadRecordVerdict::RepeatAt(at) => (NextStep::RepeatAt(at), cause),
                 }
             }
         };

@@ -1,130 +1,162 @@
 //! The look-ahead scan: if nothing else shows whether the receiver works, the records behind a failing record are sent one
-//! by one (ADR 0074).
+//! by one (ADR 0146).
 //!
-//! At the first delivery, the records that have just failed are rejected. They are never resent, so the key keeps its order.
+//! A scan ends with its first delivery, and then the failing record is repeated. So at most one record overtakes a good one when
+//! an outage ends during a scan.
 
 use mqtt::Now;
 
-use super::outcomes::{Attempt, NextStep};
+use super::outcomes::Attempt;
 use super::{Batch, Effects, Pipeline};
+use crate::blame::{MANY_KEYS, ScanKind};
 use crate::options::KeyOrdering;
 use crate::record::{Outcome, Record, Time};
-use crate::streams::{Phase, Stream, StreamId};
+use crate::stall::ScanLimit;
+use crate::streams::{Phase, StreamId};
 
-/// Maximum number of records that one look-ahead scan tries. The limit is lower after `Outcome::Blocked`, because such
-/// records are usually good and a scan may reject them.
-const RECORDS_MAX: usize = 100;
-const BLOCKED_RECORDS_MAX: usize = 16;
 /// Maximum age of a scan's last failure. An older failure says nothing about the current state of the receiver.
 const FRESH_MS: u64 = 1_000;
 
 pub(super) struct LookaheadScan {
     pub stream: StreamId,
     pub is_in_flight: bool,
-    records_max: usize,
+    kind: ScanKind,
+    limit: ScanLimit,
     began: Now,
     failed_at: Now,
-    /// The numbers of the records that have failed, with their causes. The first is the suspect.
-    failures: Vec<(u64, String)>,
+    /// Number of the records tried, and the sequence number of the last one.
+    count: usize,
+    last: u64,
+    /// The phase of the stream before the scan.
+    phase: Option<Phase>,
+}
+
+/// A copy of a record beyond a full read window. A scan tries it last, as bad records may fill the whole window.
+pub(super) struct Sample {
+    record: Record,
+    has_failed: bool,
 }
 
 impl Pipeline {
+    /// True if a driver that has no room to push its records should look for one to pass to [`Pipeline::offer_sample`].
+    pub fn wants_sample(&self) -> bool {
+        let Some(stall) = &self.health.stall else { return false };
+        let could_be_better = |it: &Sample| stall.failing_keys < MANY_KEYS && self.is_failing_key(it.record.key);
+        self.sample.as_ref().is_none_or(|it| it.has_failed || could_be_better(it))
+    }
+
+    /// Offers a record that has no room in the read window. If the pipeline sends it, the receiver gets it again in its turn.
+    pub fn offer_sample(&mut self, record: &Record) {
+        if self.wants_sample() && (!self.has_sample() || !self.is_failing_key(record.key)) {
+            self.sample = Some(Sample { record: record.clone(), has_failed: false });
+        }
+    }
+
+    pub(super) fn has_sample(&self) -> bool {
+        self.sample.as_ref().is_some_and(|sample| !sample.has_failed)
+    }
+
+    fn is_failing_key(&self, key: u64) -> bool {
+        self.streams.contains(self.own_stream_of(key))
+    }
+
+    fn own_stream_of(&self, key: u64) -> StreamId {
+        if self.limits.order == KeyOrdering::ByKey { StreamId::Main(key) } else { StreamId::Parked(key) }
+    }
+
     /// Starts trying the records behind the first record of a key, which has just failed on its own.
-    pub(super) fn begin_scan(&mut self, key: u64, failure: (u64, String), is_blocked: bool, now: Now) {
-        let by_key = self.limits.order == KeyOrdering::ByKey;
-        self.scan.get_or_insert(LookaheadScan {
-            stream: if by_key { StreamId::Main(key) } else { StreamId::Parked(key) },
+    pub(super) fn begin_scan(&mut self, kind: ScanKind, key: u64, number: u64, now: Now) {
+        let Some(stall) = self.health.stall.as_ref().filter(|_| self.scan.is_none()) else { return };
+        let (limit, last) = match kind {
+            ScanKind::Full => (stall.scan_limit(now), number),
+            ScanKind::After(last) => (Some(stall.long_scan(now)), last),
+        };
+        self.scan = limit.map(|limit| LookaheadScan {
+            stream: self.own_stream_of(key),
             is_in_flight: false,
-            records_max: if is_blocked { BLOCKED_RECORDS_MAX } else { RECORDS_MAX },
+            kind,
+            limit,
             began: now,
             failed_at: now,
-            failures: vec![failure],
+            count: 0,
+            last,
+            phase: None,
         });
     }
 
     /// Starts the scan's next attempt in the slot of its previous attempt, or ends the scan.
     pub(super) fn continue_scan(&mut self, time: Time) -> Option<Batch> {
         let mut scan = self.scan.take_if(|scan| !scan.is_in_flight)?;
-        let (last, _) = *scan.failures.last()?;
-        let has_time = |ms_max| time.now.since(scan.began) <= ms_max || scan.failures.len() == 1;
-        let goes_on = self.next_limits.is_none()
-            && scan.failures.len() < scan.records_max
-            && time.now.since(scan.failed_at) <= FRESH_MS
-            && self.health.stall.as_ref().is_some_and(|stall| has_time(stall.scan_ms_max(time.now)));
-        let take = |stream: &mut Stream| stream.take_after(last).inspect(|_| stream.phase = Phase::InFlight);
-        let Some((number, record)) = goes_on.then(|| self.streams.edit(scan.stream, take)).flatten() else {
+        let goes_on = self.next_limits.is_none() && time.now.since(scan.failed_at) <= FRESH_MS;
+        let has_time = scan.count < scan.limit.records && time.now.since(scan.began) <= scan.limit.ms;
+        let sample = &self.sample;
+        let next = self.streams.edit(scan.stream, |stream| {
+            let later = (goes_on && has_time).then(|| stream.take_after(scan.last)).flatten();
+            let next = later.map(|(number, record)| (vec![number], record));
+            let next = next.or_else(|| Some((Vec::new(), sample.as_ref().filter(|_| goes_on)?.record.clone())))?;
+            scan.phase.get_or_insert(std::mem::replace(&mut stream.phase, Phase::InFlight));
+            Some(next)
+        });
+        let Some((numbers, record)) = next else {
             self.record_inconclusive_scan(&scan);
             return None;
         };
-        let batch = self.launch_batch(scan.stream, vec![number], vec![record], true, time);
-        scan.is_in_flight = true;
+        let batch = self.launch_batch(scan.stream, numbers, vec![record], true, time);
+        (scan.is_in_flight, scan.count) = (true, scan.count + 1);
         self.scan = Some(scan);
         Some(batch)
     }
 
     fn record_inconclusive_scan(&mut self, scan: &LookaheadScan) {
-        self.health.stall.iter_mut().for_each(|stall| stall.record_inconclusive_scan(scan.began, scan.failed_at));
+        if let Some(stall) = self.health.stall.as_mut().filter(|_| scan.kind == ScanKind::Full) {
+            stall.record_inconclusive_scan(scan.limit, scan.began, scan.failed_at);
+        }
     }
 
+    /// Ends an attempt of a scan. A sample has no `number`.
     pub(super) fn end_scan_attempt(
         &mut self,
         mut scan: LookaheadScan,
-        (number, record): (u64, Record),
+        (number, record): (Option<u64>, Record),
         outcome: Outcome,
-        attempt: Attempt,
+        Attempt { sent, time, .. }: Attempt,
         out: &mut Effects,
     ) {
-        let Time { now, epoch } = attempt.time;
-        let cause = match outcome {
-            Outcome::Delivered => return self.reject_scanned_records(scan, (number, record), attempt, out),
-            Outcome::Failed(cause)
-            | Outcome::ServerError(cause)
-            | Outcome::Blocked(cause)
-            | Outcome::Rejected(cause)
-            | Outcome::BatchRejected(cause) => Some(cause),
-            Outcome::Retry(_) | Outcome::Skipped => None,
-        };
-        self.streams.edit(scan.stream, |stream| {
-            stream.insert(number, record);
-            stream.phase = Phase::Retrying(now.plus(self.health.breaker.back_off_ms(stream.failures)));
-        });
-        self.stats.retried += 1;
-        (scan.failed_at, scan.is_in_flight) = (now, false);
-        let Some(cause) = cause else { return self.record_inconclusive_scan(&scan) };
-        self.stats.record_error(cause.clone(), epoch);
-        scan.failures.push((number, cause));
-        self.scan = Some(scan);
-    }
-
-    fn reject_scanned_records(
-        &mut self,
-        scan: LookaheadScan,
-        (number, record): (u64, Record),
-        attempt: Attempt,
-        out: &mut Effects,
-    ) {
-        let time = attempt.time;
-        self.health.record_delivery(attempt.sent);
-        let mut streams = std::mem::take(&mut self.streams);
-        streams.edit(scan.stream, |stream| {
-            for (failed, cause) in scan.failures {
-                // The failed record may have expired in the meantime.
-                if stream.first_number() == Some(failed)
-                    && let Some((_, bad)) = stream.pop()
-                {
-                    self.blame.record_proven_bad(bad.key, &cause, &self.health, time.now);
-                    self.finish_record(failed, &bad, out);
-                    self.reject(failed, bad, cause, time, out);
-                }
+        (scan.failed_at, scan.is_in_flight, scan.last) = (time.now, false, number.unwrap_or(scan.last));
+        let is_delivered = outcome == Outcome::Delivered;
+        let goes_on = number.is_some() && !matches!(outcome, Outcome::Delivered | Outcome::Retry(_) | Outcome::Skipped);
+        let mut kept = None;
+        match (number, outcome) {
+            (None, Outcome::Delivered) => {
+                self.sample = None;
+                self.health.record_delivery(sent);
             }
-            stream.suspicion = None;
-            self.schedule_next_batch(stream, NextStep::Answered, attempt);
+            (None, _) => self.sample.iter_mut().for_each(|sample| sample.has_failed = true),
+            (Some(number), Outcome::Delivered) => self.deliver(number, &record, false, (sent, time), out),
+            (Some(number), Outcome::Rejected(cause) | Outcome::BatchRejected(cause)) => {
+                self.finish_record(number, &record, out);
+                self.reject(number, record, cause, time, out);
+            }
+            (Some(number), Outcome::Failed(cause) | Outcome::Blocked(cause)) => {
+                let is_first = self.blame.record_scanned_failure(record.key, number, &self.health, time.now);
+                self.health.has_new_suspect |= is_first && scan.kind == ScanKind::Full;
+                self.stats.record_error(cause, time.epoch);
+                kept = Some((number, record));
+            }
+            (Some(number), Outcome::Retry(_) | Outcome::Skipped) => kept = Some((number, record)),
+        }
+        self.stats.retried += u64::from(kept.is_some());
+        self.streams.edit(scan.stream, |stream| {
+            kept.into_iter().for_each(|(number, record)| stream.insert(number, record));
+            stream.phase = match scan.phase {
+                Some(Phase::Retrying(at)) if !is_delivered => Phase::Retrying(at),
+                _ => Phase::Retrying(time.now),
+            };
         });
-        // This delivery proves that the receiver works, so retry all other failing records now, to confirm that they are
-        // bad.
-        streams.make_all_due_now(time.now);
-        self.streams = streams;
-        self.stats.count_delivery(time.age(&record), time.epoch);
-        self.finish_record(number, &record, out);
+        if goes_on {
+            self.scan = Some(scan);
+        } else if !is_delivered {
+            self.record_inconclusive_scan(&scan);
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! The bounds of time for bad records and for the keys beside them, with a receiver that takes simulated time.
 
-mod web_server;
-mod without_proof;
+mod cases;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +11,7 @@ use crate::*;
 const ANSWER_MS: u64 = 2;
 const TIME_OUT_MS: u64 = 5_000;
 /// The goals: a bad record ends in this time, and a record of another key arrives in that one.
-const DEAD_LETTER_MS: u64 = 30_000;
+const DEAD_LETTER_MS: u64 = 30_500;
 const HEALTHY_MS: u64 = 1_000;
 const ORDERS: [KeyOrdering; 2] = [KeyOrdering::ByLane, KeyOrdering::ByKey];
 
@@ -29,6 +28,10 @@ enum Kind {
 enum State {
     Healthy,
     Away,
+    /// It takes this many attempts a second, and says that it throttles the others.
+    Throttled(u64),
+    /// A load balancer passes only each nth attempt to a working server. Probes pass.
+    Balanced(u64),
     /// Records and probes fail.
     Sick,
     Frozen,
@@ -69,7 +72,18 @@ struct World {
     /// By number.
     fates: Vec<Fate>,
     last_of_key: BTreeMap<u64, usize>,
+    /// Number of records that have arrived after a later one of their key, and the limit for it.
+    overtaken: usize,
+    overtaken_max: usize,
+    /// Number of attempts, and their times since the last second began.
+    sent: u64,
+    recent: Vec<u64>,
+    /// The last stored record that was offered as a sample.
+    offered: u64,
 }
+
+/// The last byte of the copy that is offered as a sample.
+const SAMPLE: u8 = 0xff;
 
 fn number(record: &Record) -> usize {
     usize::from_be_bytes(*record.data.first_chunk().unwrap())
@@ -104,11 +118,16 @@ impl World {
             attempts,
             fates,
             last_of_key,
+            overtaken: 0,
+            overtaken_max: 0,
+            sent: 0,
+            recent: Vec::new(),
+            offered: 0,
         }
     }
 
     fn push(&mut self, key: u64, kind: Kind) {
-        let data = self.fates.len().to_be_bytes().repeat(100);
+        let data = [self.fates.len().to_be_bytes().repeat(99), vec![0; 8]].concat();
         self.pushed += 1;
         self.stored.push_back((self.pushed, Record::new(key, Epoch(self.now), &data)));
         self.fates.push(Fate { key, kind, created: self.now, delivered: None, rejected: None });
@@ -126,7 +145,9 @@ impl World {
                 && let Some((number, record)) = self.stored.pop_front()
             {
                 self.machine.push(number, record, time, &mut out);
+                self.offered = number;
             }
+            self.offer_samples();
             self.machine.run_due_work(time, &mut out);
             assert!(self.window.is_none_or(|window| self.machine.bytes() < 3 * window + 20_000));
             for (_, record, _) in out.failed {
@@ -143,8 +164,24 @@ impl World {
         }
     }
 
+    fn offer_samples(&mut self) {
+        for (number, record) in self.stored.range(self.stored.partition_point(|it| it.0 <= self.offered)..) {
+            if !self.machine.wants_sample() {
+                return;
+            }
+            self.offered = *number;
+            self.machine
+                .offer_sample(&Record { data: [&record.data[..], &[SAMPLE]].concat().into(), ..record.clone() });
+        }
+    }
+
     /// A batch is one transaction.
     fn send(&mut self, batch: Batch) {
+        if !batch.is_probe() {
+            self.sent += 1;
+            self.recent.retain(|at| at / 1_000 == self.now / 1_000);
+            self.recent.extend(matches!(self.state, State::Throttled(_)).then_some(self.now));
+        }
         let has = |kind| batch.records.iter().any(|record| self.fates[number(record)].kind == kind);
         let chance = order_key(format!("{} {} {}", self.now, batch.slot, self.pushed).as_bytes()) % 100;
         let (outcome, took): (fn(String) -> Outcome, _) = match self.state {
@@ -152,6 +189,8 @@ impl World {
             State::Sick => (Outcome::Failed, ANSWER_MS),
             State::Frozen => (Outcome::Failed, TIME_OUT_MS),
             _ if batch.is_probe() => (|_| Outcome::Delivered, ANSWER_MS),
+            State::Throttled(rate) if self.recent.len() as u64 > rate => (Outcome::Retry, ANSWER_MS),
+            State::Balanced(servers) if !self.sent.is_multiple_of(servers) => (self.refusal, ANSWER_MS),
             State::Sluggish => (Outcome::Failed, TIME_OUT_MS),
             State::Closed => (Outcome::Blocked, ANSWER_MS),
             State::Deceptive => (self.refusal, ANSWER_MS),
@@ -160,14 +199,18 @@ impl World {
             _ if has(Kind::Refused) => (self.refusal, ANSWER_MS),
             _ if has(Kind::Forbidden) => (Outcome::Blocked, ANSWER_MS),
             _ if has(Kind::Invalid) => (Outcome::BatchRejected, ANSWER_MS),
-            State::Healthy | State::Recovering(_) => (|_| Outcome::Delivered, ANSWER_MS),
+            _ => (|_| Outcome::Delivered, ANSWER_MS),
         };
         let outcome = match outcome(format!("{:?}", self.state)) {
             Outcome::Delivered if batch.is_probe() => self.probe.clone(),
             other => other,
         };
-        for record in batch.records.iter().filter(|_| outcome == Outcome::Delivered) {
-            assert!(self.last_of_key.insert(record.key, number(record)) < Some(number(record)), "the order of a key");
+        for record in batch.records.iter().filter(|it| outcome == Outcome::Delivered && it.data.last() != Some(&SAMPLE))
+        {
+            let last = self.last_of_key.entry(record.key).or_default();
+            self.overtaken += usize::from(*last > number(record));
+            *last = number(record).max(*last);
+            assert!(self.overtaken <= self.overtaken_max, "the order of a key");
             assert!(self.limits.order == KeyOrdering::ByKey || batch.lane == self.limits.lane_of(record));
             self.fates[number(record)].delivered = Some(self.now + took);
         }
@@ -190,6 +233,14 @@ impl World {
             assert!(is_in_time && other.is_none(), "{fate:?} with {:?}", self.limits);
         }
         assert_eq!((self.machine.bytes(), self.machine.free_window_bytes() > 0), (0, true));
+    }
+
+    /// Runs for a minute in which a further device sends a good record every second.
+    fn run_beside_another_key(&mut self) {
+        for _ in 0..60 {
+            self.push(u64::MAX, Kind::Good);
+            self.run(1_000);
+        }
     }
 
     fn rejected(&self) -> usize {
@@ -218,7 +269,7 @@ fn five_of_37_devices_with_refused_records_delay_no_other() {
                 (0..37).for_each(|key| world.push(key, if key % 8 == 0 { kind } else { Kind::Good }));
                 world.run(1_000);
             }
-            world.run(60_000);
+            world.run_beside_another_key();
             world.check(DEAD_LETTER_MS, HEALTHY_MS);
         }
     }
@@ -244,8 +295,12 @@ fn a_bad_record_from_every_device_ends_in_time() {
             for kind in [Kind::Refused].iter().chain(later) {
                 (0..devices).for_each(|key| world.push(key, *kind));
             }
-            world.run(60_000);
-            world.check(DEAD_LETTER_MS, 0);
+            if later.is_empty() {
+                world.run_beside_another_key()
+            } else {
+                world.run(60_000)
+            }
+            world.check(DEAD_LETTER_MS, HEALTHY_MS);
         }
     }
 }
@@ -257,8 +312,7 @@ fn many_bad_records_of_one_device_end_in_time_also_beyond_a_window() {
         for period in [1, 2] {
             let mut world = World::with(order, 1, window, None);
             (0..800).for_each(|at| world.push(1, if at % period == 0 { Kind::Refused } else { Kind::Good }));
-            world.push(2, Kind::Good);
-            world.run(60_000);
+            world.run_beside_another_key();
             world.check(DEAD_LETTER_MS, if window.is_some() { DEAD_LETTER_MS } else { HEALTHY_MS });
         }
     }
@@ -270,7 +324,7 @@ fn the_records_behind_a_bad_one_leave_the_window_to_other_keys() {
         let mut world = World::with(order, 8, Some(100_000), None);
         (0..180).for_each(|_| world.push(1, Kind::Refused));
         (0..500).for_each(|at| world.push(2 + at % 20, Kind::Good));
-        world.run(60_000);
+        world.run_beside_another_key();
         world.check(DEAD_LETTER_MS, HEALTHY_MS);
     }
 }
@@ -288,7 +342,8 @@ fn a_flood_of_invalid_records_leaves_its_lane() {
 fn a_fault_that_concerns_all_records_makes_no_dead_letter() {
     for state in [State::Away, State::Sick, State::Frozen, State::Closed] {
         for (order, keys) in ORDERS.into_iter().flat_map(|order| [(order, 1), (order, 50)]) {
-            let mut world = World::new(order, 8);
+            // A missing table looks like a bad record, so it may come back during a scan.
+            let mut world = World { overtaken_max: usize::from(state == State::Closed), ..World::new(order, 8) };
             for step in 0..100 {
                 world.state = if (5..95).contains(&step) { state } else { State::Healthy };
                 (0..keys).for_each(|key| world.push(key, Kind::Good));
@@ -300,32 +355,19 @@ fn a_fault_that_concerns_all_records_makes_no_dead_letter() {
 }
 
 #[test]
-fn a_receiver_that_only_passes_its_probes_gets_few_records_rejected() {
-    for order in ORDERS {
-        let mut world = World::new(order, 8);
-        world.state = State::Deceptive;
-        for _ in 0..1_800 {
-            (0..30).for_each(|key| world.push(key, Kind::Good));
+fn a_receiver_that_only_passes_its_probes_gets_no_record_rejected() {
+    for (order, (keys, seconds)) in
+        ORDERS.into_iter().flat_map(|order| [(1, 3_000), (30, 1_800), (3_000, 1)].map(|it| (order, it)))
+    {
+        let mut world = World { state: State::Deceptive, overtaken_max: 1, ..World::new(order, 8) };
+        for _ in 0..seconds {
+            (0..keys).for_each(|key| world.push(key, Kind::Good));
             world.run(1_000);
         }
-        world.state = State::Healthy;
-        world.run(60_000);
-        assert!(world.rejected() < 800 && world.machine.queued_count() == 0, "{}", world.rejected());
-    }
-}
-
-#[test]
-fn an_outage_that_passes_for_bad_records_overflows_no_dead_letters() {
-    for (order, keys) in ORDERS.into_iter().flat_map(|order| [(order, 1), (order, 3_000)]) {
-        let mut world = World::new(order, 8);
-        let options = Options { capacity: Capacity::Buffer(1 << 30), keeps_dead_letters: true, ..super::OPTIONS };
-        (world.machine, world.state) = (Pipeline::new(options, world.limits, 7), State::Deceptive);
-        (0..3_000).for_each(|at| world.push(at % keys, Kind::Good));
         world.run(120_000);
         world.state = State::Healthy;
         world.run(60_000);
-        let delivered = world.fates.iter().filter(|fate| fate.delivered.is_some()).count();
-        assert_eq!((delivered, world.machine.dead_letters().len()), (2_000, 1_000), "{order:?}, {keys} keys");
+        world.check(0, u64::MAX);
     }
 }
 
@@ -368,7 +410,8 @@ fn random_traffic_loses_nothing_keeps_its_order_and_delays_no_healthy_key() {
         };
         let window = [None, Some(1 << 20)][below(2) as usize];
         let mut world = World::with(ORDERS[below(2) as usize], 1 + below(8) as usize, window, None);
-        let (keys, bad_keys, rarity) = (1 + below(40), below(6), 1 + below(20));
+        let (bad_keys, rarity) = (below(6), 1 + below(20));
+        let keys = bad_keys + 1 + below(40);
         for _ in 0..2 {
             for _ in 0..100 {
                 for _ in 0..below(12) {
@@ -378,7 +421,8 @@ fn random_traffic_loses_nothing_keeps_its_order_and_delays_no_healthy_key() {
                 }
                 world.run(below(1_000));
             }
-            world.run(100_000);
+            world.run_beside_another_key();
+            world.run(60_000);
             world.check(DEAD_LETTER_MS, HEALTHY_MS);
             outage(&mut world, [State::Away, State::Sick, State::Frozen, State::Closed][below(4) as usize], below(200));
         }

@@ -1,7 +1,7 @@
 //! The properties of a pipeline:
 //!
 //! - Each record is delivered, or reported and counted as rejected or dropped.
-//! - The first copies of the records of a key arrive in order.
+//! - The first copies of the records of a key arrive in order. Behind a bad record, one that has failed without a named cause may be late.
 //! - No good record is rejected.
 //! - The memory stays within the limit.
 //! - A receiver that returns gets a batch within 6 s.
@@ -37,6 +37,7 @@ struct Fate {
     kind: Kind,
     is_received: bool,
     has_failed: bool,
+    may_be_late: bool,
 }
 
 #[derive(Default)]
@@ -46,6 +47,7 @@ pub(super) struct Oracle {
     /// The records without a final outcome.
     open: BTreeSet<u64>,
     last_of_key: BTreeMap<u64, usize>,
+    poisoned_keys: BTreeSet<u64>,
     /// The effects of the present machine.
     finished: u64,
     rejected: u64,
@@ -59,7 +61,8 @@ impl Oracle {
     pub fn create(&mut self, key: u64, kind: Kind, bytes: usize, created: Epoch) -> (u64, Record) {
         let (number, mut data) = (self.created(), vec![0; bytes]);
         data[..8].copy_from_slice(&number.to_be_bytes());
-        self.fates.push(Fate { kind, is_received: false, has_failed: false });
+        self.fates.push(Fate { kind, is_received: false, has_failed: false, may_be_late: false });
+        self.poisoned_keys.extend((kind == Kind::Poison).then_some(key));
         self.open.insert(number);
         (number, Record::new(key, created, &data))
     }
@@ -79,10 +82,15 @@ impl Oracle {
     pub fn received(&mut self, record: &Record) {
         let number = number_of(record);
         if !std::mem::replace(&mut self.fates[number].is_received, true) {
-            let last = self.last_of_key.insert(record.key, number);
-            assert!(last < Some(number), "record {number} arrives after {last:?}");
+            let last = self.last_of_key.entry(record.key).or_default();
+            assert!(*last <= number || self.fates[number].may_be_late, "record {number} arrives after {last}");
+            *last = number.max(*last);
             self.counts.received += 1;
         }
+    }
+
+    pub fn failed_alone(&mut self, record: &Record) {
+        self.fates[number_of(record)].may_be_late |= self.poisoned_keys.contains(&record.key);
     }
 
     pub fn rejected(&mut self, record: &Record) {

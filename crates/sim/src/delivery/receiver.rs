@@ -76,6 +76,8 @@ impl Receiver {
         };
         if outcome == Outcome::Delivered {
             records.iter().for_each(|record| oracle.received(record));
+        } else if let (Outcome::Failed(_), [record]) = (&outcome, records) {
+            oracle.failed_alone(record);
         }
         if self.condition == Condition::Hanging { Outcome::Failed(ERROR.into()) } else { outcome }
     }

@@ -55,6 +55,7 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table() {
     let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret"});
     let resource = Resource::new(&node, "backend_mysql", "data_to_mysql", config.clone());
     resource.write_with_time_limit("backend_mysql", config, "slow", "insert into slow values (sleep(8 * ${item}))");
+    resource.publish("slow", json!([0]));
     let trigger = |time: &str, table: &str, condition: &str| {
         format!(
             "delimiter //\ncreate trigger refuse_{table} {time} insert on {table} for each row

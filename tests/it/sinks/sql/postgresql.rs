@@ -87,7 +87,7 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
     wait_for("the new settings", || db.sql("show synchronous_standby_names") == "away");
     let resource = Resource::new(&node, "backend_pgsql", "data_to_pgsql", config(db.port));
     for (id, sql) in [
-        ("slow", "insert into slow select ${item}::int from pg_sleep(600)"),
+        ("slow", "insert into slow select 1 from pg_sleep(600 * ${item}::int)"),
         ("parted", "insert into parted values (${item})"),
         ("secured", "insert into secured values (${item})"),
         ("denied", "insert into denied values (${item})"),
@@ -95,6 +95,7 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
     ] {
         resource.write_with_time_limit("backend_pgsql", config(db.port), id, sql);
     }
+    resource.publish("slow", json!([0]));
     resource.blame_only_bad_rows(
         |sql| db.sql(sql),
         |time, table, condition| {

@@ -31,7 +31,11 @@ export function DeadLetters({ path, count, queued, originOf, onDone }) {
       title: t("Resend all dead letters?"),
       text: t("They are sent as they are, so they may arrive after newer data."),
       yes: t("Resend all"),
-      action: action("POST", `${path}/resend`),
+      action: async () => {
+        const { data } = await request("POST", `${path}/resend`);
+        if (data?.warning) note(data.warning, { isError: true });
+        await Promise.resolve(found.reload()).then(onDone);
+      },
     });
   const skip = () =>
     ask({

@@ -226,10 +226,9 @@ fn only_a_status_that_blames_the_request_rejects_it() {
     for (statuses, expected) in [
         (&[200, 204][..], "Delivered"),
         (&[400, 413, 422], "Rejected"),
-        (&[409, 429, 502, 503, 504], "Retry"),
-        (&[301, 401, 402, 403, 404, 405, 507], "Blocked"),
-        (&[408], "Failed"),
-        (&[500], "ServerError"),
+        (&[402, 409, 425, 429, 502, 503, 504, 507, 509, 522], "Retry"),
+        (&[301, 401, 403, 404, 405, 410, 423], "Blocked"),
+        (&[408, 500], "Failed"),
     ] {
         assert!(
             statuses.iter().all(|status| format!("{:?}", classify_status(*status)).starts_with(expected)),

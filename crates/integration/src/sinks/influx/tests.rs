@@ -124,7 +124,11 @@ async fn only_an_answer_that_blames_a_point_rejects_it() {
     }
     for (status, message, expected) in [
         (400, "unable to parse 'm f=': missing field value", "BatchRejected"),
-        (422, "failure writing points to database", "BatchRejected"),
+        (422, "failure writing points to database: partial write: field type conflict", "BatchRejected"),
+        (422, "failure writing points to database", "Blocked"),
+        (422, "Adding a new database would exceed limit of 5 databases", "Retry"),
+        (422, "Update to schema would exceed number of columns per table limit of 500 columns", "Blocked"),
+        (400, "partial write: max-series-per-database limit exceeded: (1000)", "Blocked"),
         (413, "", "BatchRejected"),
         (400, "Client sent an HTTP request to an HTTPS server.", "Failed"),
         (200, "a login page", "Failed"),

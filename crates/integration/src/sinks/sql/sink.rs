@@ -19,6 +19,9 @@ use crate::sinks::data::{FOREIGN, Format, PartReader};
 const SERIAL_TIME: Duration = Duration::from_secs(600);
 /// Maximum length of an error text, which could otherwise quote a whole payload.
 const CAUSE_CHARACTERS_MAX: usize = 400;
+const OTHER_PLACEHOLDERS: &str = "the present statement of the action cannot be used, as it has other placeholders, and a record \
+    has only the values of its own. The earlier statement runs again. If that still fails, give the action a statement with the \
+    earlier placeholders in their order, resend, and change it back";
 /// The two bytes that precede the record id in a ClickHouse record. The first is no valid parameter kind, so that release
 /// 0.3 stops reading the row there. The second is the format version; versions other than 1 are ignored.
 pub(super) const ID_HEAD: [u8; 2] = [0xff, 1];
@@ -102,8 +105,7 @@ impl<T: SqlDatabase> SqlSink<T> {
     fn corrected_statement(&self, error: &WriteError, first: &Record, rows: &Rows<'_>) -> Option<Statement<'_>> {
         let latest = self.latest.as_ref().filter(|latest| latest.statement != rows.statement.0)?;
         let is_final = error.class == ErrorClass::Statement || (error.class == ErrorClass::Value && rows.count() == 1);
-        (is_final && PartReader::new(T::FORMAT, &first.data)?.nth(1)? == latest.placeholders)
-            .then_some(Statement(&latest.statement))
+        (is_final && has_values_for::<T>(&first.data, latest)).then_some(Statement(&latest.statement))
     }
 
     async fn outcome(&self, error: WriteError, rows: &Rows<'_>) -> Outcome {
@@ -179,8 +181,18 @@ impl<T: SqlDatabase> Sink for SqlSink<T> {
             (_, json) => json.into_owned(),
         };
         let values: Vec<_> = rows.iter_rows().flatten().map(show).collect();
-        json!({"target": rows.statement.to_sql(1, |number| format!("${number}")), "payload": format!("[{}]", values.join(","))})
+        let target = rows.statement.to_sql(1, |number| format!("${number}"));
+        let mut described = json!({"target": target, "payload": format!("[{}]", values.join(","))});
+        if self.latest.as_ref().is_some_and(|it| it.statement != rows.statement.0 && !has_values_for::<T>(data, it)) {
+            described["warning"] = OTHER_PLACEHOLDERS.into();
+        }
+        described
     }
+}
+
+/// A record has only the values of its own placeholders, in their order.
+fn has_values_for<T: SqlDatabase>(data: &[u8], statement: &CurrentStatement) -> bool {
+    PartReader::new(T::FORMAT, data).and_then(|mut parts| parts.nth(1)) == Some(&statement.placeholders[..])
 }
 
 /// Parses the leading records that share the statement of the first record. `None` if the first record has another format.
