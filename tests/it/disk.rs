@@ -172,6 +172,30 @@ fn stop_with_hanging_syncs(node: &mut Node) -> PathBuf {
 }
 
 #[test]
+fn the_change_of_an_operator_is_confirmed_after_its_sync_and_a_retained_message_if_a_setting_says_so() {
+    let mut node = Node::new();
+    let switch = with_hanging_syncs(&mut node);
+    node.start().ctl(&["users", "add", "ann", "secret"]).ok();
+    let waits_for_the_sync = |what: &(dyn Fn() + Sync), is_applied: &dyn Fn() -> bool| {
+        fs::write(&switch, "").unwrap();
+        std::thread::scope(|scope| {
+            let change = scope.spawn(what);
+            until("the node has the change", is_applied);
+            // This command takes longer than a confirmation without a sync.
+            node.ctl(&["cluster", "status"]).ok();
+            let is_confirmed = change.is_finished();
+            fs::remove_file(&switch).unwrap();
+            assert!(!is_confirmed);
+        });
+    };
+    waits_for_the_sync(&|| _ = node.ctl(&["users", "del", "ann"]).ok(), &|| {
+        !node.ctl(&["users", "list"]).ok().contains("ann")
+    });
+    node.ctl(&["conf", "set", "retainer.sync_before_ack", "true"]).ok();
+    waits_for_the_sync(&|| node.client("p").retain("t", "1"), &|| node.retained() == ["t"]);
+}
+
+#[test]
 fn a_slow_disk_has_the_whole_stop_timeout() {
     let mut node = Node::new();
     node.set("node.stop_timeout", "10m");

@@ -67,11 +67,23 @@ fn two_new_nodes_beside_a_silent_seed_serve_whichever_of_them_finds_the_other() 
 }
 
 #[test]
-fn the_older_data_of_the_finder_wins() {
+fn a_node_with_data_is_not_wiped_for_a_finder_and_can_import_what_a_join_sets_aside() {
     let nodes = finder_and_younger(|other| set_seeds(other, &[&other.name]));
     nodes[0].client("x").retain("older", "1");
+    nodes[1].ctl(&["users", "add", "ann", "secret"]).ok();
     search(&nodes[0]);
+    until_within(3 * LIMIT, "both name the command", || {
+        needs_join(&nodes) && advises_join(&nodes[1], &nodes[1], &nodes[0])
+    });
+    assert_eq!(nodes.each_ref().map(Node::retained), [["older"], ["younger"]]);
+    nodes[1].join(&nodes[0]);
     are_one_cluster_with(&nodes, &["older"]);
+
+    let dir = std::fs::read_dir(nodes[1].root.join("data/backup")).unwrap().next().unwrap().unwrap().path();
+    nodes[1].logs(&format!("emqx_ctl data import {}", dir.display()));
+    nodes[1].ctl(&["data", "import", dir.to_str().unwrap()]).ok();
+    are_one_cluster_with(&nodes, &["older", "younger"]);
+    until("the cluster has the user", || nodes[0].ctl(&["users", "list"]).ok().contains("ann"));
 }
 
 #[test]

@@ -409,6 +409,11 @@ fn every_path_answers_as_the_document_says() {
     let _device = crate::gateways::lwm2m_api::answering(&node, "meter", ("read", "/3/0/0"), "Acme");
     // A rebalance needs uneven nodes, and the bridge may be a client of the other one.
     let _surplus = ["c2", "c3", "c4"].map(|id| node.client(id));
+    let export = ask("POST /api/v4/data/tenants/acme/export", "").json();
+    call(&format!(
+        "POST data/tenants/acme/export\nPOST data/tenants/acme/import {{\"filename\":{}}}",
+        export["data"]["filename"]
+    ));
     for examples in [VIEWS, CHANGES, REMOVALS] {
         call(examples);
     }

@@ -9,7 +9,9 @@ use std::time::UNIX_EPOCH;
 use crate::client::{Client, Connect};
 use crate::emqx5::api::Api;
 use crate::node::{Node, until};
+use crate::plugins::{change, configure};
 use crate::quorum::is_healthy;
+use crate::rules::receiver::Receiver;
 
 /// The seconds between the writing of an archive and the clock of its nodes, as in `tests/stored/lib.sh`.
 const AGE: i64 = 3_600;
@@ -46,11 +48,16 @@ fn unpack(archive: &Path, host: &str) -> Node {
 
 /// Starts the nodes of each release's archive of this name, checks the members and retained messages, and calls `check` with the release.
 fn open_each(name: &str, hosts: usize, check: impl Fn(&str, &[Node])) {
+    open_each_with(name, hosts, |_| {}, check);
+}
+
+fn open_each_with(name: &str, hosts: usize, prepare: impl Fn(&mut Node), check: impl Fn(&str, &[Node])) {
     let found: Vec<_> = archives().filter(|archive| archive.ends_with(format!("{name}.tar.xz"))).collect();
     assert!(!found.is_empty(), "no release has {name}");
     for archive in found {
         println!("{}", archive.display());
         let mut nodes: Vec<_> = (1..=hosts).map(|n| unpack(&archive, &format!("s{n}"))).collect();
+        nodes.iter_mut().for_each(&prepare);
         let written: i64 = fs::read_to_string(nodes[0].root.join("written")).unwrap().trim().parse().unwrap();
         let offset = written + AGE - UNIX_EPOCH.elapsed().unwrap().as_secs() as i64;
         let ports: Vec<_> = nodes.iter().map(|node| node.port(5).to_string()).collect();
@@ -165,6 +172,32 @@ fn the_cluster_of_each_release_opens() {
             check_queues(&nodes[1], &["device", "member"]);
         }
         check_user(&nodes[1]);
+    });
+}
+
+#[test]
+fn a_back_end_ends_no_subscription_of_which_an_earlier_release_has_not_stored_the_maker() {
+    let back_end = Receiver::start();
+    back_end.answer_with(403);
+    // These nodes reach only the cluster ports of their hosts.
+    let as_host = |node: &mut Node| node.env("CLUSTER_PORT_9", back_end.url.rsplit(':').next().unwrap());
+    open_each_with("local", 1, as_host, |release, nodes| {
+        let (node, url) = (&nodes[0], "http://127.0.0.9:4370");
+        let lines = format!(
+            "auth.http.auth_req.url = {url}/welcome\nauth.http.acl_req.url = {url}\nauth.http.acl_req.params = id=%c\n"
+        );
+        configure(node, "emqx_auth_http", &lines);
+        change(node, "load", "emqx_auth_http").ok();
+        // Its address differs from the stored one, so the back end is asked about the session of each release.
+        let mut device = node.connect("device").expiry(600).open();
+        assert_eq!(device.subscribe_code("new", 1, vec![]), NOT_AUTHORIZED);
+        let outcome = if release < "0.5" { "a subscription from release 0.4 stays" } else { "a subscription ends" };
+        until(outcome, || node.console().contains(outcome));
+        if release < "0.5" {
+            keeper(node, "welcome").open().publish("t", "5", 1);
+            assert_eq!(device.lines_until("5"), ["t 1", "t 2", "t 3", "t 4"], "{release}");
+        }
+        change(node, "unload", "emqx_auth_http").ok();
     });
 }
 

@@ -30,5 +30,6 @@ mod usage;
 pub mod v5;
 mod watches;
 
+pub use rule_engine::declared::check_definitions;
 pub use rule_engine::import::RuleImport;
 pub use service::Service;

@@ -62,7 +62,7 @@ impl Service {
         let donor = Arc::new(Donor::new(node.clone()));
         let source = donor.clone();
         metrics.add_source(move || source.metrics());
-        let usage = Arc::new(parking_lot::Mutex::new(UsageTable::default()));
+        let usage = Arc::new(parking_lot::Mutex::new(UsageTable::load(node)));
         let (handle, table) = (node.clone(), usage.clone());
         metrics.add_source(move || crate::usage::signals::metrics(&handle, &table.lock()));
         let admin = Arc::new(Admin {
@@ -124,6 +124,7 @@ impl Service {
             boxed_local(admin.measurements.clone().run()),
             boxed_local(monitor::run_load_history(admin.clone())),
             boxed_local(crate::api::tenant_usage::run_exchange(admin.clone())),
+            boxed_local(crate::api::tenant_usage::run_saving(admin.clone())),
             boxed_local(crate::queues::lag::run(node.clone(), admin.metrics.clone())),
             boxed_local(census::count_sessions(node.clone())),
             boxed_local(census::apply_limits(node.clone())),
@@ -195,6 +196,21 @@ impl Service {
         crate::rule_engine::declared::apply(&self.admin).await;
     }
 
+    /// Leaves out the sessions of tenants that were deleted without this node. Their wills would reach a later tenant of that name.
+    pub fn drop_sessions_of_deleted_tenants(&self, sessions: &mut Vec<broker::StoredSession>) {
+        let missed = crate::api::tenants::deletion::missed(&self.admin.node);
+        sessions.retain(|it| !crate::tenants::sweep::is_selected(&missed, it.client_id(), it.created_at()));
+    }
+
+    /// Removes the delayed messages of such tenants, before those that are due get published.
+    pub async fn catch_up_with_tenants(&self) {
+        let (node, missed) = (&self.admin.node, crate::api::tenants::deletion::missed(&self.admin.node));
+        if !missed.is_empty() {
+            let sweep = crate::tenants::sweep::Sweep::remove_older(node, missed);
+            drop(tokio::time::timeout(crate::api::tenants::deletion::SWEEP_LIMIT, sweep).await);
+        }
+    }
+
     /// Applies the settings that were changed while this node was down. Clients must not connect before that.
     pub async fn catch_up_with_settings(&self) {
         rollout::catch_up_with_settings(&self.admin).await;
@@ -229,6 +245,8 @@ impl Service {
 
     /// Closes the socket and the ports.
     pub async fn stop(self) {
+        self.admin.usage.lock().measure(&self.admin.node);
+        let _ = tokio::time::timeout(STOP_LIMIT, crate::api::tenant_usage::save(&self.admin)).await;
         drop(self.stop_socket);
         let _ = tokio::time::timeout(STOP_LIMIT, self.socket).await;
         self.admin.http_ports.stop();

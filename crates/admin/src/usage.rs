@@ -3,6 +3,8 @@
 
 pub mod census;
 pub mod history;
+mod largest;
+pub mod ledger;
 pub mod report;
 pub mod signals;
 
@@ -11,11 +13,13 @@ use std::sync::Arc;
 
 use mqtt::Now;
 use node::Node;
-use node::tenants::{Limit, TenantMeter};
+use node::tenants::{Limit, NodeUsage, TenantMeter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use history::{History, UsageSample};
+use largest::LargestTenants;
+use ledger::{Ledgers, totals_of};
 use report::{Changes, Cursor, Report, allowance};
 
 /// Time between two reports of a node, and between two queries to each peer.
@@ -26,12 +30,13 @@ pub const RATE_ROUNDS: usize = 6;
 const IDLE_SAMPLES: usize = 20;
 /// A tenant is at a limit for this time after the limit has refused or slowed a client.
 const AT_LIMIT_MS: u64 = 10_000;
-/// Maximum number of reports in a reply. Each has less than 600 bytes.
-const REPORTS_MAX: usize = 1_500;
-/// Maximum number of tenants with their own label in the metrics of a node.
-const LABELS_MAX: usize = 100;
+/// Maximum number of reports in a reply. Each has less than 800 bytes.
+const REPORTS_MAX: usize = 1_100;
+/// The memory of a session and of a subscription, besides their texts and messages.
+const SESSION_BYTES: u64 = 500;
+const SUBSCRIPTION_BYTES: u64 = 250;
 
-/// The usage of a tenant on all running nodes. Each node counts messages and bytes from its start.
+/// The usage of a tenant on all running nodes. Messages and bytes count from its creation, also on nodes that are away.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "TenantUsage")]
 pub struct Usage {
@@ -54,6 +59,8 @@ pub struct Usage {
     pub byte_rate: f64,
     /// The limits that are reached, or have refused or slowed a client in the last 10 s.
     pub at_limit: Vec<String>,
+    /// Queued, retained and delayed messages, sessions and subscriptions.
+    pub stored_bytes: u64,
 }
 
 /// The reports of all nodes about the tenants that have been used.
@@ -68,8 +75,13 @@ pub struct UsageTable {
     needs_full_round: bool,
     /// The number of tenants with their own label.
     labels: usize,
+    lacks_labels: bool,
     /// Selects the idle tenants of the next sample.
     sample_turn: usize,
+    pub ledgers: Ledgers,
+    largest: LargestTenants,
+    /// The tenants that a shortage of memory refuses now.
+    refused: Vec<Arc<str>>,
 }
 
 #[derive(Default)]
@@ -131,6 +143,7 @@ impl TenantEntry {
             rates,
             demands: [0, 1].map(|n| rates[n].max(latest[n]).max(repaid[n])),
             at_limit,
+            earlier: self.own.earlier,
         }
     }
 }
@@ -145,12 +158,23 @@ impl Default for UsageTable {
             active: BTreeMap::new(),
             needs_full_round: true,
             labels: 0,
+            lacks_labels: false,
             sample_turn: 0,
+            ledgers: Ledgers::default(),
+            largest: LargestTenants::default(),
+            refused: Vec::new(),
         }
     }
 }
 
 impl UsageTable {
+    /// Begins with the counts of the earlier runs. This blocks.
+    pub fn load(node: &Node) -> UsageTable {
+        let ledgers = Ledgers::load(&node.settings().node.data_dir);
+        ledgers.names().for_each(|name| _ = node.open_tenant_meter(name));
+        UsageTable { ledgers, ..UsageTable::default() }
+    }
+
     /// Lets the next round visit all tenants, as their records have changed.
     pub fn note_changed_records(&mut self) {
         self.needs_full_round = true;
@@ -165,12 +189,24 @@ impl UsageTable {
             self.tenants.retain(|name, _| due.contains_key(name));
             self.peers.values_mut().for_each(|peer| peer.reports.retain(|name, _| due.contains_key(name.as_str())));
             self.labels = self.tenants.values().filter(|entry| entry.has_label == Some(true)).count();
+            self.ledgers.retain(|name| due.contains_key(name));
+        }
+        let labels_max = node.settings().access.tenant_labels_max;
+        if self.labels < labels_max && self.lacks_labels {
+            // The limit was raised.
+            for entry in
+                self.tenants.values_mut().filter(|it| it.has_label == Some(false)).take(labels_max - self.labels)
+            {
+                (entry.has_label, self.labels) = (Some(true), self.labels + 1);
+            }
+            self.lacks_labels = self.tenants.values().any(|entry| entry.has_label == Some(false));
         }
         for (name, meter) in due {
             self.renew_allowance(&name, &meter);
             let entry = self.tenants.entry(name.clone()).or_default();
             if entry.own.created_at != meter.created_at() {
                 self.labels -= usize::from(std::mem::take(&mut **entry).has_label == Some(true));
+                entry.own.earlier = self.ledgers.of_ledger((&name, meter.created_at()), self.ledgers.own);
             }
             let report = entry.read_meter(&meter, now);
             entry.is_sampled = false;
@@ -179,13 +215,44 @@ impl UsageTable {
                 (entry.own, entry.change) = (report, self.cursor.change);
             }
             if entry.has_label.is_none() && report.usage != Default::default() {
-                entry.has_label = Some(self.labels < LABELS_MAX);
-                self.labels = LABELS_MAX.min(self.labels + 1);
+                entry.has_label = Some(self.labels < labels_max);
+                self.lacks_labels |= self.labels >= labels_max;
+                self.labels += usize::from(self.labels < labels_max);
             }
-            if !report.is_idle() {
+            self.ledgers.record((&name, report.created_at), self.ledgers.own, totals_of(&report.usage, report.earlier));
+            let is_full =
+                meter.limits().max_stored_bytes.is_some_and(|max| self.usage(node, &name).stored_bytes >= max);
+            meter.set_full(is_full);
+            if is_full {
+                meter.record_hit(Limit::StoredBytes);
+            }
+            if !report.is_idle() || is_full {
                 self.active.insert(name, meter);
             }
         }
+        self.name_largest(node);
+    }
+
+    fn name_largest(&mut self, node: &Node) {
+        let (limit, is_short) = node.memory_for_tenants();
+        // Each node has all retained messages and routes, and most have the replicated sessions.
+        let size = |(name, entry): (&Arc<str>, &TenantEntry)| {
+            let all = self.peer_reports(name, entry.own.created_at).chain([&entry.own]);
+            let shared: u64 = all.map(|report| bytes_of_sessions(&report.usage)).sum();
+            let retained = node.retained().total_of(name);
+            (
+                name.clone(),
+                shared + entry.own.usage.memory_bytes + retained.bytes + retained.messages * SUBSCRIPTION_BYTES,
+            )
+        };
+        let sizes =
+            Vec::from_iter(self.tenants.iter().map(|(name, entry)| size((name, entry))).filter(|(_, size)| *size > 0));
+        let before = self.largest.named.clone();
+        self.largest.update(&sizes, (limit, is_short), node.now());
+        for name in before.symmetric_difference(&self.largest.named) {
+            node.tenant_meter(name).inspect(|meter| meter.set_largest(!before.contains(name)));
+        }
+        self.refused = self.largest.named.iter().filter(|_| is_short).cloned().collect();
     }
 
     /// Adds the present usage to the histories of the tenants that have changed, and of some others in turn.
@@ -220,6 +287,7 @@ impl UsageTable {
         Changes {
             cursor,
             has_more,
+            ledger: Some(self.ledgers.own),
             reports: changed.iter().map(|(name, entry)| (name.to_string(), entry.own)).collect(),
         }
     }
@@ -240,12 +308,23 @@ impl UsageTable {
         }
         known.reports.extend(changes.reports.iter().cloned());
         let mut unknown = Vec::new();
-        for (name, _) in &changes.reports {
+        for (name, report) in &changes.reports {
             if let Some(entry) = self.tenants.get_mut(name.as_str()) {
                 entry.is_sampled = false;
             }
             match node.open_tenant_meter(name) {
-                Some(meter) => self.renew_allowance(name, &meter),
+                Some(meter) => {
+                    self.renew_allowance(name, &meter);
+                    if report.created_at == meter.created_at() {
+                        let ledger = changes.ledger.unwrap_or(changes.cursor.run);
+                        self.ledgers.record(
+                            (name, report.created_at),
+                            ledger,
+                            totals_of(&report.usage, report.earlier),
+                        );
+                    }
+                    self.active.insert(name.as_str().into(), meter);
+                }
                 None => unknown.push(name),
             }
         }
@@ -264,8 +343,12 @@ impl UsageTable {
 
     pub fn usage(&self, node: &Node, name: &str) -> Usage {
         let retained = node.retained().total_of(name);
-        let mut all =
-            Usage { retained_messages: retained.messages, retained_bytes: retained.bytes, ..Usage::default() };
+        let mut all = Usage {
+            retained_messages: retained.messages,
+            retained_bytes: retained.bytes,
+            stored_bytes: retained.bytes,
+            ..Usage::default()
+        };
         let Some(meter) = node.tenant_meter(name) else { return all };
         let own = Report { usage: meter.usage(), ..self.tenants.get(name).map(|entry| entry.own).unwrap_or_default() };
         let mut at_limit = 0;
@@ -273,11 +356,19 @@ impl UsageTable {
             all.add(report);
             at_limit |= report.at_limit;
         }
+        let tenant = (name, meter.created_at());
+        let earlier =
+            if own.created_at == tenant.1 { own.earlier } else { self.ledgers.of_ledger(tenant, self.ledgers.own) };
+        let (here, others) = (totals_of(&own.usage, earlier), self.ledgers.sum_of_others(tenant));
+        [all.messages_in, all.messages_out, all.bytes_in, all.bytes_out] =
+            std::array::from_fn(|at| here[at].saturating_add(others[at]));
         let limits = meter.limits();
         for (limit, max, count) in [
             (Limit::Connections, limits.max_connections, all.connections),
             (Limit::Sessions, limits.max_sessions, all.sessions),
             (Limit::RetainedBytes, limits.max_retained_bytes, all.retained_bytes),
+            (Limit::StoredBytes, limits.max_stored_bytes, all.stored_bytes),
+            (Limit::Subscriptions, limits.max_subscriptions, all.subscriptions),
         ] {
             at_limit |= if max.is_some_and(|max| count >= max) { limit.bit() } else { 0 };
         }
@@ -300,15 +391,16 @@ impl UsageTable {
     }
 }
 
+fn bytes_of_sessions(usage: &NodeUsage) -> u64 {
+    usage.sessions * SESSION_BYTES + usage.subscriptions * SUBSCRIPTION_BYTES
+}
+
 impl Usage {
     fn add(&mut self, Report { usage, rates, .. }: &Report) {
         self.connections += usage.connections;
         self.sessions += usage.sessions;
         self.subscriptions += usage.subscriptions;
-        self.messages_in += usage.messages_in;
-        self.messages_out += usage.messages_out;
-        self.bytes_in += usage.bytes_in;
-        self.bytes_out += usage.bytes_out;
+        self.stored_bytes += bytes_of_sessions(usage) + usage.memory_bytes + usage.replicated_bytes;
         self.publish_rate = history::rounded(self.publish_rate + rates[0]);
         self.byte_rate = history::rounded(self.byte_rate + rates[1]);
     }

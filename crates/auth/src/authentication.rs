@@ -106,6 +106,7 @@ impl AccessControl {
 impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
+        let request = &LoginRequest { tenant_field: self.plain_tenant_field(), ..*request };
         match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
             Decision::Deny(Denial::BadUserNameOrPassword) if zone.uniform_login_refusal => {
                 Decision::Deny(Denial::NotAuthorized)
@@ -170,7 +171,9 @@ impl Sources {
             request.gateway.is_some() && request.certificate_username.or(request.certificate_client_id).is_none();
         if request.is_known && !(has_named && is_vouched_by_gateway) {
             trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "It has proved who it is.".into());
-            return self.allow_known(None, request);
+            let is_certified = request.certificate_username.or(request.certificate_client_id).is_some();
+            let grant = if is_certified && !zone.bypass_auth_plugins { self.mark_external(None) } else { None };
+            return self.allow_known(grant, request);
         }
         let allow_unknown = admits_unknown(zone, username);
         if zone.bypass_auth_plugins {
@@ -196,7 +199,7 @@ impl Sources {
                 trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "A login method lets it in.".into());
                 self.allow_verified(grant, request)
             }
-            Ok(Answer::Provisional(true)) => self.allow_verified(None, request),
+            Ok(Answer::Provisional(true)) => self.allow_verified(self.mark_external(None), request),
             Ok(Answer::Provisional(false)) => self.refuse_bad_credentials(request, zone),
             Ok(Answer::Failed(why) | Answer::FailedClosed(why)) => {
                 let text = || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
@@ -311,6 +314,9 @@ impl Sources {
     ) -> Result<Answer, SlowCheck> {
         let (next, mut fallback) = match earlier {
             None => (0, Answer::Unknown),
+            Some(SlowAnswer { answer: Answer::Allow(grant), is_asked: true, .. }) => {
+                return Ok(Answer::Allow(self.mark_external(grant)));
+            }
             Some(SlowAnswer { answer: answer @ (Answer::Allow(_) | Answer::Deny(_)), .. }) => {
                 return Ok(answer);
             }
@@ -324,6 +330,9 @@ impl Sources {
                 check = usage.instrument_check(check);
             }
             let (work, comparison, asked) = match check {
+                CheckOutcome::Done(Answer::Allow(grant)) if method.is_back_end() => {
+                    return Ok(Answer::Allow(self.mark_external(grant)));
+                }
                 CheckOutcome::Done(answer @ (Answer::Allow(_) | Answer::Deny(_) | Answer::FailedClosed(_))) => {
                     return Ok(answer);
                 }
@@ -442,6 +451,7 @@ pub(crate) mod tests {
             needs_is_verified: false,
             certificate_username: None,
             certificate_client_id: None,
+            tenant_field: None,
         }
     }
 

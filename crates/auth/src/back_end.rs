@@ -31,6 +31,8 @@ pub struct ClientProfile {
     pub client_id: String,
     /// The tenant, once the login has chosen one. No other field has its prefix.
     pub tenant: Option<Arc<str>>,
+    /// During a login, the plain claim or field that may name the tenant.
+    pub tenant_field: Option<Box<str>>,
     pub username: Option<String>,
     pub peer: SocketAddr,
     /// Port of the listener.
@@ -58,6 +60,7 @@ impl ClientProfile {
         ClientProfile {
             tenant: mqtt::tenant::of(&client_id).map(Arc::from),
             client_id: mqtt::tenant::split(&client_id).map(|(_, id)| id.to_owned()).unwrap_or(client_id),
+            tenant_field: None,
             username,
             peer,
             listener_port: 0,

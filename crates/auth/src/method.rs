@@ -42,6 +42,8 @@ pub struct LoginRequest<'a> {
     pub certificate_username: Option<&'a str>,
     /// Client id that the client's certificate gives (`peer_cert_as_clientid`).
     pub certificate_client_id: Option<&'a str>,
+    /// See [`ClientProfile::tenant_field`]. [`crate::Sources::decide`] sets it.
+    pub tenant_field: Option<&'a str>,
 }
 
 impl LoginRequest<'_> {
@@ -54,6 +56,7 @@ impl LoginRequest<'_> {
         ClientProfile {
             client_id: who.client_id.to_owned(),
             tenant: who.tenant.map(Arc::from),
+            tenant_field: self.tenant_field.map(Box::from),
             username: self.username.map(str::to_owned),
             peer: self.peer,
             listener_port: self.listener_port,

@@ -98,6 +98,7 @@ impl Sources {
             needs_is_verified: false,
             certificate_username: None,
             certificate_client_id: None,
+            tenant_field: None,
         };
         let sources = self.with_assumed(if stranger.has_shared_login { Answer::Allow(None) } else { Answer::Unknown });
         let mut earlier = None;

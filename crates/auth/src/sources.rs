@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use broker::access::{Access, AclSubject, Operation, ReadRules, Verdict};
 use config::{HOOK_SOURCE, Settings, SourcePurpose};
@@ -52,6 +52,10 @@ pub struct Sources {
     pub(crate) auth_gateways: Vec<String>,
     /// The setting `tenants.attribute`.
     pub(crate) tenant_attribute: Option<String>,
+    /// The setting `tenants.required`.
+    pub(crate) is_tenant_required: Option<bool>,
+    /// The client id of the first login that should have named a tenant, and was admitted without one.
+    pub(crate) without_tenant: Arc<OnceLock<String>>,
     pub(crate) methods: Vec<Arc<dyn Method>>,
     /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
@@ -142,6 +146,8 @@ impl Sources {
             acl_order: settings.back_ends.acl_order.clone(),
             auth_gateways: settings.access.auth_gateways.clone(),
             tenant_attribute: settings.access.tenant_attribute.clone(),
+            is_tenant_required: settings.access.is_tenant_required,
+            without_tenant: Arc::default(),
             rules,
             back_ends,
             methods,

@@ -7,6 +7,7 @@ use broker::access::Grant;
 use config::Zone;
 use config::expression::{Node, Variable};
 
+use crate::back_end::tenant_fields::{EXTERNAL, PLAIN_FIELD, add_field};
 use crate::method::{Denial, LoginRequest};
 use crate::sources::Sources;
 
@@ -15,7 +16,7 @@ impl Sources {
     /// zone's expressions yet.
     ///
     /// # Errors
-    /// The tenant is unknown, or the login names two tenants.
+    /// The tenant is unknown, or the login names two tenants, or none although `tenants.required` is on.
     pub fn choose_tenant(
         &self,
         grant: &mut Option<Arc<Grant>>,
@@ -29,9 +30,12 @@ impl Sources {
             fields.iter().find(|(name, _)| Some(name.as_str()) == attribute).map(|(_, value)| value.as_str()),
             attribute.and_then(|name| request.attributes.get(name).filter(|_| !is_claimed(name, request, zone))),
         ];
-        let Some(tenant) = names.into_iter().flatten().next() else {
+        let field = |wanted: &str| fields.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
+        let is_platform = grant.as_ref().is_some_and(|grant| grant.is_platform);
+        let plain = field(PLAIN_FIELD).filter(|_| self.plain_tenant_field().is_some() && !is_platform);
+        let Some(tenant) = names.into_iter().flatten().next().or(plain) else {
             self.warn_of_ignored_field(grant.as_deref(), &fields);
-            return Ok(());
+            return if field(EXTERNAL).is_some() && !is_platform { self.judge_missing_tenant(request) } else { Ok(()) };
         };
         let refuse = |cause: &str| {
             tracing::warn!(
@@ -56,6 +60,39 @@ impl Sources {
         }
         (grant.tenant, grant.is_platform) = (Some(tenant), false);
         Ok(())
+    }
+
+    fn judge_missing_tenant(&self, request: &LoginRequest<'_>) -> Result<(), Denial> {
+        match self.is_tenant_required {
+            Some(true) => {
+                tracing::warn!(
+                    clientid = request.client_id,
+                    "a login names no tenant, and tenants.required refuses it"
+                );
+                return Err(Denial::NotAuthorized);
+            }
+            None => _ = self.without_tenant.get_or_init(|| format!("{:.80}", request.client_id)),
+            Some(false) => {}
+        }
+        Ok(())
+    }
+
+    /// The client id of a login that lacked its tenant and got in, if there was one with the present settings.
+    pub fn login_without_tenant(&self) -> Option<String> {
+        self.without_tenant.get().cloned()
+    }
+
+    /// The name of the plain claim or field that may name the tenant.
+    pub(crate) fn plain_tenant_field(&self) -> Option<&str> {
+        self.tenant_attribute.as_deref().filter(|_| self.is_tenant_required == Some(true))
+    }
+
+    /// Notes in the result of a login that it comes from a source which should deliver the tenant.
+    pub(crate) fn mark_external(&self, mut grant: Option<Arc<Grant>>) -> Option<Arc<Grant>> {
+        if self.tenant_attribute.is_some() {
+            add_field(Arc::make_mut(grant.get_or_insert_default()), EXTERNAL, String::new());
+        }
+        grant
     }
 
     /// Warns once if a back end names an existing tenant in a field `tenant` that `tenants.attribute` does not select.

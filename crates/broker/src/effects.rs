@@ -110,6 +110,11 @@ pub trait NodeEffects {
     /// The node's current level of memory pressure.
     fn pressure(&self) -> Pressure;
 
+    /// The level for one connection. It is higher if its tenant has to stop storing more (ADR 0148).
+    fn pressure_for(&self, _conn: ConnId) -> Pressure {
+        self.pressure()
+    }
+
     /// Whether messages of clients are accepted: no sibling shard is too far behind.
     fn accepts_client_messages(&self) -> bool;
 
@@ -148,10 +153,18 @@ pub trait NodeEffects {
         zone
     }
 
+    /// Counts a subscription of a tenant's client. False if it is new, and exceeds a limit of the tenant.
+    fn admit_subscription(&mut self, _client: &str, _is_new: impl FnOnce() -> bool) -> bool {
+        true
+    }
+
     /// False if retaining the message would exceed the limit of its tenant.
     fn is_within_retained_limit(&self, _message: &MessageRef<'_>) -> bool {
         true
     }
+
+    /// Tells the operator what a resume has done to a session, or to its subscription with this filter.
+    fn log_resume(&mut self, _client: &str, _filter: Option<&str>, _outcome: &'static str) {}
 
     /// Tells the operator that a will is not published.
     fn log_dropped_will(&mut self, _will: &MessageRef<'_>, _cause: WillDropCause) {}

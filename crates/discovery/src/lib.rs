@@ -336,7 +336,10 @@ impl<N: Node> Discoverer<N> {
         };
         let is_any_silent = replies.iter().any(|(_, reply)| matches!(reply, CandidateReply::Silent(_)));
         let joinable = unjoined.iter().find(|it| it.may_be_joined(here.rank, &self.handle.cluster_name, is_any_silent));
-        let decision = match (here.missed_by, decide_join(here.rank, false, &found), joinable) {
+        // The settings of another node must not cost this one its data (ADR 0147).
+        let trusted =
+            Vec::from_iter(found.iter().filter(|it| !here.has_data || names.contains(&it.name.to_string())).cloned());
+        let decision = match (here.missed_by, decide_join(here.rank, false, &trusted), joinable) {
             (Some(cluster), ..) => decide_replacement(cluster, &found),
             (None, Decision::Stay | Decision::Wait, Some(other)) => Decision::Join(other.candidate.name.clone()),
             (None, decision, _) => decision,
@@ -351,12 +354,16 @@ impl<N: Node> Discoverer<N> {
         );
         let unjoined = if matches!(decision, Decision::Join(_)) { &[] } else { &unjoined[..] };
         unjoined.iter().for_each(|it| round.set_join_outcome(&it.candidate.name, CandidateOutcome::NeedsCommand));
-        self.node.report_needed_join(unjoined.first().map(|other| {
-            match other.facts.has_data && other.precedes(here.rank) {
-                true => (&self.own, &other.candidate.name),
-                false => (&other.candidate.name, &self.own),
-            }
-        }));
+        let finder = match (&decision, decide_join(here.rank, false, &found)) {
+            (Decision::Stay | Decision::Wait, Decision::Join(finder)) if here.missed_by.is_none() => Some(finder),
+            _ => None,
+        };
+        finder.iter().for_each(|name| round.set_join_outcome(name, CandidateOutcome::NeedsCommand));
+        let of_outsider = unjoined.first().map(|other| match other.facts.has_data && other.precedes(here.rank) {
+            true => (&self.own, &other.candidate.name),
+            false => (&other.candidate.name, &self.own),
+        });
+        self.node.report_needed_join(finder.as_ref().map(|name| (&self.own, name)).or(of_outsider));
         if let Decision::Join(target) = decision {
             self.log_round(&round);
             tracing::info!(node = %target, "its cluster has precedence: this node joins it");

@@ -79,6 +79,20 @@ impl ImportedData {
         records.filter_map(|record| Some(TenantRecord::parse(&record.key, &record.value)?.0)).collect()
     }
 
+    /// Returns the tenants that the data brings, with their records.
+    pub fn tenant_records(&self) -> Vec<(String, Tenant)> {
+        let parse =
+            |it: &Record| Some((TenantRecord::parse(&it.key, &it.value)?.0, serde_json::from_slice(&it.value).ok()?));
+        self.more_records.iter().filter(|record| record.kind == "tenants").filter_map(parse).collect()
+    }
+
+    /// Keeps those of `more_records` and of the retained messages whose tenant is wanted. `None` stands for the platform.
+    pub fn retain_tenants(&mut self, is_wanted: impl Fn(Option<&str>) -> bool) {
+        self.more_records
+            .retain(|it| is_wanted(TenantRecord::parse(&it.key, &it.value).map(|(name, _)| name).as_deref()));
+        self.retained.retain(|message| is_wanted(mqtt::tenant::of(message.view().topic)));
+    }
+
     /// Puts the tenants before their records, so that an interrupted import leaves no record without its tenant. Fails with the
     /// name of a tenant that has records, but is missing.
     pub(crate) fn sort_tenants_first(&mut self) -> Result<(), String> {

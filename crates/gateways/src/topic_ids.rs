@@ -71,7 +71,7 @@ impl TopicStore for ClusterTopicStore {
     fn write(&mut self, client_id: &str, record: Option<Vec<u8>>) {
         let change =
             (tenant::device_name(client_id).len() <= CLIENT_ID_BYTES_MAX).then(|| (TOPIC_IDS.key(client_id), record));
-        self.writes.push_back((self.node.write_records(Vec::from_iter(change)), Instant::now() + DISK_WAIT));
+        self.writes.push_back((self.node.write_session_records(Vec::from_iter(change)), Instant::now() + DISK_WAIT));
     }
 
     fn poll_written(&mut self) -> bool {
@@ -126,7 +126,7 @@ async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_member
                 }
             }
             if let sessions @ 1.. = ended.len()
-                && node.write_records(ended).await.is_ok()
+                && node.write_session_records(ended).await.is_ok()
             {
                 tracing::debug!(sessions, "the topic ids of ended sessions were removed");
             }

@@ -20,6 +20,7 @@ pub mod form;
 pub mod former;
 mod message_fields;
 mod mqtt_sources;
+pub mod record_kinds;
 mod service;
 pub mod sharing;
 pub mod sinks;

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 pub(crate) use channel::{RemoteMessages, SourceRules};
 pub use channel::{SourceChannel, SourceMetrics, SourceReport};
-pub(crate) use publishing::{filter_publishable, publish_until_confirmed};
+pub(crate) use publishing::{filter_publishable, publish_from_source, publish_until_confirmed};
 pub(crate) use running::{RunningSource, Sources};
 
 /// A resource that brings in messages. Its futures run on the thread `sinks`, and may be dropped at any time.

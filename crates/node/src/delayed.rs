@@ -19,7 +19,7 @@ use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
 
 use platform::disk::{Callback, Change, Disk, RecordWrite};
-use tenant_counts::TenantCounts;
+use tenant_counts::{DelayedTotal, TenantCounts};
 
 /// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
 pub struct DelayedStore {
@@ -82,10 +82,14 @@ impl DelayedStore {
         self.remaining_capacity().saturating_sub(self.tenants.of(tenant)).div_ceil(2)
     }
 
+    pub(crate) fn totals_of_tenants(&self) -> impl Iterator<Item = (Box<str>, DelayedTotal)> {
+        self.tenants.all().into_iter()
+    }
+
     /// Takes a message that is about to be removed out of the count of its tenant.
     fn discount(&self, key: Key) -> Result<(), StoreError> {
         if let Some(message) = self.message_with_key(key)? {
-            self.tenants.change(message.view().topic, -1);
+            self.tenants.change(&message.view(), -1);
         }
         Ok(())
     }
@@ -97,7 +101,7 @@ impl DelayedStore {
         if self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             return false;
         }
-        self.tenants.change(message.topic, 1);
+        self.tenants.change(message, 1);
         let key = key(due, stamp);
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
@@ -218,7 +222,7 @@ impl DelayedStore {
     pub(crate) async fn restore(&self, messages: Vec<(Key, Message)>) -> Option<()> {
         self.count.fetch_add(messages.len() as u64, Ordering::Relaxed);
         for (key, message) in &messages {
-            self.tenants.change(message.view().topic, 1);
+            self.tenants.change(&message.view(), 1);
             self.write_change(Change::Put { key: key.to_be_bytes().into(), value: message.as_bytes().into() }, None);
         }
         self.wait_for_pending_writes().await?;

@@ -24,6 +24,7 @@ pub mod replica;
 pub mod retained;
 pub mod service_manager;
 pub mod session_logs;
+pub mod set_aside;
 pub mod settings;
 pub mod shard;
 pub mod status;

@@ -1,6 +1,6 @@
 //! Measures the memory of the node, and shares its budget among the threads. [`control::memory`] makes the decisions.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use broker::Pressure;
@@ -16,6 +16,7 @@ pub struct MemoryGauge {
     budget: Mutex<MemoryBudget>,
     /// The pressure level of the budget, for the path of a message.
     step: AtomicU8,
+    is_short: AtomicBool,
     /// The control group with the lowest limit.
     group: Mutex<Option<Cgroup>>,
     arrival_at: Mutex<Option<Instant>>,
@@ -30,7 +31,13 @@ impl MemoryGauge {
         let (group, container) = groups.lowest_limit(total).filter(|_| limit != MemoryLimit::Off).unzip();
         let budget = MemoryBudget::new(limit, total, container, memory_use(resident, group));
         let step = AtomicU8::new(budget.pressure() as u8);
-        MemoryGauge { budget: budget.into(), step, group: group.cloned().into(), arrival_at: None.into() }
+        MemoryGauge {
+            budget: budget.into(),
+            step,
+            is_short: false.into(),
+            group: group.cloned().into(),
+            arrival_at: None.into(),
+        }
     }
 
     /// Records that a piece of a session has arrived from another node, which pauses evictions.
@@ -88,10 +95,16 @@ impl MemoryGauge {
         memory_use(host::resident_memory(), self.group.lock().as_ref())
     }
 
+    /// See [`MemoryBudget::limits_queues`]. No client is refused yet.
+    pub fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn update(&self, used: MemoryUse) -> MemoryBudget {
         let mut budget = self.budget.lock();
         *budget = budget.updated(used);
         self.step.store(budget.pressure() as u8, Ordering::Relaxed);
+        self.is_short.store(budget.limits_queues(), Ordering::Relaxed);
         *budget
     }
 }

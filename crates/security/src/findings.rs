@@ -25,6 +25,17 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
     }
     let mut all = all.into_findings();
     all.extend(unused_sources(setup).into_iter().chain(hidden_file(setup)));
+    if let Some(client) = setup.sources.login_without_tenant() {
+        let text = format!(
+            "Logins such as that of {client} name no tenant, so the devices of different customers can read each other"
+        );
+        all.push(Finding::new(
+            "login_without_tenant",
+            Vec::new(),
+            text,
+            "set tenants.required = true, or false if that is meant",
+        ));
+    }
     if setup.settings.broker.session_owner == SessionOwner::Any {
         let text = "Each client can take the session of another user by its client id";
         all.push(Finding::new("session_owner", Vec::new(), text, "set mqtt.session_owner = username"));

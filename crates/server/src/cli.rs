@@ -209,8 +209,13 @@ fn check_conf(install: &Installation) -> ExitCode {
             );
             lines.extend(texts::settings_without_effect(&settings, |key| !settings.values.is_as_shipped(key)));
             print(&lines.join("\n"));
-            // The check also fails if the node would start, but without some of its listeners or pre-shared keys.
-            let missing = [texts::closed_listeners_message(&found.closed), found.skipped_keys.join("\n")].join("\n");
+            // The check also fails if the node would start, but without some of its listeners, pre-shared keys or rules.
+            let missing = [
+                vec![texts::closed_listeners_message(&found.closed)],
+                found.skipped_keys,
+                admin::check_definitions(&settings),
+            ];
+            let missing = missing.concat().join("\n");
             if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }
         }
         Err(problems) => fail(&problems),

@@ -45,3 +45,15 @@ fn a_delayed_message_that_is_due_without_a_quorum_survives_a_restart() {
     let mut client = resumed(&nodes[0], "device");
     assert_eq!([(); 2].map(|()| client.message().text()), ["1", "2"]);
 }
+
+#[test]
+fn a_node_that_starts_with_a_late_clock_marks_its_dead_devices_offline() {
+    let node = &mut quorum_with(1, |_| {})[0];
+    let mut device = node.connect("device").expiry(3_600).will("status", "offline", 1, true).open();
+    device.retain("status", "online");
+    node.kill();
+    node.preload("wrong_clock");
+    node.env("WRONG_CLOCK", "-1800");
+    node.start();
+    until("the will is retained", || node.client("reader").subscribe("status", 0).message().text() == "offline");
+}

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::receiver::Receiver;
 use super::{becomes, column, data, get, started};
-use crate::node::Node;
+use crate::live::has_alarm;
+use crate::node::{Node, until};
 
 #[test]
 fn only_the_extended_dialect_selects_the_newer_columns() {
@@ -50,4 +51,43 @@ fn a_file_declares_a_shared_action_that_other_rules_use_too() {
     becomes(json!(["made"]), || column(&get(&node, "rules"), "id"));
     data(&node, "PUT resources/web", json!({"enabled": false}));
     assert_eq!(get(&node, "resources/web")["enabled"], false);
+}
+
+#[test]
+fn a_mistake_in_the_file_fails_the_check_and_the_reload_and_the_last_valid_rule_goes_on() {
+    let (mut node, receiver) = (Node::new(), Receiver::start());
+    let file = node.root.join("etc/rules.json");
+    let write = |sql: &str, has_resource: bool| {
+        let action = json!({"name": "data_to_webserver", "params": {"$resource": "web", "body": "${payload}"}});
+        let resource = json!({"id": "web", "type": "web_hook", "config": {"url": receiver.url}});
+        let rules = json!([{"id": "r", "rawsql": sql, "actions": [action]}]);
+        fs::write(
+            &file,
+            json!({"resources": Vec::from_iter(has_resource.then_some(resource)), "rules": rules}).to_string(),
+        )
+        .unwrap();
+    };
+    let passes = |node: &Node, topic: &str, payload: &str| {
+        node.client("c").publish(topic, payload, 1);
+        receiver.gets(&["200 POST", payload]);
+    };
+    write("SELECT * FROM t", true);
+    crate::plugins::configure(&node, "emqx_rule_engine", "rule_engine.definitions = etc/rules.json\n");
+    node.emqx(&["check_conf"]).ok();
+    passes(node.start(), "t", "at first");
+
+    write("SELECT * FROM t", false);
+    node.ctl(&["conf", "reload"]).has("the rule r uses it").fails();
+    write("SELECT * FORM t", true);
+    node.emqx(&["check_conf"]).has("rule_engine.definitions").fails();
+    node.ctl(&["conf", "reload"]).has("rule_engine.definitions").fails();
+    passes(&node, "t", "after the reload");
+    node.stop();
+    passes(node.start(), "t", "after the start");
+    until("the alarm begins", || has_alarm(&node, "rule_definitions"));
+
+    write("SELECT * FROM u", true);
+    node.ctl(&["conf", "reload"]).ok();
+    until("the alarm ends", || !has_alarm(&node, "rule_definitions"));
+    passes(&node, "u", "after the correction");
 }

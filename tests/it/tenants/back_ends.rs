@@ -55,7 +55,9 @@ fn check_logins(mut node: Node) {
     assert_eq!(["ann", "bob", "plain"].map(&mut topic_of), ["$tenants/acme/t", "$tenants/bolt/t", "t"]);
     assert!(!may_subscribe(&mut device(&node, "plain", "d").open(), "$tenants/#"));
     ctl(&node, "tenants suspend bolt").ok();
-    assert_eq!(["lost", "empty", "bob"].map(|user| device(&node, user, "d").refused()), [NOT_AUTHORIZED; 3]);
+    ctl(&node, "conf set tenants.required true").ok();
+    assert_eq!(["lost", "empty", "bob", "plain"].map(|user| device(&node, user, "d").refused()), [NOT_AUTHORIZED; 4]);
+    assert_eq!(["ann", "root"].map(&mut topic_of), ["$tenants/acme/t", "t"]);
 }
 
 /// Creates a node with a named source. Semicolons separate its settings.

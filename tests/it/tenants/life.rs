@@ -14,7 +14,7 @@ use crate::web_hooks::{self, Receiver};
 
 const ADMINISTRATIVE_ACTION: u8 = 0x98;
 
-fn started() -> Node {
+pub fn started() -> Node {
     let mut node = Node::new();
     close(&node);
     node.start();
@@ -29,18 +29,18 @@ fn close(node: &Node) {
 }
 
 /// Returns the counts of a dry run that are not 0.
-fn data_of(node: &Node, tenant: &str) -> Value {
+pub fn data_of(node: &Node, tenant: &str) -> Value {
     let mut counts = node.json(&["tenants", "delete", tenant]);
     counts.as_object_mut().unwrap().retain(|_, count| count.as_u64() > Some(0));
     counts
 }
 
-fn await_deletion(node: &Node, tenant: &str) {
+pub fn await_deletion(node: &Node, tenant: &str) {
     until("the tenant is gone", || !ctl(node, "tenants list").ok().contains(&format!("({tenant},")));
 }
 
 /// Adds a tenant with a user of the same name, and with data of each kind. Its clients use the last node.
-fn populate(nodes: &[Node], tenant: &str) {
+pub fn populate(nodes: &[Node], tenant: &str) {
     let (node, last) = (&nodes[0], nodes.last().unwrap());
     add_tenant(node, &format!("{tenant} --max-connections 50"));
     add_account(node, tenant, &format!("{tenant}-ops"), "operator");
@@ -261,17 +261,23 @@ fn a_node_that_returns_after_autoclean_removes_only_the_former_tenants_data() {
         node.set("cluster.autoclean", "3s");
     });
     populate(&nodes, "acme");
+    let mut dying =
+        device(&nodes[1], "acme", "dying").expiry(3_600).will("old/will", "", 1, false).will_delay(2).open();
+    dying.publish("$delayed/2/old/delayed", "", 1);
     nodes[1].kill();
     nodes[0].sees(&[&nodes[0]], &[]);
     ctl(&nodes[0], "tenants delete acme --yes").ok();
     await_deletion(&nodes[0], "acme");
     add_tenant(&nodes[0], "acme");
     add_user(&nodes[0], "acme", "heir");
-    device(&nodes[0], "heir", "new").expiry(3_600).open().close();
+    let mut heir = device(&nodes[0], "heir", "new").expiry(3_600).open();
+    heir.subscribe("#", 1);
 
     nodes[1].start();
     await_user(&nodes, "heir");
-    await_data(&nodes[1], "acme", &json!({"sessions": 1, "users": 1}));
+    await_data(&nodes[1], "acme", &json!({"connections": 1, "sessions": 1, "users": 1}));
+    device(&nodes[1], "heir", "sender").open().publish("$delayed/3/new", "last", 1);
+    assert_eq!(heir.lines_until("last"), [""; 0]);
 }
 
 #[test]

@@ -71,6 +71,44 @@ fn a_token_names_the_tenant_and_a_claim_of_the_client_does_not() {
 }
 
 #[test]
+fn a_login_without_a_tenant_raises_an_alarm_until_a_setting_refuses_or_allows_it() {
+    let source = "tenants.attribute = org\nauth.source.1.type = built_in\nauth.source.2.type = jwt\nauth.source.2.secret = long-enough-secret";
+    let node = &two_tenants(1, source)[0];
+    let connect =
+        |claims: serde_json::Value| node.connect("d").login("any", &token("long-enough-secret", &claims.to_string()));
+    let is_reported = |expected| {
+        until("the alarm follows", || crate::live::has_alarm(node, "login_without_tenant") == expected);
+        assert_eq!(ctl(node, "security").out.contains("name no tenant"), expected);
+    };
+    ctl(node, &format!("users add plain {PASSWORD}")).ok();
+    let mut all = device(node, "root", "all").open();
+    all.subscribe("$tenants/#", 1).subscribe("#", 1);
+    let mut topic_of = |connect: crate::client::Connect| {
+        connect.open().publish("t", "", 1);
+        all.message().topic
+    };
+    assert_eq!([device(node, "plain", "d"), connect(json!({"is_platform": true}))].map(&mut topic_of), ["t"; 2]);
+    is_reported(false);
+    assert_eq!(topic_of(connect(json!({"org": "acme"}))), "t");
+    is_reported(true);
+    ctl(node, "conf set tenants.required false").ok();
+    assert_eq!(topic_of(connect(json!({}))), "t");
+    is_reported(false);
+
+    ctl(node, "conf set tenants.required true").ok();
+    for claims in [json!({}), json!({"client_attrs": {"Org": "acme"}}), json!({"org": null}), json!({"org": "nobody"})]
+    {
+        assert_eq!(connect(claims).refused(), NOT_AUTHORIZED);
+    }
+    assert_eq!(topic_of(connect(json!({"org": "acme"}))), "$tenants/acme/t");
+    assert_eq!(topic_of(connect(json!({"org": "acme", "client_attrs": {"org": "bolt"}}))), "$tenants/bolt/t");
+    assert_eq!(
+        [device(node, "plain", "d"), connect(json!({"org": "acme", "is_platform": true}))].map(&mut topic_of),
+        ["t"; 2]
+    );
+}
+
+#[test]
 fn a_certificate_or_a_user_names_the_tenant_over_tls_websocket_and_quic() {
     let (node, authority) = node_with_client_auth(&[]);
     add_users(&node);

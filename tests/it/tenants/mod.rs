@@ -1,6 +1,7 @@
 //! Tests of tenants (ADR 0133), and their shared set-up.
 
 mod back_ends;
+mod identity;
 mod ignored;
 mod isolation;
 mod life;
@@ -8,6 +9,7 @@ mod limits;
 mod logins;
 mod scope;
 mod seeded;
+mod shortage;
 
 use serde_json::Value;
 

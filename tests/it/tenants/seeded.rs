@@ -19,10 +19,14 @@ const FILTERS: [(&str, &str); 5] = [
     ("$tenants/+/a/#", "$tenants/bolt/a/1"),
 ];
 
-struct Random(u64);
+pub struct Random(u64);
 
 impl Random {
-    fn below(&mut self, end: usize) -> usize {
+    pub fn of_seed() -> Random {
+        Random(std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()))
+    }
+
+    pub fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % end
     }
@@ -126,7 +130,7 @@ impl Party {
 
 #[test]
 fn each_tenant_sees_what_it_would_see_alone_on_three_nodes_and_through_a_restart() {
-    let mut random = Random(std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()));
+    let mut random = Random::of_seed();
     let mut nodes = two_tenants(3, "mqtt.exclusive_subscription = true");
     ctl(&nodes[0], &format!("users add plain {PASSWORD}")).ok();
     await_user(&nodes, "plain");

@@ -176,8 +176,13 @@ async fn prepare(
         }
         let rows = select_rows(read.users, |name| store.find(&node, name), options, &mut report);
         check_rows(&node, &store, &rows)?;
+        let moves =
+            |(row, known): &&Selected| known.as_ref().is_some_and(|it| row.tenant.is_some() && row.tenant != it.tenant);
+        if let Some((_, Some(known))) = rows.iter().find(moves) {
+            report.notes.push(super::moved_users::left_behind(&node, known.tenant.as_deref()));
+        }
         if options.column == SecretColumn::Absent {
-            report.users = plan_users(rows);
+            report.users = plan_users(rows, store.namespace.tenant());
             return Ok((Prepared { records: Vec::new(), rows: Vec::new(), report }, has_ignored));
         }
         let rows = if options.is_dry_run { Vec::new() } else { rows };
@@ -254,13 +259,16 @@ fn warn_of_kept_password(rows: &[UserRow], find: impl Fn(&str) -> Option<User>) 
 type Selected = (UserRow, Option<User>);
 
 /// Returns the users that need a generated password. A superuser stays one unless its row says otherwise.
-fn plan_users(mut rows: Vec<Selected>) -> Vec<PlannedUser> {
+fn plan_users(mut rows: Vec<Selected>, tenant: Option<&str>) -> Vec<PlannedUser> {
     rows.sort_unstable_by_key(|(row, _)| row.line);
     let plan = |(row, known): Selected| PlannedUser {
-        is_superuser: known.filter(|_| !row.has_superuser_cell).map_or(row.is_superuser, |user| user.is_superuser),
+        is_superuser: known
+            .as_ref()
+            .filter(|_| !row.has_superuser_cell)
+            .map_or(row.is_superuser, |user| user.is_superuser),
         user_id: row.name,
-        tenant: row.tenant,
-        is_platform: row.is_platform == Some(true),
+        is_platform: row.is_platform.or(known.as_ref().map(|user| user.is_platform)) == Some(true),
+        tenant: row.tenant.or(known.and_then(|user| user.tenant)).or(tenant.map(str::to_owned)),
     };
     rows.into_iter().map(plan).collect()
 }

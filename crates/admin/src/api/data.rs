@@ -24,7 +24,7 @@ use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope,
 use crate::state::Admin;
 use crate::transfer::exports::Export;
 use crate::transfer::import::{ImportSource, ImportStep, Imported};
-use crate::transfer::{Accounts, Failure, Progress, Transfer};
+use crate::transfer::{Accounts, Failure, Progress, TenantChoice, Transfer};
 
 /// Time limit for an import by another node.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -41,7 +41,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> WithoutEnvelope<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive." (UploadBody) -> Stored;
     DELETE "/api/v4/data/file/{file}" delete, "Deletes a file of this node." -> Done;
-    POST "/api/v4/data/import" import, "Imports a file. Fields: filename, node. Without them the body is the export. The answer names what was skipped." (Map<String, Value>) -> Imported;
+    POST "/api/v4/data/import" import, "Imports a file. Fields: filename, node, and restore_deleted for the tenants that this cluster has deleted. Without them the body is the export. The answer names what was skipped." (Map<String, Value>) -> Imported;
+    POST "/api/v4/data/tenants/{name}/export" export_tenant, "Writes the users, ACL rules, bans, accounts and retained messages of one tenant to a file in data/backup." -> ExportFile;
+    POST "/api/v4/data/tenants/{name}/import" import, "Imports only this tenant from a file of this node. The fields are those of data/import." (Map<String, Value>) -> Imported;
     GET "/api/v4/data/progress" progress, "Returns how far the running export or import is." -> Progress;
 };
 
@@ -93,6 +95,15 @@ struct UploadBody {
 async fn export(admin: &Admin, request: Request) -> Result<Answer> {
     let with_retained = request.query("retained") == Some("true");
     let file = admin.transfer.spawn(move |transfer| transfer.export(with_retained)).await.map_err(refusal)?;
+    Answer::data(&file_json(admin, file))
+}
+
+async fn export_tenant(admin: &Admin, request: Request) -> Result<Answer> {
+    let name = request.path_part("name");
+    if crate::tenants::find(&admin.node, &name).is_none() {
+        return Err(Refusal::not_found("there is no such tenant"));
+    }
+    let file = admin.transfer.spawn(move |transfer| transfer.export_tenant(&name)).await.map_err(refusal)?;
     Answer::data(&file_json(admin, file))
 }
 
@@ -204,11 +215,11 @@ fn decode_archive(file: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>>
 }
 
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
+    let mut choice = TenantChoice { only: request.optional_path_part("name"), restores_deleted: false };
+    let requester = Requester::from_request(&request);
     if admin.transfer.exports.has_archives && archive::is_archive(request.bytes()) {
         let source = ImportSource::Archive(request.bytes().to_vec());
-        return Answer::data(
-            &import_on_this_node(admin, source, Requester::from_request(&request)).await.map_err(refusal)?,
-        );
+        return Answer::data(&import_chosen(admin, source, requester, choice).await.map_err(refusal)?);
     }
     let mut body: Map<String, Value> =
         match (request.body(), foreign_file::describe_actual_format(request.bytes(), ExpectedFormat::Export)) {
@@ -220,6 +231,7 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
             }
             (body, _) => body?,
         };
+    choice.restores_deleted = body.remove("restore_deleted") == Some(true.into());
     let mut word = |name| match body.remove(name) {
         Some(Value::String(text)) => Some(text),
         _ => None,
@@ -239,10 +251,13 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
         }
     };
     let imported = match (request.scope_of_node(on.as_deref()), source) {
+        (Scope::Node(node), ImportSource::File { .. }) if choice != TenantChoice::default() => {
+            return Err(Refusal::bad_parameter(format!("send this request to {node}, which has the file")));
+        }
         (Scope::Node(node), ImportSource::File { filename, env, .. }) => {
             import_on_node(admin, &node, filename, env).await?
         }
-        (_, source) => import_on_this_node(admin, source, Requester::from_request(&request)).await.map_err(refusal)?,
+        (_, source) => import_chosen(admin, source, requester, choice).await.map_err(refusal)?,
     };
     Answer::data(&imported)
 }
@@ -253,8 +268,17 @@ pub async fn import_on_this_node(
     source: ImportSource,
     requester: Requester,
 ) -> std::result::Result<Imported, Failure> {
+    import_chosen(admin, source, requester, TenantChoice::default()).await
+}
+
+async fn import_chosen(
+    admin: &Admin,
+    source: ImportSource,
+    requester: Requester,
+    choice: TenantChoice,
+) -> std::result::Result<Imported, Failure> {
     let accounts = if requester.is_api_key { Accounts::Excluded } else { Accounts::Included };
-    let done = match admin.transfer.spawn(move |transfer| transfer.import(source, accounts)).await? {
+    let done = match admin.transfer.spawn(move |transfer| transfer.import(source, accounts, &choice)).await? {
         ImportStep::Read(content) => crate::v5::restore::restore(admin, *content, requester).await?,
         ImportStep::Stored(mut done, settings) => {
             if let count @ 1.. = settings.len() as u64 {

@@ -221,6 +221,7 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         needs_is_verified: false,
         certificate_username: None,
         certificate_client_id: None,
+        tenant_field: None,
         listener: listener.as_ref().map_or("", |listener| listener.id.as_str()),
         zone: &zone.name,
         attributes: Attributes::NONE,

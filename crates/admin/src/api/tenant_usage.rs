@@ -20,6 +20,9 @@ use crate::usage::history::UsageSample;
 use crate::usage::report::{Changes, Cursor};
 use crate::usage::{RATE_ROUNDS, ROUND_MS, signals};
 
+const SAVE_EVERY: Duration = Duration::from_secs(2);
+const SAVE_PAUSE_PER_TENANT: Duration = Duration::from_micros(500);
+
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/tenant_usage" [Tenants] list, "Lists the usage of the tenants in the cluster. With format=csv and no page, the file has all of them." -> JsonOrCsv<Listing<NamedUsage>> where ["format"];
     GET "/api/v4/tenants/{name}/usage" [Tenants] show, "Returns the usage of a tenant, with its history of up to a day. With format=csv, returns the history as a file." -> JsonOrCsv<UsageWithHistory> where ["format"];
@@ -106,7 +109,7 @@ fn csv<T: Default + Serialize>(rows: &[T]) -> String {
 /// Measures the usage on this node, and fetches that of the peers. It sleeps while there is no tenant.
 pub async fn run_exchange(admin: Arc<Admin>) {
     let (node, mut alarmed) = (&admin.node, signals::Alarmed::new());
-    let changed = node.watch_records(TENANT_RECORDS);
+    let (changed, mut raised) = (node.watch_records(TENANT_RECORDS), Default::default());
     // Each peer has its own task, so that a silent one delays no other.
     let (mut tasks, mut fetches) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
     for round in (0..RATE_ROUNDS).cycle() {
@@ -121,6 +124,7 @@ pub async fn run_exchange(admin: Arc<Admin>) {
                 table.sample(node, Clock::epoch().0 / 1_000);
             }
             signals::update_alarms(node, &table, &mut alarmed);
+            signals::update_shared_alarms(node, &table, &mut raised);
         }
         while tasks.try_join_next().is_some() {}
         fetches.retain(|_, fetch| !fetch.is_finished());
@@ -138,6 +142,33 @@ pub async fn run_exchange(admin: Arc<Admin>) {
         if has_changed {
             admin.usage.lock().note_changed_records();
         }
+    }
+}
+
+/// Writes the counts for bills to the disk now and then. It sleeps while there is no tenant.
+pub async fn run_saving(admin: Arc<Admin>) {
+    let changed = admin.node.watch_records(TENANT_RECORDS);
+    loop {
+        while !has_tenants(&admin.node) {
+            changed.notified().await;
+        }
+        let tenants = admin.usage.lock().ledgers.names().len() as u32;
+        tokio::time::sleep(SAVE_EVERY + SAVE_PAUSE_PER_TENANT * tenants).await;
+        save(&admin).await;
+    }
+}
+
+pub async fn save(admin: &Admin) {
+    // An earlier state must not be written after a later one.
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _turn = TURN.lock().await;
+    let changed = {
+        let mut table = admin.usage.lock();
+        std::mem::take(&mut table.ledgers.has_changed).then(|| table.ledgers.clone())
+    };
+    if let Some(ledgers) = changed {
+        let data_dir = admin.node.settings().node.data_dir.clone();
+        drop(crate::rest::refusal::run_blocking(move || ledgers.save(&data_dir)).await);
     }
 }
 

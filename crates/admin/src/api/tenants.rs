@@ -20,7 +20,7 @@ use crate::rest::{
 };
 use crate::state::Admin;
 use crate::tenants::sweep::{Sweep, SweepMode, TenantData};
-use crate::tenants::{check_capacity, find, suspension};
+use crate::tenants::{Tombstone, check_capacity, find, references, suspension};
 
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
 /// The largest value of a limit. JavaScript holds it exactly.
@@ -142,6 +142,11 @@ async fn add(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let not_ready = |why: String| Refusal::new(Code::BadRequest, "cluster_not_ready", why);
     check_capacity(node, 1).map_err(not_ready)?;
+    if Tombstone::find(node, &name).is_some()
+        && let Some(why) = references::obstacle(&name, deletion::find_references(admin, &name).await)
+    {
+        return Err(Refusal::new(Code::BadRequest, "still_named", why));
+    }
     if !deletion::clear_name(admin, &name).await {
         return Err(not_ready(format!("a node may still have data of the former tenant {name}: try again")));
     }
@@ -179,8 +184,11 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, dry_run) = (&admin.node, is_dry_run(&request)?);
     let (name, _) = named_by(admin, &request)?;
     let data = count_data(admin, &name).await?;
+    let staying = deletion::find_references(admin, &name).await.into_iter();
+    let warnings =
+        Vec::from_iter(staying.map(|it| format!("This stays, and keeps the name from being used again: {it}")));
     if dry_run {
-        return Answer::data(&TenantDeletion { dry_run, is_deleted: false, data });
+        return Ok(Answer::data(&TenantDeletion { dry_run, is_deleted: false, data })?.with_warnings(&warnings));
     }
     let turn = TURN.lock().await;
     let (_, tenant) = named_by(admin, &request)?;
@@ -190,7 +198,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     drop(turn);
     let is_deleted = silent::missing_nodes().is_empty() && await_state(node, &name, None, DELETION_WAIT).await;
     apply_state(admin, &name, (!is_deleted).then_some(TenantState::Deleting)).await?;
-    Answer::data(&TenantDeletion { dry_run, is_deleted, data })
+    Ok(Answer::data(&TenantDeletion { dry_run, is_deleted, data })?.with_warnings(&warnings))
 }
 
 /// Refuses each request that may be a mistyped dry run.

@@ -221,7 +221,10 @@ async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let (store, name) = (change.choose_hash(store_of(admin, kind, &request)?), request.path_part("name"));
     let secret = if keeps_secret { None } else { Some(change.secret()?) };
     let unknown = Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str()));
-    Answer::ok_if(store.update(&admin.node, &name, secret, &fields).await?.is_some(), unknown)
+    let former = store.find(&admin.node, &name).and_then(|user| user.tenant);
+    let has_moved = store.update(&admin.node, &name, secret, &fields).await?.ok_or(unknown)?.tenant != former;
+    let warning = has_moved.then(|| crate::access::moved_users::left_behind(&admin.node, former.as_deref()));
+    Ok(Answer::ok()?.with_warnings(warning.as_slice()))
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {

@@ -5,8 +5,10 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
+use super::options::{self, Parameter};
 use super::term::escape_control_characters;
 use crate::api::data::ExportFile;
 use crate::transfer::Progress;
@@ -16,13 +18,13 @@ use crate::transfer::import::Imported;
 pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "data export" => |call| export(call, ""), "Export users, acls, bans and accounts to a file";
-    "data export --retained" => |call| export(call, "?retained=true"), "Export the retained messages too";
-    "data import <File>" => import, "Import an export of this broker or of EMQ X 4";
-    "data import <File> --env <Json>" => import, "Replace keys of the file before the import";
+    "data export" => |call| export(call, "export"), "Export users, acls, bans and accounts to a file";
+    "data export --retained" => |call| export(call, "export?retained=true"), "Export the retained messages too";
+    "data export --tenant <Name>" => |call| export(call, &format!("tenants/{}/export", percent_encode(&call.arg(0)))), "Export one tenant with its retained messages";
+    "data import <File> [Options]" => import, "Import an export of this broker or of EMQ X 4, or a directory that a join has set aside. --env JSON replaces keys of the file, --tenant NAME takes only that tenant, --restore-deleted also takes deleted tenants";
 };
 
-fn export(call: &mut CommandCall<'_>, query: &str) -> Outcome {
+fn export(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     let failed = |failure| match failure {
         Failure::Refused(refused) => {
             let text = format!("The emqx data export failed due to {}.\n", escape_control_characters(&refused.message));
@@ -30,7 +32,7 @@ fn export(call: &mut CommandCall<'_>, query: &str) -> Outcome {
         }
         other => other,
     };
-    let file: ExportFile = run_job_with_progress(call, &format!("/api/v4/data/export{query}"), None).map_err(failed)?;
+    let file: ExportFile = run_job_with_progress(call, &format!("/api/v4/data/{path}"), None).map_err(failed)?;
     let path = call.api.data_dir().join("backup").join(&file.filename);
     let text = format!("The emqx data has been successfully exported to {}.\n", path.display());
     call.print(&file, text)
@@ -44,7 +46,14 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
 pub(crate) fn import_and_say(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     let file = call.arg(0);
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
-    if let Some(env) = call.args.get(1) {
+    let (flags, words): (Vec<_>, Vec<_>) =
+        call.args[1..].iter().copied().partition(|word| *word == "--restore-deleted");
+    let given = options::parse(&words, &[], &[Parameter::long("env", "--env"), Parameter::long("tenant", "--tenant")])?;
+    let tenant = given["tenant"].as_str().map(|name| format!("tenants/{}/", percent_encode(name))).unwrap_or_default();
+    if !flags.is_empty() {
+        body["restore_deleted"] = true.into();
+    }
+    if let Some(env) = given["env"].as_str() {
         body["env"] = serde_json::from_str::<serde_json::Map<_, _>>(env).map(Value::Object).map_err(|why| {
             let text = format!("The emqx data import failed: --env is not a JSON object: {why}\n");
             Failure::message("bad_parameter", "--env is not a JSON object", text)
@@ -61,7 +70,8 @@ pub(crate) fn import_and_say(call: &mut CommandCall<'_>, success: &str) -> Outco
         }
         other => other,
     };
-    let done: Imported = run_job_with_progress(call, "/api/v4/data/import", Some(body)).map_err(failed)?;
+    let done: Imported =
+        run_job_with_progress(call, &format!("/api/v4/data/{tenant}import"), Some(body)).map_err(failed)?;
     let mut text = format!("{success}\n");
     for (kind, names) in &done.skipped {
         text += &format!("Not imported: {kind}: {}\n", escape_control_characters(&names.join(", ")));

@@ -16,7 +16,7 @@ const TENANTS: &str = "/api/v4/tenants";
 pub(super) const COMMANDS: &[Command] = command_table! {
     "tenants list" => list, "List the tenants. With --tenant NAME, commands about users, acl, banned, clients, subscriptions and retainer act inside one";
     "tenants show <Name>" => show, "Show a tenant and its limits";
-    "tenants add <Name> [Options]" => add, "Add a tenant: --description TEXT --max-connections N --max-sessions N --max-publish-rate N --max-byte-rate 1MB --max-retained-bytes 1MB --max-queue-messages N --max-queue-bytes 1MB";
+    "tenants add <Name> [Options]" => add, "Add a tenant: --description TEXT --max-connections N --max-sessions N --max-publish-rate N --max-byte-rate 1MB --max-retained-bytes 1MB --max-stored-bytes 1GB --max-subscriptions N --max-queue-messages N --max-queue-bytes 1MB";
     "tenants update <Name> [Options]" => update, "Change a tenant, with the same options. The value none removes a limit";
     "tenants suspend <Name>" => |call| set_state(call, "suspend"), "Disconnect and refuse its clients and accounts, and keep its data";
     "tenants resume <Name>" => |call| set_state(call, "resume"), "End a suspension";
@@ -28,13 +28,15 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "tenants usage <Name>" => usage, "Show the usage of a tenant";
 };
 
-const OPTIONS: [Parameter; 8] = [
+const OPTIONS: [Parameter; 10] = [
     Parameter::long("description", "--description"),
     Parameter::long("max_connections", "--max-connections"),
     Parameter::long("max_sessions", "--max-sessions"),
     Parameter::long("max_publish_rate", "--max-publish-rate"),
     Parameter::long("max_byte_rate", "--max-byte-rate"),
     Parameter::long("max_retained_bytes", "--max-retained-bytes"),
+    Parameter::long("max_stored_bytes", "--max-stored-bytes"),
+    Parameter::long("max_subscriptions", "--max-subscriptions"),
     Parameter::long("max_queue_messages", "--max-queue-messages"),
     Parameter::long("max_queue_bytes", "--max-queue-bytes"),
 ];

@@ -85,6 +85,7 @@ impl Plugins {
         auth::check_plugins(&after).map_err(Fault::list_of_one)?;
         let keys = before.values.differing_keys(&after.values);
 
+        let of_definitions = self.check_definitions(&after, &keys, section).await?;
         let of_node = admin.node.prepare_settings(after.clone()).await;
         let of_node = of_node.map_err(|faults| faults.into_iter().map(Fault::from).collect::<Faults>())?;
         let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::list_of_one)?;
@@ -101,7 +102,11 @@ impl Plugins {
         let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::list_of_one)?;
 
         let has_new_acl = of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));
-        let mut report = Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
+        let mut report = Report::new(
+            &before,
+            &after,
+            after.differences(&before).into_iter().chain(of_rules).chain(of_definitions).collect(),
+        );
         let mut next = Snapshot { settings: after.clone(), ..Snapshot::of(&admin.node) };
         next.sources = sources.clone().map_or(next.sources, |it| admin.node.access_control().preview_sources(it));
         let edited = report.changes.iter().filter(|it| it.effect == SettingEffect::Live).map(|it| it.name.clone());
@@ -145,6 +150,26 @@ impl Plugins {
             tracing::warn!(settings = waiting.join(", "), "new values wait for a restart of this node");
         }
         Ok(report)
+    }
+
+    /// Checks the rules and resources of `rule_engine.definitions`, and returns the difference in their file.
+    async fn check_definitions(
+        &self,
+        after: &Settings,
+        keys: &BTreeSet<String>,
+        section: ReloadSection,
+    ) -> Result<Option<Difference>, Faults> {
+        const KEY: &str = "rule_engine.definitions";
+        // A mistake in the file must not stop the change of another setting.
+        if section == ReloadSection::None && !keys.contains(KEY) {
+            return Ok(None);
+        }
+        let checked = crate::rule_engine::declared::check_change(&self.admin, after).await;
+        let changed = checked.map_err(|all| all.into_iter().flat_map(Fault::list_of_one).collect::<Faults>())?;
+        let new = Some(format!("changes of {}", changed.join(", ")));
+        let difference =
+            Difference { key: "rules and resources".to_owned(), old: None, new, consequence: ChangeEffect::Live };
+        Ok(Some(difference).filter(|_| !changed.is_empty() && !keys.contains(KEY)))
     }
 
     /// Builds the new authentication and ACL sources, and the difference of the rules in `acl_file`. Installing new sources

@@ -12,12 +12,13 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use config::Settings;
 use integration::catalog;
-use integration::definition::{Resource, Rule, SharedAction};
+use integration::definition::{Action, Resource, Rule, SharedAction};
 use integration::engine::{check_rule, check_shared_action};
 use integration::environment::Environment;
 use integration::sharing::Definitions;
-use node::{NodeEvent, RecordKind, RecordMap};
+use node::{Node, NodeEvent, RecordKind, RecordMap};
 use platform::Clock;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -26,6 +27,7 @@ use super::draft::{Draft, InTables};
 use super::export::{read_resource, read_rule, read_shared_actions};
 use super::import::assign_ids;
 use super::records::Definition;
+use super::store::{KINDS, Tables};
 use crate::state::Admin;
 
 const TAKEN: RecordKind = RecordKind("declared");
@@ -74,12 +76,11 @@ pub async fn apply(admin: &Admin) {
         Ok(declaration) => declaration,
         Err(why) => return alarm::report(node, &[format!("rule_engine.definitions: {why}")]),
     };
-    let status = node.cluster_status().await;
+    let members = members(node).await;
     let Ok(tables) = admin.rules.lock().await else { return };
     let mut draft = Draft::new(&tables);
-    let members = [status.running_nodes, status.stopped_nodes].concat();
     let history = History::new(node.name(), &members, node.records_of_kinds([TAKEN, READ_BY]));
-    let problems = declaration.add_changes(&history, &mut draft, &admin.integration.engine.environment());
+    let problems = declaration.add_changes(&history, &mut draft, &admin.integration.engine.environment()).problems;
     alarm::report(node, &problems);
     if draft.writes.is_empty() {
         return;
@@ -95,6 +96,64 @@ pub async fn apply(admin: &Admin) {
             tracing::warn!(rule, why = refusal.message, "the buffers of a changed rule remain");
         }
     }
+}
+
+async fn members(node: &Node) -> Vec<String> {
+    let status = node.cluster_status().await;
+    [status.running_nodes, status.stopped_nodes].concat()
+}
+
+/// Checks new settings before they replace the running ones. Returns the definitions that they would add, change or remove.
+///
+/// # Errors
+/// The problems of those definitions.
+pub async fn check_change(admin: &Admin, settings: &Settings) -> Result<Vec<String>, Vec<String>> {
+    let (node, located) = (&admin.node, |why| vec![format!("rule_engine.definitions: {why}")]);
+    let declaration = Declaration::parse(settings.rule_engine.definitions.reveal()).map_err(located)?;
+    let history = History::new(node.name(), &members(node).await, node.records_of_kinds([TAKEN, READ_BY]));
+    let mut tables = Tables::default();
+    tables.update(node.records_of_kinds(KINDS));
+    let Findings { changed, refused, .. } =
+        declaration.add_changes(&history, &mut Draft::new(&tables), &admin.integration.engine.environment());
+    if refused.is_empty() { Ok(changed) } else { Err(refused.into_iter().flat_map(located).collect()) }
+}
+
+/// Returns the problems of the definitions in the settings of a node that may not run. An action whose resource is not among them is
+/// left out, as the API may have created that.
+pub fn check_definitions(settings: &Settings) -> Vec<String> {
+    let located = |why| format!("rule_engine.definitions: {why}");
+    let mut declaration = match Declaration::parse(settings.rule_engine.definitions.reveal()) {
+        // The translation of EMQX 5 has its own report.
+        Ok(Declaration { problems: Some(_), .. }) => return Vec::new(),
+        Ok(declaration) => declaration,
+        Err(why) => return vec![located(why)],
+    };
+    let Definitions { resources, rules, .. } = &mut declaration.definitions;
+    let is_known = |action: &Action| {
+        let resource = json!(action.params)["$resource"].as_str().map(str::to_owned);
+        !action.is_reference() && resource.is_none_or(|id| resources.iter().any(|it| it.id == id))
+    };
+    for rule in rules {
+        rule.actions.retain(is_known);
+        rule.actions.iter_mut().for_each(|action| action.fallbacks.retain(is_known));
+    }
+    let scratch = std::env::temp_dir().join(format!("emqx-check-{:x}", u128::from_ne_bytes(platform::random::bytes())));
+    let (name, mut draft) = (&settings.node.name, Draft::new(&Tables::default()));
+    let found = declaration.add_changes(
+        &History::new(name, &[], Default::default()),
+        &mut draft,
+        &Environment::new(name, &scratch),
+    );
+    drop(std::fs::remove_dir_all(scratch));
+    found.problems.into_iter().map(located).collect()
+}
+
+/// The result of one reading of the setting.
+struct Findings {
+    problems: Vec<String>,
+    /// The keys of the new, changed and removed definitions, and the problems among them for which a reload fails.
+    changed: Vec<String>,
+    refused: Vec<String>,
 }
 
 /// The digests that the cluster has stored.
@@ -154,8 +213,8 @@ impl Declaration {
         Ok(Declaration { definitions, problems: serde_json::from_value(all["problems"].clone()).ok() })
     }
 
-    /// Adds the new and removed definitions to a draft. Returns the problems of all definitions.
-    fn add_changes(self, history: &History<'_>, draft: &mut Draft, environment: &Environment) -> Vec<String> {
+    /// Adds the new and removed definitions to a draft.
+    fn add_changes(self, history: &History<'_>, draft: &mut Draft, environment: &Environment) -> Findings {
         let Definitions { resources, shared_actions, rules } = self.definitions;
         let mut pass = Pass {
             history,
@@ -163,6 +222,8 @@ impl Declaration {
             digests: Digests::new(),
             invalid: Vec::new(),
             unstored: Vec::new(),
+            changed: Vec::new(),
+            new_and_invalid: Vec::new(),
             now: Clock::epoch().0,
         };
         for resource in resources {
@@ -193,7 +254,14 @@ impl Declaration {
             });
         }
         pass.finish();
-        [self.problems.unwrap_or(pass.invalid), pass.unstored].concat()
+        // An installation of EMQX 5 may have rules that can never run here. They must not stop each reload.
+        let refused =
+            [if self.problems.is_some() { Vec::new() } else { pass.new_and_invalid }, pass.unstored.clone()].concat();
+        Findings {
+            problems: [self.problems.unwrap_or(pass.invalid), pass.unstored].concat(),
+            changed: pass.changed,
+            refused,
+        }
     }
 }
 
@@ -208,14 +276,16 @@ struct Pass<'a> {
     digests: Digests,
     /// The definitions that are stored, and cannot run.
     invalid: Vec<String>,
+    new_and_invalid: Vec<String>,
     unstored: Vec<String>,
+    changed: Vec<String>,
     /// It grows with each definition, as rules run in the order of their creation.
     now: u64,
 }
 
 impl Pass<'_> {
-    /// Completes and checks a definition by `prepare`, and stores it if it is new. An invalid one is stored too, so that the
-    /// API shows it with its error.
+    /// Completes and checks a definition by `prepare`, and stores it if it is new. An invalid one replaces no other. If there
+    /// is none, it is stored, so that the API shows it with its error.
     fn take<T: InTables>(
         &mut self,
         mut definition: T,
@@ -225,26 +295,49 @@ impl Pass<'_> {
         let digest = format!("{:.32x}", Sha256::digest(json!(definition).to_string()));
         self.now += 1;
         let outcome = prepare(&mut definition, self.draft, self.now);
-        self.invalid.extend(outcome.err().map(|why| format!("{key}: {why}")));
+        let problem = outcome.as_ref().err().map(|why| format!("{key}: {why}"));
         if self.history.is_new(&key, &digest) {
-            if let Err(why) = self.draft.put(definition) {
-                return self.unstored.push(format!("{key}: {why}"));
+            let has_earlier = T::table(&mut self.draft.tables).by_id.contains_key(definition.id());
+            let outcome = outcome.or_else(|why| if has_earlier { Err(why) } else { Ok(()) });
+            if let Err(why) = outcome.and_then(|()| self.draft.put(definition)) {
+                return self.keep_earlier(key, &why);
             }
             self.draft.writes.insert(TAKEN.key(&key), Some(json!({"format": 1, "digest": digest})));
+            self.new_and_invalid.extend(problem.clone());
+            self.changed.push(key.clone());
         }
+        self.invalid.extend(problem);
         self.digests.insert(key, digest);
+    }
+
+    /// Leaves a definition as this node has last read it, so that the next reading tries the change again.
+    fn keep_earlier(&mut self, key: String, why: &str) {
+        let earlier = self.history.read.as_ref().and_then(|read| read.get(&key));
+        self.unstored
+            .push(format!("{key}: {why}{}", if earlier.is_some() { "; its last valid definition stays" } else { "" }));
+        self.digests.extend(earlier.map(|digest| (key, digest.clone())));
     }
 
     /// Removes the definitions that this node has read before and no longer finds, and stores what it has read now.
     fn finish(&mut self) {
         let History { node, taken, read, former_nodes } = self.history;
         let is_gone = |key: &&String| !self.digests.contains_key(*key) && taken.contains_key(*key);
-        for key in read.iter().flat_map(Digests::keys).filter(is_gone) {
+        // By their keys the rules come last, so they are removed first.
+        for key in Vec::from_iter(read.iter().flat_map(Digests::keys).filter(is_gone)).into_iter().rev() {
             match key.split_once('/').unwrap_or_default() {
                 (kind, id) if kind == Rule::KIND.0 => self.draft.remove::<Rule>(id),
-                (kind, id) if kind == Resource::KIND.0 => self.draft.remove::<Resource>(id),
+                (kind, id) if kind == Resource::KIND.0 => {
+                    let Tables { rules, resources, .. } = &self.draft.tables;
+                    let uses_it = |rule: &&Rule| resources.used_by(rule).iter().any(|it| it.id == id);
+                    if let Some(rule) = rules.by_id.values().find(uses_it) {
+                        self.keep_earlier(key.clone(), &format!("it is missing, but the rule {} uses it", rule.id));
+                        continue;
+                    }
+                    self.draft.remove::<Resource>(id);
+                }
                 (_, id) => self.draft.remove::<SharedAction>(id),
             }
+            self.changed.push(key.clone());
             self.draft.writes.insert(TAKEN.key(key), None);
         }
         self.draft.writes.extend(former_nodes.iter().map(|name| (READ_BY.key(name), None)));

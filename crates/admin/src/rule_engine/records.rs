@@ -30,7 +30,7 @@ pub trait Definition: Clone + Serialize + DeserializeOwned {
 }
 
 impl Definition for Rule {
-    const KIND: RecordKind = RecordKind("rule");
+    const KIND: RecordKind = integration::record_kinds::RULES;
     const COUNT_MAX: usize = 10_000;
     const BYTES_MAX: usize = 128 << 10;
 
@@ -59,7 +59,7 @@ impl Definition for SharedAction {
 }
 
 impl Definition for Resource {
-    const KIND: RecordKind = RecordKind("resource");
+    const KIND: RecordKind = integration::record_kinds::RESOURCES;
     const COUNT_MAX: usize = 1_000;
     /// Large enough for an uploaded bundle of all public certificate authorities.
     const BYTES_MAX: usize = 512 << 10;

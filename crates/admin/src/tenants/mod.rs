@@ -1,17 +1,45 @@
 //! The data of tenants on one node, and the conditions for a new tenant (ADR 0136). `api/tenants` acts in the whole cluster.
 
+pub mod references;
 pub mod suspension;
 pub mod sweep;
 
 use auth::Tenant;
 use node::{Node, RecordKind};
+use serde::{Deserialize, Serialize};
 
 pub const TENANTS: RecordKind = RecordKind(auth::TENANT);
-/// The completed deletions, by the name of the tenant. The latest one stays for good.
+/// The completed deletions, by the name of the tenant.
 pub const TOMBSTONES: RecordKind = RecordKind("deleted_tenant1");
 
 /// Each node has the records of all tenants in memory.
-const TENANTS_MAX: usize = 100_000;
+pub const TENANTS_MAX: usize = 100_000;
+
+/// The record of a completed deletion, for imports, and for a node that autoclean had removed and that returns with its data.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Tombstone {
+    /// Milliseconds since 1970.
+    pub at: u64,
+    /// The nodes that have removed their data.
+    pub nodes: Vec<String>,
+    /// The times at which the last deleted tenants of this name were created. Release 0.5 has not noted them.
+    #[serde(default)]
+    pub created: Vec<u64>,
+}
+
+impl Tombstone {
+    pub fn find(node: &Node, name: &str) -> Option<Tombstone> {
+        serde_json::from_slice(&node.records(TOMBSTONES).get(name)?).ok()
+    }
+
+    /// True if a tenant with this time of creation is a deleted one. `present` is that of the tenant that has the name now.
+    pub fn covers(&self, created_at: u64, present: Option<u64>) -> bool {
+        // A tenant from another cluster cannot be told from a deleted one that an import had merged with it. So it gets no name
+        // that has a new owner.
+        let may_be_it = created_at <= self.at && (present.is_some() || self.created.is_empty());
+        present != Some(created_at) && (may_be_it || self.created.contains(&created_at))
+    }
+}
 
 pub fn find(node: &Node, name: &str) -> Option<Tenant> {
     node.access_control().lists().tenant(name).cloned()

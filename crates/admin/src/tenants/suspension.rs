@@ -1,5 +1,6 @@
-//! Disconnects this node's clients whose tenant is not active.
+//! Disconnects this node's clients whose tenant is not active, or has given its name to a later one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,13 +18,18 @@ const RESCAN_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Runs until the future is dropped.
 pub async fn run(node: Arc<Node>) {
     let changed = node.watch_records(&[TENANTS]);
-    let (mut active, mut rescan) = (Vec::<Arc<str>>::new(), None::<(Instant, Duration)>);
+    let (mut active, mut rescan) = (BTreeMap::<Arc<str>, u64>::new(), None::<(Instant, Duration)>);
     let mut inactive_count = 0;
     loop {
         let (now_active, count) = active_tenants(&node);
-        // Both lists are sorted, so one pass compares them.
-        let mut remaining = now_active.iter();
-        let has_lost_one = !active.iter().all(|name| remaining.any(|other| other == name));
+        // A node that returns from a network split has not seen the deletion between two tenants of one name.
+        let is_replaced =
+            |(name, created_at): &(&Arc<str>, &u64)| now_active.get(*name).is_some_and(|it| it != *created_at);
+        let replaced = BTreeSet::from_iter(active.iter().filter(is_replaced).map(|(name, _)| name.clone()));
+        if !replaced.is_empty() {
+            disconnect(&node, Arc::new(replaced)).await;
+        }
+        let has_lost_one = !active.keys().all(|name| now_active.contains_key(name));
         if has_lost_one || count - now_active.len() > inactive_count {
             rescan = Some((Instant::now(), PAUSE));
         }
@@ -41,25 +47,30 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// Returns the sorted names of the active tenants, and the number of all tenants.
-fn active_tenants(node: &Node) -> (Vec<Arc<str>>, usize) {
+/// Returns the active tenants with the times of their creation, and the number of all tenants.
+fn active_tenants(node: &Node) -> (BTreeMap<Arc<str>, u64>, usize) {
     let lists = node.access_control().lists();
     let count = lists.tenants().len();
     let active = lists.tenants().filter(|(_, tenant)| tenant.state == TenantState::Active);
-    (active.map(|(name, _)| name.clone()).collect(), count)
+    (active.map(|(name, tenant)| (name.clone(), tenant.created_at)).collect(), count)
 }
 
 /// Returns `None` if the node stops.
 pub async fn disconnect_inactive(node: &Node) -> Option<()> {
+    disconnect(node, Arc::default()).await
+}
+
+async fn disconnect(node: &Node, replaced: Arc<BTreeSet<Arc<str>>>) -> Option<()> {
     for shard in 0..node.shard_count() {
         let mut next = Some(0);
         while let Some(from) = next {
-            let access = node.access_control().clone();
+            let (access, replaced) = (node.access_control().clone(), replaced.clone());
             let step = node.query_shard(shard, move |view| {
                 let lists = access.lists();
                 view.scan_clients(from, |client| {
                     let tenant = mqtt::tenant::of(client.identity.client_id);
-                    client.connected && tenant.is_some_and(|name| !lists.is_active_tenant(name))
+                    client.connected
+                        && tenant.is_some_and(|name| !lists.is_active_tenant(name) || replaced.contains(name))
                 })
             });
             let found;

@@ -72,6 +72,11 @@ impl Exports {
         paths.into_iter().find(|path| self.is_valid_name(name) && path.is_file())
     }
 
+    /// Returns the directory with this name in which a join or a leave has set data aside.
+    pub fn find_set_aside(&self, name: &str) -> Option<PathBuf> {
+        name.parse::<u64>().ok().map(|_| self.backup_dir().join(name)).filter(|dir| dir.is_dir())
+    }
+
     /// Atomically creates a file that only the node's user can read. `at` is its modification time, in seconds since 1970.
     /// Only one file may be created at a time.
     pub fn create(

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Accounts, BATCH, Failure, Transfer};
+use super::{Accounts, BATCH, Failure, TenantChoice, Transfer};
 use crate::rule_engine::import::RuleImport;
 
 /// Maximum size of an imported file, in bytes. The parsed JSON takes several times as much memory.
@@ -65,8 +65,13 @@ pub enum ImportStep {
 impl Transfer {
     /// Begins an import into the cluster: entries that exist are overwritten, and none are deleted. Nothing is written unless the
     /// source can be read.
-    pub fn import(&self, source: ImportSource, accounts: Accounts) -> Result<ImportStep, Failure> {
-        self.run_exclusively("import", || match self.read_import_source(source)? {
+    pub fn import(
+        &self,
+        source: ImportSource,
+        accounts: Accounts,
+        choice: &TenantChoice,
+    ) -> Result<ImportStep, Failure> {
+        self.run_exclusively("import", || match choice.apply(&self.node, self.read_import_source(source)?)? {
             ImportContent::Export(mut data) if !depends_on_settings(&data) => {
                 let settings = std::mem::take(&mut data.settings);
                 Ok(ImportStep::Stored(self.write_data(*data, accounts)?, settings))
@@ -168,10 +173,17 @@ impl Transfer {
                 // The path is from the caller's working directory. EMQX starts a relative one in the installation.
                 let in_root = || Some(self.node.settings().root.join(&filename)).filter(|file| file.is_file());
                 let path = path.map(|path| if path.exists() { path } else { in_root().unwrap_or(path) });
-                let Some(file) = self.exports.find(&filename).or(path) else {
+                let Some(file) = self.exports.find(&filename).or(self.exports.find_set_aside(&filename)).or(path)
+                else {
                     return Err(Failure::new("not_found", format!("there is no file {filename}")));
                 };
                 let named = |why: String| Failure::import(format!("{}: {why}", file.display()));
+                if file.is_dir() {
+                    let is_not_ours =
+                        |error| named(format!("it is no data that release 0.6 or a later one has set aside: {error}"));
+                    let text = self.export_set_aside(&file).map_err(is_not_ours)?;
+                    return read_export(&serde_json::from_slice(&text).map_err(Failure::import)?);
+                }
                 if let Some(bytes) = read_if_archive(&file)? {
                     return self.read_archive_content(&bytes).map_err(|failure| named(failure.message));
                 }

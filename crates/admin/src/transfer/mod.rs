@@ -7,10 +7,14 @@ pub mod import;
 pub mod setting_files;
 mod tenants;
 
+pub use tenants::TenantChoice;
+
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::{Account, AccountKind, TenantRecord};
 use config::foreign_file::{self, ExpectedFormat};
 use emqx4::{ExportWriter, ExportedTenants};
 use emqx5::data::archive::{self, Archive};
@@ -132,6 +136,47 @@ impl Transfer {
         })
     }
 
+    /// Writes an export with the records and the retained messages of one tenant, and nothing of the platform.
+    pub fn export_tenant(&self, tenant: &str) -> Result<Export, Failure> {
+        self.run_exclusively("export", || {
+            let (snapshot, (name, at)) = (self.snapshot()?, self.exports.new_name(now_secs()));
+            let is_own =
+                |(key, value): &(&[u8], &[u8])| TenantRecord::parse(key, value).is_some_and(|(it, _)| it == tenant);
+            let (lists, tenants) = ExportedTenants::split(snapshot.entries().filter(is_own));
+            let (prefix, mut last) = (mqtt::tenant::qualify(tenant, ""), None);
+            let messages = || loop {
+                let mut next = self.next_retained_batch(&mut last);
+                let has_ended = next.is_empty();
+                next.retain(|message| message.view().topic.starts_with(&prefix));
+                if has_ended || !next.is_empty() {
+                    break next;
+                }
+            };
+            let file = self.exports.create(&name.replacen("export", &format!("export-{tenant}"), 1), at, |out| {
+                let mut writer = ExportWriter::new(out, Box::new(|| ()));
+                writer.tenants = tenants;
+                writer.write(&lists, Default::default(), &Default::default(), true, &local_time(at * 1_000), messages)
+            });
+            file.map_err(|error| Failure::new("failed", error))
+        })
+    }
+
+    /// Returns the text of an export with the data that a join or a leave has set aside.
+    fn export_set_aside(&self, dir: &Path) -> io::Result<Vec<u8>> {
+        let (snapshot, mut retained) = node::set_aside::read(dir)?;
+        retained.retain(is_exported);
+        let ((mut lists, tenants), rows) = (ExportedTenants::split(snapshot.entries()), export::rows(&snapshot));
+        let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
+        writer.tenants = tenants;
+        // The settings, the ACL file and accounts such as `admin` would replace those of the present cluster, so they are left out.
+        let here = self.node.access_control().lists();
+        for kind in [AccountKind::User, AccountKind::Application] {
+            here.accounts(kind).for_each(|(name, _)| _ = lists.apply(&Account::key(kind, name), None));
+        }
+        drop(here);
+        writer.write(&lists, rows, &Default::default(), true, "", || std::mem::take(&mut retained))
+    }
+
     /// Writes a scheduled backup, and deletes all but the latest `keep` backups.
     pub fn back_up(&self, keep: usize) -> Result<(), Failure> {
         self.run_exclusively("export", || {
@@ -205,10 +250,7 @@ impl Transfer {
             let mut next = self.node.retained().messages_after(after, BATCH);
             *last = next.last().cloned().or(last.take());
             let is_last = next.len() < BATCH;
-            next.retain(|message| {
-                let view = message.view();
-                !view.topic.starts_with("$SYS/") && !view.is_expired(Clock::epoch())
-            });
+            next.retain(is_exported);
             if is_last || !next.is_empty() {
                 return next;
             }
@@ -259,6 +301,11 @@ impl Transfer {
         }
         Archive::read(bytes).map_err(Failure::import)
     }
+}
+
+fn is_exported(message: &Message) -> bool {
+    let view = message.view();
+    !view.topic.starts_with("$SYS/") && !view.is_expired(Clock::epoch())
 }
 
 fn now_secs() -> u64 {

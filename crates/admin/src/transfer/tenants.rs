@@ -4,7 +4,73 @@ use auth::{Account, AccountKind, Tenant, TenantRecord, TenantState, User};
 use emqx4::ImportedData;
 use node::Node;
 
-use crate::tenants::{check_capacity, find};
+use super::Failure;
+use super::import::ImportContent;
+use crate::tenants::references::{self, names_tenant};
+use crate::tenants::{Tombstone, check_capacity, find};
+
+/// Says which tenants of a file an import takes (ADR 0148).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TenantChoice {
+    /// Takes this tenant alone, and nothing of the platform.
+    pub only: Option<String>,
+    /// Also takes the tenants that this cluster has deleted.
+    pub restores_deleted: bool,
+}
+
+impl TenantChoice {
+    pub(super) fn apply(&self, node: &Node, content: ImportContent) -> Result<ImportContent, Failure> {
+        let mut data = match (content, &self.only) {
+            (ImportContent::Export(data), None) => data,
+            (ImportContent::Export(data), Some(name)) if data.tenants().contains(name) => {
+                let mut own =
+                    ImportedData { more_records: data.more_records, retained: data.retained, ..Default::default() };
+                own.retain_tenants(|owner| owner == Some(name));
+                Box::new(own)
+            }
+            (_, Some(name)) => return Err(Failure::import(format!("the file has no tenant {name}"))),
+            (backup, None) => return Ok(backup),
+        };
+        for (name, tenant) in data.tenant_records() {
+            let Some(tombstone) = Tombstone::find(node, &name) else { continue };
+            let present = find(node, &name).map(|it| it.created_at);
+            let is_deleted = tombstone.covers(tenant.created_at, present);
+            if is_deleted && !self.restores_deleted {
+                if self.only.is_some() {
+                    return Err(Failure::import(format!("this cluster has deleted that tenant {name}; {OVERRIDE}")));
+                }
+                skip_deleted(&mut data, &name);
+            } else if let (None, false, Some(why)) =
+                (present, is_deleted, references::obstacle(&name, references::find(node, &name)))
+            {
+                return Err(Failure::import(why));
+            }
+        }
+        Ok(ImportContent::Export(data))
+    }
+}
+
+const OVERRIDE: &str = "--restore-deleted or restore_deleted imports it anyway";
+
+/// Removes a tenant from the data, with the rules, resources and settings that name it.
+fn skip_deleted(data: &mut ImportedData, name: &str) {
+    data.retain_tenants(|owner| owner != Some(name));
+    let mut skipped = vec![name.to_owned()];
+    for (kind, rows) in [("rule", &mut data.rule_rows.rules), ("resource", &mut data.rule_rows.resources)] {
+        let removed = rows.extract_if(.., |row| names_tenant(&row.to_string(), name));
+        skipped.extend(removed.map(|row| format!("{kind} {}", row["id"].as_str().unwrap_or_default())));
+    }
+    // A bridge without its mount point would mix the messages into those of the platform, so all its settings go.
+    let owner = |key: &str| Vec::from_iter(key.split('.').take(3)).join(".");
+    let owners =
+        Vec::from_iter(data.settings.iter().filter(|(_, value)| names_tenant(value, name)).map(|(key, _)| owner(key)));
+    data.settings.retain(|key, _| !owners.contains(&owner(key)));
+    skipped.extend(owners);
+    data.others
+        .entry(format!("tenants that this cluster has deleted, and what names them ({OVERRIDE})"))
+        .or_default()
+        .extend(skipped);
+}
 
 /// Returns the reason why the data cannot be imported. This blocks.
 pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), String> {
@@ -44,14 +110,14 @@ pub(super) fn check_import(node: &Node, data: &ImportedData) -> Result<(), Strin
     Ok(())
 }
 
-/// Gives the tenants that exist here their present state, so that a restore neither ends nor repeats a suspension.
+/// Gives the tenants that exist here their present state and identity, so that a restore neither ends nor repeats a suspension.
 pub(super) fn keep_states(node: &Node, data: &mut ImportedData) {
     for record in data.more_records.iter_mut().filter(|record| record.kind == "tenants") {
         if let Some((name, _)) = TenantRecord::parse(&record.key, &record.value)
-            && let Some(Tenant { state, .. }) = find(node, &name)
+            && let Some(Tenant { state, created_at, .. }) = find(node, &name)
             && let Ok(imported) = serde_json::from_slice::<Tenant>(&record.value)
         {
-            record.value = serde_json::json!(Tenant { state, ..imported }).to_string().into_bytes();
+            record.value = serde_json::json!(Tenant { state, created_at, ..imported }).to_string().into_bytes();
         }
     }
 }

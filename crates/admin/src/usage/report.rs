@@ -16,6 +16,9 @@ pub struct Report {
     pub demands: [f64; 2],
     /// The bits of the limits that have lately refused or slowed a client.
     pub at_limit: u8,
+    /// The counts of the node's earlier runs.
+    #[serde(default)]
+    pub earlier: super::ledger::Totals,
 }
 
 impl Report {
@@ -38,6 +41,9 @@ pub struct Cursor {
 pub struct Changes {
     pub cursor: Cursor,
     pub has_more: bool,
+    /// The ledger of the node. One of release 0.5 has none, and counts anew in each run.
+    #[serde(default)]
+    pub ledger: Option<u64>,
     pub reports: Vec<(String, Report)>,
 }
 
@@ -53,6 +59,7 @@ pub fn allowance<'a>(limits: &TenantLimits, peers: impl Iterator<Item = &'a Repo
     Allowance {
         peer_connections: peers.clone().map(|report| report.usage.connections).sum(),
         peer_sessions: peers.clone().map(|report| report.usage.sessions).sum(),
+        peer_subscriptions: peers.clone().map(|report| report.usage.subscriptions).sum(),
         peer_fractions: [of_peers(0, limits.max_publish_rate), of_peers(1, limits.max_byte_rate)],
     }
 }

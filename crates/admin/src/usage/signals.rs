@@ -34,6 +34,31 @@ pub fn update_alarms(node: &Node, table: &UsageTable, alarmed: &mut Alarmed) {
     }
 }
 
+/// Raises or ends the alarms that concern several tenants. `raised` has the texts of the active ones.
+pub fn update_shared_alarms(node: &Node, table: &UsageTable, raised: &mut [Option<String>; 3]) {
+    let refused = (!table.refused.is_empty()).then(|| {
+        let names = table.refused.join(", ");
+        format!(
+            "Memory is short, so the largest tenants that grow get no new messages, subscriptions and sessions: {names}"
+        )
+    });
+    let labels = table
+        .lacks_labels
+        .then(|| format!("Some tenants share the label {OTHERS} in the metrics. Raise tenants.max_metric_labels"));
+    let logins = node.access_control().sources().login_without_tenant().map(|client| {
+        format!("Logins such as that of {client} get in without a tenant, and share their topics. Set tenants.required")
+    });
+    let alarms = [("tenant_refused", refused), ("tenant_labels_full", labels), ("login_without_tenant", logins)];
+    for ((alarm, message), raised) in alarms.into_iter().zip(raised).filter(|((_, message), raised)| message != *raised)
+    {
+        match message.clone() {
+            Some(message) => node.alarms().update(alarm, json!({}), message),
+            None => node.alarms().deactivate(alarm),
+        }
+        *raised = message;
+    }
+}
+
 pub fn metrics(node: &Node, table: &UsageTable) -> Vec<Metric> {
     let metric = |name: &'static str, kind, help: &'static str, value: &dyn Fn(&str, &NodeUsage) -> u64| {
         let mut sums = BTreeMap::<&str, u64>::new();

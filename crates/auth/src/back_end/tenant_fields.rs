@@ -3,8 +3,14 @@
 use broker::access::Grant;
 use serde_json::Value;
 
+use super::ClientProfile;
+
 pub(crate) const IS_PLATFORM: &str = "is_platform";
 pub(crate) const CLIENT_ATTRS: &str = "client_attrs";
+/// Names in [`Grant::extra_fields`] that no attribute can have: the plain claim or field that is named as the tenant's attribute, and
+/// the mark of a login that is no built-in user.
+pub(crate) const PLAIN_FIELD: &str = "\0plain";
+pub(crate) const EXTERNAL: &str = "\0external";
 /// The columns that have another meaning.
 const KNOWN_COLUMNS: [&str; 5] = ["password", "password_hash", "salt", "is_superuser", IS_PLATFORM];
 
@@ -22,6 +28,23 @@ pub(crate) fn from_object(member: impl Fn(&str) -> Option<Value>) -> Grant {
     let extra_fields =
         attributes.as_object().into_iter().flatten().filter_map(|(name, value)| field(name, value)).collect();
     Grant { is_platform: member(IS_PLATFORM).as_ref().is_some_and(is_set), extra_fields, ..Grant::default() }
+}
+
+/// Adds the plain member of an answer, a token or a document that may name the tenant of this client.
+pub(crate) fn with_plain(
+    mut grant: Grant,
+    client: &ClientProfile,
+    member: impl FnOnce(&str) -> Option<Value>,
+) -> Grant {
+    if let Some((_, text)) = client.tenant_field.as_deref().and_then(member).and_then(|value| field("", &value)) {
+        add_field(&mut grant, PLAIN_FIELD, text);
+    }
+    grant
+}
+
+pub(crate) fn add_field(grant: &mut Grant, name: &str, value: String) {
+    grant.extra_fields =
+        std::mem::take(&mut grant.extra_fields).into_iter().chain([(name.to_owned(), value)]).collect();
 }
 
 pub(crate) fn is_set(flag: &Value) -> bool {

@@ -100,7 +100,7 @@ pub fn load(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     read.map(|_| Some(bytes)).map_err(|error| FileError::of_file(error.to_string()))
 }
 
-/// Reads a file. Other columns than the wanted ones are ignored.
+/// Reads a file. Other columns than the wanted ones are ignored, and named in a note.
 pub(super) fn read<const N: usize>(bytes: &[u8], columns: Columns<'_, N>) -> Result<Table<N>, FileError> {
     read_with(bytes, columns, find_head)
 }
@@ -121,12 +121,42 @@ fn read_with<const N: usize>(
         return Err(FileError::of_file(format!("it is larger than {} MB; split it", BYTES_MAX >> 20)));
     }
     let (text, guessed_encoding) = decode(bytes)?;
-    let notes = Vec::from_iter(guessed_encoding.map(|name| format!("The file is not UTF-8, and was read as {name}.")));
+    let mut notes =
+        Vec::from_iter(guessed_encoding.map(|name| format!("The file is not UTF-8, and was read as {name}.")));
     let start = text.trim_start();
     let is_json = start.starts_with('{')
         || start.strip_prefix('[').is_some_and(|rest| !rest.starts_with(|next: char| next.is_alphabetic()));
-    let rows = if is_json { read_json(&text, columns) } else { read_csv(&text, columns, find_head) };
-    Ok(Table { rows: rows.map_err(|error| error.read_as(guessed_encoding))?, notes, guessed_encoding })
+    let mut ignored = IgnoredColumns::default();
+    let rows = if is_json {
+        read_json(&text, columns, &mut ignored)
+    } else {
+        read_csv(&text, columns, find_head, &mut ignored)
+    };
+    let rows = rows.map_err(|error| error.read_as(guessed_encoding))?;
+    notes.extend(ignored.note());
+    Ok(Table { rows, notes, guessed_encoding })
+}
+
+/// The first names of the columns that are not wanted. One of them may be a misspelt column that decides about access.
+#[derive(Default)]
+struct IgnoredColumns(Vec<String>);
+
+impl IgnoredColumns {
+    const NAMES_MAX: usize = 50;
+
+    fn add(&mut self, names: &[impl AsRef<str>], used: &[Option<usize>]) {
+        for (_, name) in names.iter().enumerate().filter(|(at, _)| !used.contains(&Some(*at))) {
+            let name = name.as_ref().trim();
+            if self.0.len() < Self::NAMES_MAX && !name.is_empty() && name != super::user_file::ESCAPED_COLUMN {
+                let shown = format!("{:.40}", name.escape_debug().to_string());
+                self.0.extend((!self.0.contains(&shown)).then_some(shown));
+            }
+        }
+    }
+
+    fn note(&self) -> Option<String> {
+        (!self.0.is_empty()).then(|| format!("These columns are ignored: {}.", self.0.join(", ")))
+    }
 }
 
 /// Decodes UTF-8 and UTF-16. A file that has no sign of either is Windows-1252, which Excel saves by default.
@@ -181,7 +211,11 @@ fn too_many_rows(line: usize) -> FileError {
     FileError::at(line, format!("a file may have {ROWS_MAX} rows; split it"))
 }
 
-fn read_json<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<Row<N>>, FileError> {
+fn read_json<const N: usize>(
+    text: &str,
+    columns: Columns<'_, N>,
+    ignored: &mut IgnoredColumns,
+) -> Result<Vec<Row<N>>, FileError> {
     if !text.trim_start().starts_with('[') {
         return Err(FileError::of_file("JSON must be a list of objects, which begins with ["));
     }
@@ -200,7 +234,7 @@ fn read_json<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<
         }
         // A whole list is often one line, so the error also counts the items.
         let error = |cause: String| FileError::at(line, format!("item {}: {cause}", rows.len() + 1));
-        let row = json_row(line, item.get(), columns).map_err(error)?;
+        let row = json_row(line, item.get(), columns, ignored).map_err(error)?;
         rows.push(row);
     }
     Ok(rows)
@@ -231,14 +265,21 @@ impl<'a> Visitor<'a> for FirstItems<'a> {
     }
 }
 
-fn json_row<const N: usize>(line: usize, item: &str, columns: Columns<'_, N>) -> Result<Row<N>, String> {
+fn json_row<const N: usize>(
+    line: usize,
+    item: &str,
+    columns: Columns<'_, N>,
+    ignored: &mut IgnoredColumns,
+) -> Result<Row<N>, String> {
     if item.len() > ITEM_BYTES_MAX {
         return Err(format!("it is larger than {} MB; split it", ITEM_BYTES_MAX >> 20));
     }
     let Ok(Value::Object(fields)) = serde_json::from_str(item) else { return Err("it is no object".to_owned()) };
     let (names, values): (Vec<String>, Vec<Value>) = fields.into_iter().unzip();
     let mut cells = [const { String::new() }; N];
-    for (cell, position) in cells.iter_mut().zip(positions(&names, columns)?) {
+    let positions = positions(&names, columns)?;
+    ignored.add(&names, &positions);
+    for (cell, position) in cells.iter_mut().zip(positions) {
         let Some(at) = position else { continue };
         *cell = match &values[at] {
             Value::Null => continue,
@@ -257,6 +298,7 @@ fn read_csv<const N: usize>(
     text: &str,
     columns: Columns<'_, N>,
     find_head: FindHead<N>,
+    ignored: &mut IgnoredColumns,
 ) -> Result<Vec<Row<N>>, FileError> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
@@ -268,6 +310,7 @@ fn read_csv<const N: usize>(
     let line = reader.line;
     let head = reader.next_row()?;
     let positions = positions(&head, columns).map_err(|cause| FileError::at(line, cause))?;
+    ignored.add(&head, &positions);
     let width = head.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
     let (mut rows, mut all_cells) = (Vec::new(), 0);
     while !reader.rest.is_empty() {

@@ -44,6 +44,9 @@ pub struct TenantLimits {
     /// Published bytes a second.
     pub max_byte_rate: Option<u64>,
     pub max_retained_bytes: Option<u64>,
+    /// Queued and retained messages, sessions and subscriptions together.
+    pub max_stored_bytes: Option<u64>,
+    pub max_subscriptions: Option<u64>,
     /// Messages in each queue.
     pub max_queue_messages: Option<u64>,
     /// Bytes in each queue.

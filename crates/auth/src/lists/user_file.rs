@@ -226,7 +226,9 @@ fn read_row(line: usize, cells: [String; 7], format: Format) -> Result<UserRow, 
     let tenant = Some(tenant.trim().to_owned()).filter(|tenant| !tenant.is_empty());
     // Later messages quote the tenant, and a shifted row may have a password in this cell.
     if !tenant.as_deref().is_none_or(mqtt::tenant::is_valid_name) {
-        return Err("tenant is not the name of a tenant".to_owned());
+        return Err(
+            "tenant is not the name of a tenant, which has only lower-case letters, digits, -, _ and .".to_owned()
+        );
     }
     let is_platform = (!is_platform.trim().is_empty()).then(|| is_one_of(&is_platform, TRUE));
     let has_superuser_cell = !is_superuser.trim().is_empty();

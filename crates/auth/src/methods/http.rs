@@ -117,7 +117,8 @@ impl BackEnd for WebService {
                         return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
                     }
                     let is_superuser = self.is_superuser(facts).await;
-                    let grant = tenant_fields::from_object(|name| said.field(name).cloned());
+                    let member = |name: &str| said.field(name).cloned();
+                    let grant = tenant_fields::with_plain(tenant_fields::from_object(member), client, member);
                     return Ok(LoginAnswer::Allow(Grant { is_superuser, mountpoint, ..grant }));
                 }
                 400 | 401 => Denial::BadUserNameOrPassword,

@@ -89,7 +89,11 @@ impl JwtVerifier {
                     expires_at: claims.get("exp").and_then(claim_unix_seconds),
                     falls_through: false,
                 });
-                LoginAnswer::Allow(Grant { acl, ..tenant_fields::from_object(|name| claims.get(name).cloned()) })
+                let member = |name: &str| claims.get(name).cloned();
+                LoginAnswer::Allow(Grant {
+                    acl,
+                    ..tenant_fields::with_plain(tenant_fields::from_object(member), client, member)
+                })
             }
             None => LoginAnswer::Deny(Denial::NotAuthorized),
         }

@@ -18,6 +18,7 @@ use serde_json::{Map, Value};
 use super::answers::{pass_on, pass_on_binary_password, read_grant, refuse};
 use super::remote::{Explained, Remote};
 use super::values::{Values, json_object, plain_text};
+use crate::back_end::tenant_fields::with_plain;
 use crate::back_end::{BackEndFuture, ClientProfile, LoginAnswer};
 use crate::method::Denial;
 use crate::methods::http::append_form_encoded;
@@ -260,7 +261,9 @@ impl Remote for WebService {
                 None => pass_on_binary_password(),
                 Some(Said::Nothing(cause)) => pass_on(cause),
                 Some(Said::Deny) => (LoginAnswer::Deny(Denial::NotAuthorized), "the result is deny".into()),
-                Some(Said::Allow(fields)) => match read_login(&fields) {
+                Some(Said::Allow(fields)) => match read_login(&fields)
+                    .map(|grant| with_plain(grant, values.client, |name| fields.get(name).cloned()))
+                {
                     Ok(grant) => (LoginAnswer::Allow(grant), "the service allows it".into()),
                     Err(why) => {
                         tracing::warn!(url = self.endpoint.shown, why, "a login is refused for an invalid answer");

@@ -12,6 +12,7 @@ use super::answers::{pass_on, read_grant, refuse};
 use super::http::Endpoint;
 use super::remote::{Explained, Remote};
 use super::values::{Values, json_object};
+use crate::back_end::tenant_fields;
 use crate::back_end::{BackEndFuture, LoginAnswer};
 use crate::methods::jwt::key_set::{Download, KeySet};
 use crate::methods::jwt::keys::{self, Key};
@@ -84,7 +85,8 @@ impl Verifier {
             }
         }
         let expires_at = end.filter(|_| self.settings.disconnects).map(|end| (end * 1_000.0) as u64);
-        Ok(Grant { expires_at, ..read_grant(claims, claims.get(&self.settings.acl_claim_name), end)? })
+        let grant = Grant { expires_at, ..read_grant(claims, claims.get(&self.settings.acl_claim_name), end)? };
+        Ok(tenant_fields::with_plain(grant, values.client, |name| claims.get(name).cloned()))
     }
 }
 

@@ -8,9 +8,10 @@ use connectors::ldap::{BindClient, SearchClient, SearchEntry, SearchOutcome, dn_
 use connectors::{Fault, TimeLimits};
 use serde_json::json;
 
-use super::answers::{first_match, pass_on, refuse};
+use super::answers::{first_match, is_true, pass_on, refuse};
 use super::remote::{Explained, Remote, database_servers};
 use super::values::Values;
+use crate::back_end::tenant_fields::with_plain;
 use crate::back_end::{BackEndFuture, ClientProfile, LoginAnswer};
 use crate::method::Denial;
 use crate::methods::ldap::{attribute_values, entry_acl_rules, stored_password};
@@ -75,8 +76,10 @@ fn without_layout(filter: &str) -> String {
     trim_around(&trim_around(filter, "("), ")")
 }
 
-fn has_value(entry: &SearchEntry, attribute: &str, word: &str) -> bool {
-    attribute_values(entry, attribute).iter().any(|value| value.eq_ignore_ascii_case(word.as_bytes()))
+/// Reads a flag as EMQX 5 does: only `true` and whole numbers from 1 set it. `None` if the entry lacks the attribute.
+fn flag(entry: &SearchEntry, attribute: &str) -> Option<bool> {
+    let is_set = |value: &&[u8]| is_true(&String::from_utf8_lossy(value).to_ascii_lowercase().into());
+    Some(attribute_values(entry, attribute)).filter(|values| !values.is_empty()).map(|values| values.iter().all(is_set))
 }
 
 impl Remote for Directory {
@@ -91,10 +94,14 @@ impl Remote for Directory {
     fn login<'a>(&'a self, values: Values<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>> {
         Box::pin(async move {
             let (hash, superuser) = (&*self.settings.hash_attribute, self.settings.superuser_attribute.as_deref());
-            let wanted: Vec<_> =
-                [ENABLED].into_iter().chain(superuser).chain(self.binds.is_none().then_some(hash)).collect();
+            let wanted: Vec<_> = [ENABLED]
+                .into_iter()
+                .chain(superuser)
+                .chain(values.client.tenant_field.as_deref())
+                .chain(self.binds.is_none().then_some(hash))
+                .collect();
             let Some(entry) = self.find_entry(values, &wanted).await? else { return Ok(pass_on(NO_ENTRY)) };
-            if has_value(&entry, ENABLED, "FALSE") {
+            if flag(&entry, ENABLED) == Some(false) {
                 return Ok((LoginAnswer::Deny(Denial::NotAuthorized), "the entry is disabled".into()));
             }
             let is_right = match &self.binds {
@@ -112,8 +119,10 @@ impl Remote for Directory {
             if !is_right {
                 return Ok(refuse("the password is not that of the entry"));
             }
-            let is_superuser = superuser.is_some_and(|attribute| has_value(&entry, attribute, "TRUE"));
-            Ok((LoginAnswer::Allow(Grant { is_superuser, ..Grant::default() }), "the password matches".into()))
+            let is_superuser = superuser.is_some_and(|attribute| flag(&entry, attribute) == Some(true));
+            let member = |name: &str| Some(String::from_utf8_lossy(attribute_values(&entry, name).first()?).into());
+            let grant = with_plain(Grant { is_superuser, ..Grant::default() }, values.client, member);
+            Ok((LoginAnswer::Allow(grant), "the password matches".into()))
         })
     }
 

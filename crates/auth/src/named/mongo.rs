@@ -109,6 +109,7 @@ impl Remote for Mongo {
                 tenant_fields::IS_PLATFORM,
                 tenant_fields::CLIENT_ATTRS,
             ];
+            let fields = Vec::from_iter(fields.into_iter().chain(values.client.tenant_field.as_deref()));
             let Some(found) = self.find(values, &fields, 1).await? else { return Ok(pass_on_binary_password()) };
             let Some(document) = found.first() else { return Ok(pass_on("no document fits the filter")) };
             let Some(hash) = field_bytes(document, password_field)? else {
@@ -116,7 +117,8 @@ impl Remote for Mongo {
             };
             let flag = document.get(superuser_field).and_then(|flag| serde_json::to_value(flag).ok());
             let is_superuser = flag.as_ref().is_some_and(is_true);
-            let grant = tenant_fields::from_object(|name| serde_json::to_value(document.get(name)?).ok());
+            let member = |name: &str| serde_json::to_value(document.get(name)?).ok();
+            let grant = tenant_fields::with_plain(tenant_fields::from_object(member), values.client, member);
             let user = StoredUser { hash, salt: field_bytes(document, salt_field)?, is_superuser, grant };
             user.check(database.password_hash, values.password).await
         })

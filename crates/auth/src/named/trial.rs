@@ -155,6 +155,7 @@ async fn ask_users(
         needs_is_verified: false,
         certificate_username: None,
         certificate_client_id: None,
+        tenant_field: None,
     };
     let answer = match users.check(&request, &Zone::default()) {
         CheckOutcome::Done(answer) => answer,

@@ -23,10 +23,21 @@ pub struct TenantQueueLimits {
 pub type QueueLimitSource = Arc<dyn Fn(&str) -> Option<TenantQueueLimits> + Send + Sync>;
 
 /// The part that one session adds to the usage of its tenant.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct CountedSession<'a> {
     pub tenant: &'a str,
     /// True if the session is persistent, and no other shard or replica of the cluster counts it.
     pub is_persistent: bool,
     pub subscriptions: usize,
+    /// The mean length of the first filters.
+    pub filter_bytes: usize,
+    /// The messages that wait in the memory of a shard, and in the Raft log.
+    pub mailbox_bytes: u64,
+    pub replicated_bytes: u64,
+}
+
+/// The mean of the first lengths. A census must not take long for a session with many subscriptions.
+pub(crate) fn sampled_mean(lengths: impl Iterator<Item = usize>) -> usize {
+    let (count, sum) = lengths.take(32).fold((0, 0), |(count, sum), length| (count + 1, sum + length));
+    sum / count.max(1)
 }

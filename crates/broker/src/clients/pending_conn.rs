@@ -48,6 +48,8 @@ pub(crate) struct PendingConn {
     arrived_at: Now,
     /// The filters of its session that a back end has denied to this login, without the mountpoint.
     pub(crate) denied_filters: Box<[String]>,
+    /// Such filters that stay instead, as an operator may have subscribed them under release 0.4.
+    pub(crate) assigned_filters: Box<[String]>,
     /// True if this login or an earlier one was denied a filter, so that its session may have messages that it must not get.
     pub(crate) is_reduced: bool,
     /// The CONNECT packet without client id and password.
@@ -100,6 +102,7 @@ impl PendingConn {
             arrived_at,
             clean_start: connect.clean_start,
             denied_filters: Box::default(),
+            assigned_filters: Box::default(),
             is_reduced: false,
             connect: kept,
         }

@@ -13,7 +13,7 @@ use super::session::{Session, SessionPresence};
 use super::sessions::Sessions;
 use super::{Replica, Replicas, SessionGroup};
 use crate::base::assignment::{ASSIGNED_BYTES_MAX, LoginDigest, is_marker, parse_marker};
-use crate::base::tenant_limits::CountedSession;
+use crate::base::tenant_limits::{CountedSession, sampled_mean};
 use crate::replica::instance::ProposalOrigin;
 use crate::routing::groups::shared_key;
 use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
@@ -134,7 +134,21 @@ impl Replicas {
                 {
                     // The shard of a connected client counts its subscriptions.
                     let subscriptions = if session.is_attached() { 0 } else { session.subscription_count() };
-                    count(CountedSession { tenant, is_persistent: session.rules.expiry > 0, subscriptions });
+                    count(CountedSession {
+                        tenant,
+                        is_persistent: session.rules.expiry > 0,
+                        subscriptions,
+                        filter_bytes: sampled_mean(session.subscriptions.iter().map(|it| it.filter.len())),
+                        mailbox_bytes: 0,
+                        replicated_bytes: session.queue().bytes(),
+                    });
+                }
+            }
+            // The queue of a shared subscription has no node, so the first one counts it.
+            let counts_groups = slots.start == 0 && participant.lists_sessions_of(NodeKey::from_uuid([0; 16]));
+            for (key, queue) in participant.sessions().work_queues.iter().filter(|_| counts_groups) {
+                if let Some(tenant) = mqtt::tenant::reserved_target(key).and_then(mqtt::tenant::of) {
+                    count(CountedSession { tenant, replicated_bytes: queue.bytes(), ..CountedSession::default() });
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Relieves a shortage of disk or memory at the cost of the largest queues (ADR 0060). A round goes through all queues
 //! twice. The first pass finds the *level*: the size to which queues must be cut to free a quarter. In the second pass the
 //! leader has them shortened, and each node records the large queues that remain. Its shards then refuse messages for those
-//! queues.
+//! queues. With tenants, only the queues of the largest one that grows are cut (ADR 0148).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -85,15 +85,29 @@ pub(super) struct ShortageRelief {
     /// Whether a node has asked for a cut at the last turn, and the time until which the previous cut may lack its effect.
     overflows: bool,
     effect_at: u64,
+    /// The smallest size of each tenant's backlogs in this shortage, since the last cut.
+    least: BTreeMap<TenantName, u64>,
+    /// True if the last round has found tenants, and none that grows.
+    pub is_at_rest: bool,
+}
+
+/// The name of a tenant. It is empty for all queues outside the tenants.
+type TenantName = Box<str>;
+
+/// The backlogs of one tenant.
+#[derive(Default)]
+struct TenantBacklogs {
+    sizes: BacklogHistogram,
+    largest_bytes: u64,
+    /// The total size of the backlogs that may lose their oldest messages.
+    droppable: u64,
+    growth: u64,
 }
 
 struct ReliefRound {
     need: ReliefConditions,
     last: Option<QueueOwner>,
-    sizes: BacklogHistogram,
-    largest_bytes: u64,
-    /// The total size of the backlogs that may lose their oldest messages.
-    droppable: u64,
+    tenants: BTreeMap<TenantName, TenantBacklogs>,
     /// The results of the second pass; `None` during the first pass.
     findings: Option<SecondPassResults>,
 }
@@ -102,7 +116,9 @@ struct SecondPassResults {
     level: u64,
     /// The size above which a backlog is large.
     large: u64,
-    cuts: bool,
+    /// The tenant whose queues are cut in this round, and those whose large backlogs have to stop growing.
+    victim: Option<TenantName>,
+    causes: BTreeSet<TenantName>,
     filters: BTreeMap<Arc<str>, u32>,
     buffers: BTreeSet<Arc<str>>,
     items: BacklogItems,
@@ -133,7 +149,7 @@ impl ShortageRelief {
     }
 
     pub fn cancel_round(&mut self) {
-        (self.round, self.items, self.largest_bytes, self.overflows) = Default::default();
+        (self.round, self.items, self.largest_bytes, self.overflows, self.least, self.is_at_rest) = Default::default();
     }
 
     /// Records whether a node asks for a cut. Returns true if it does so within [`EFFECT_MS`] of the previous cut.
@@ -170,9 +186,7 @@ impl ShortageRelief {
             (now.at + if is_outdated { RELIEF_PAUSE_MS } else { 0 } >= self.next_at).then(|| ReliefRound {
                 need,
                 last: None,
-                sizes: BacklogHistogram::default(),
-                largest_bytes: 0,
-                droppable: 0,
+                tenants: BTreeMap::new(),
                 findings: None,
             })
         };
@@ -197,34 +211,82 @@ impl ShortageRelief {
                 }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
             } else {
-                self.largest_bytes = Some(round.largest_bytes);
-                let total = round.sizes.total;
-                // Delayed or inflight messages may cause the shortage instead of the backlogs.
-                round.need.is_shortening &= 2 * total >= resource_usage(sessions.size(), round.need.shortage);
-                let may_cut = round.need.is_shortening && need.may_cut && round.need.may_cut;
-                let cuts = may_cut && self.begin_cut_if_due(total, round.need, now);
-                // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their
-                // sizes.
-                let (in_group, on_node) = match round.need.shortage {
-                    Shortage::Disk(_) => (round.sizes.largest, round.need.largest_bytes),
-                    Shortage::Memory(_) => (0, 0),
-                };
-                let level = round.sizes.target_backlog_size().max(after_cut(in_group));
-                let large = match round.need.shortage {
-                    // Cuts free the memory of those that cause this shortage, so only the very largest backlogs have to stop.
-                    Shortage::Memory(_) if round.need.is_shortening && round.droppable > after_cut(total) => {
-                        after_cut(round.sizes.largest)
-                    }
-                    _ => level.max(after_cut(on_node)).min(round.need.room.unwrap_or(u64::MAX)) / LARGE_SHARE,
-                };
-                let items = BacklogItems { longest: round.sizes.largest, ..BacklogItems::default() };
-                let spares_short = round.need.can_spare_short(self.items, total);
-                let (filters, buffers) = Default::default();
-                round.findings = Some(SecondPassResults { level, large, cuts, filters, buffers, items, spares_short });
+                round.findings = Some(self.end_first_pass(&mut round, sessions, need, now));
             }
         }
         self.round = Some(round);
         None
+    }
+
+    /// Returns the tenant to cut: of those that grow, the largest. A few messages beside a flood are no growth.
+    fn choose_victim(&mut self, round: &mut ReliefRound) -> Option<TenantName> {
+        let is_first_round = self.largest_bytes.is_none();
+        let mut least = BTreeMap::new();
+        for (name, own) in &mut round.tenants {
+            let before = self.least.get(name).copied().unwrap_or(if is_first_round { own.sizes.total } else { 0 });
+            own.growth = own.sizes.total.saturating_sub(before);
+            least.insert(name.clone(), before.min(own.sizes.total));
+        }
+        self.least = least;
+        let growth: u64 = round.tenants.values().map(|own| own.growth).sum();
+        // A flood may have been stopped before two rounds could compare. In a divided cluster it may be in another group.
+        let has_no_choice = round.tenants.keys().all(|name| name.is_empty())
+            || (growth == 0 && round.need.node_usage == 0 && (!is_first_round || round.tenants.len() == 1));
+        let grows = |own: &TenantBacklogs| has_no_choice || own.growth > growth / LARGE_SHARE;
+        let growing = round.tenants.iter().filter(|(_, own)| grows(own));
+        growing.max_by_key(|(_, own)| own.sizes.total).map(|(name, _)| name.clone())
+    }
+
+    fn end_first_pass(
+        &mut self,
+        round: &mut ReliefRound,
+        sessions: &Sessions,
+        need: ReliefConditions,
+        now: Now,
+    ) -> SecondPassResults {
+        let (victim, total) =
+            (self.choose_victim(round), round.tenants.values().map(|own| own.sizes.total).sum::<u64>());
+        let fast =
+            round.tenants.iter().filter(|(_, own)| own.growth > total / LARGE_SHARE).map(|(name, _)| name.clone());
+        let causes = fast.chain(victim.clone()).collect();
+        self.is_at_rest = victim.is_none() && !round.tenants.is_empty();
+        let has_others = round.tenants.len() > 1;
+        let own = victim.as_ref().and_then(|name| round.tenants.remove(name)).unwrap_or_default();
+        self.largest_bytes = Some(own.largest_bytes);
+        // Delayed or inflight messages may cause the shortage instead of the backlogs.
+        round.need.is_shortening &= 2 * total >= resource_usage(sessions.size(), round.need.shortage);
+        let may_cut = round.need.is_shortening && need.may_cut && round.need.may_cut && !self.is_at_rest;
+        let cuts = may_cut && self.begin_cut_if_due(total, round.need, now);
+        if cuts {
+            self.least.extend(round.tenants.iter().map(|(name, other)| (name.clone(), other.sizes.total)));
+            self.least.extend(victim.clone().map(|name| (name, own.sizes.total)));
+        }
+        // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their sizes.
+        let (in_group, on_node) = match round.need.shortage {
+            Shortage::Disk(_) => (own.sizes.largest, if has_others { 0 } else { round.need.largest_bytes }),
+            Shortage::Memory(_) => (0, 0),
+        };
+        // A quarter of a small tenant may be less than it has just added.
+        let level = own.sizes.target_backlog_size(if has_others { own.growth } else { 0 }).max(after_cut(in_group));
+        let large = match round.need.shortage {
+            // Cuts free the memory of those that cause this shortage, so only the very largest backlogs have to stop.
+            Shortage::Memory(_) if round.need.is_shortening && own.droppable > after_cut(own.sizes.total) => {
+                after_cut(own.sizes.largest)
+            }
+            _ => level.max(after_cut(on_node)).min(round.need.room.unwrap_or(u64::MAX)) / LARGE_SHARE,
+        };
+        let items = BacklogItems { longest: own.sizes.largest, ..BacklogItems::default() };
+        let (spares_short, (filters, buffers)) = (round.need.can_spare_short(self.items, total), Default::default());
+        SecondPassResults {
+            level,
+            large,
+            victim: victim.filter(|_| cuts),
+            causes,
+            filters,
+            buffers,
+            items,
+            spares_short,
+        }
     }
 }
 
@@ -243,13 +305,22 @@ impl ReliefRound {
         } else {
             size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
         };
-        self.largest_bytes = self.largest_bytes.max(queue.backlog.bytes);
+        let qualified = if session.is_some() { Some(name) } else { mqtt::tenant::reserved_target(name) };
+        let tenant = qualified.and_then(mqtt::tenant::of).unwrap_or_default();
         let is_shortened = self.need.is_shortening && !is_buffer && !queue.limits.refuses;
         let Some(findings) = &mut self.findings else {
-            self.droppable += if is_shortened { size } else { qos0 };
-            return self.sizes.add(size - qos0, qos0);
+            if size > 0 {
+                let own = self.tenants.entry(tenant.into()).or_default();
+                own.largest_bytes = own.largest_bytes.max(queue.backlog.bytes);
+                own.droppable += if is_shortened { size } else { qos0 };
+                own.sizes.add(size - qos0, qos0);
+            }
+            return;
         };
-        if findings.cuts && (qos0 > 0 || (is_shortened && size > findings.level)) {
+        if !findings.causes.contains(tenant) {
+            return;
+        }
+        if findings.victim.as_deref() == Some(tenant) && (qos0 > 0 || (is_shortened && size > findings.level)) {
             let most =
                 if is_memory { BacklogSize::Messages(findings.level) } else { BacklogSize::Bytes(findings.level) };
             let request =
@@ -325,9 +396,9 @@ impl BacklogHistogram {
         }
     }
 
-    /// The size to which backlogs must be shortened. It exceeds all backlogs if dropping the QoS 0 messages frees enough.
-    fn target_backlog_size(&self) -> u64 {
-        let excess = (self.total / FREED_SHARE).saturating_sub(self.qos0);
+    /// The size to which backlogs must be shortened to free a quarter, and at least `freed_min`. It exceeds all backlogs if dropping the QoS 0 messages frees enough.
+    fn target_backlog_size(&self, freed_min: u64) -> u64 {
+        let excess = (self.total / FREED_SHARE).max(freed_min).saturating_sub(self.qos0);
         if self.buckets.is_empty() || (excess == 0 && self.qos0 > 0) {
             return u64::MAX;
         }
@@ -350,7 +421,7 @@ mod tests {
     fn level(backlogs: &[(u64, u64)]) -> u64 {
         let mut sizes = BacklogHistogram::default();
         backlogs.iter().for_each(|(size, qos0)| sizes.add(*size, *qos0));
-        sizes.target_backlog_size()
+        sizes.target_backlog_size(0)
     }
 
     #[test]

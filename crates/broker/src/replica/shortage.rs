@@ -37,7 +37,7 @@ pub(super) struct ParticipantLoad {
     size: StateSize,
     delayed: StateSize,
     disk: DiskUse,
-    /// The largest [`StateSize::backlog`] of a group.
+    /// The largest [`StateSize::backlog`] of a group that can be cut.
     group_memory_max: u64,
     /// The largest queue of the last sweep, with its messages in flight.
     largest_queue_bytes: u64,
@@ -93,7 +93,7 @@ impl Replica {
             size,
             delayed: self.sessions().delayed.add_to_size(StateSize::default()),
             disk: self.group.disk_use(),
-            group_memory_max: size.backlog,
+            group_memory_max: if self.shortages.relief.is_at_rest { 0 } else { size.backlog },
             largest_queue_bytes: self.largest_queue_bytes().min(size.blobs),
             largest_backlog_bytes: self.shortages.relief.largest_bytes.unwrap_or(size.blobs),
             items: self.shortages.relief.items,

@@ -7,7 +7,7 @@ use mqtt::{Now, Reason};
 use crate::access::WillDropCause;
 use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::base::info::{ClientIdentity, ConnId};
-use crate::base::tenant_limits::CountedSession;
+use crate::base::tenant_limits::{CountedSession, sampled_mean};
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
@@ -152,7 +152,15 @@ impl Shard {
         for client in (slots.start..slots.end.min(end)).filter_map(|slot| self.clients.get(slot)) {
             if let Some(tenant) = mqtt::tenant::of(&client.id).filter(|_| client.is_here()) {
                 let is_persistent = client.expiry > 0 && !client.is_replicated();
-                count(CountedSession { tenant, is_persistent, subscriptions: client.subscriptions().len() });
+                let (own, index) = (client.subscriptions(), &self.subscriptions.index);
+                count(CountedSession {
+                    tenant,
+                    is_persistent,
+                    subscriptions: own.len(),
+                    filter_bytes: sampled_mean(own.iter().map(|it| index.filter(it.filter).len())),
+                    mailbox_bytes: if client.is_replicated() { 0 } else { client.kept_bytes() as u64 },
+                    replicated_bytes: 0,
+                });
             }
         }
         slots.end < end

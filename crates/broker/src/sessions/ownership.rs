@@ -140,7 +140,13 @@ impl Shard {
         // The driver has already counted a login that was checked only because of its condition.
         let is_counted =
             check.condition != LoginCondition::None && !self.needs_owner_check(&pending.info, pending.clean_start);
-        pending.clean_start |= admission == TakeoverDecision::BeginAnew;
+        if admission == TakeoverDecision::BeginAnew && !std::mem::replace(&mut pending.clean_start, true) {
+            fx.log_resume(
+                &pending.info.client_id,
+                None,
+                "the session ends, as this login may not have that of the previous one",
+            );
+        }
         pending.is_reduced |= !pending.denied_filters.is_empty() || was_reduced;
         if pending.info.zone.enable_flapping_detect && !is_counted {
             self.sessions.owner_checks.passed.push(pending.info.client_id.clone());
@@ -243,6 +249,11 @@ impl Shard {
         check.waiting.pending.is_reduced = has_failed && check.subscriptions.iter().any(|last| last.is_reduced);
         if change >= LoginChange::Anonymous && has_failed {
             return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+        } else if change < LoginChange::Tenant && self.lacks_markers(&check) {
+            let is_allowed =
+                |filter: &String| answers.iter().any(|it| it.topic == *filter && it.verdict != Verdict::Deny);
+            let asked = self.filters_for_back_ends(&check, fx).1.into_iter().map(|(_, filter)| filter);
+            check.waiting.pending.assigned_filters = asked.filter(|filter| !is_allowed(filter)).collect();
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());
             check.waiting.pending.denied_filters = certain.map(|answer| answer.topic.clone()).collect();

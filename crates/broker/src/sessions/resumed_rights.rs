@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use crate::access::{Grant, SessionRights, WillQuery, WillQueryKind};
+use config::ReadCheck;
+
+use crate::access::{Grant, Operation, SessionRights, WillQuery, WillQueryKind};
 use crate::base::assignment::{is_marker, parse_marker};
 use crate::base::ownership::OwnedSubscriptions;
 use crate::clients::client::{Client, State};
@@ -89,10 +91,34 @@ impl Shard {
 
     /// Returns true if the login has to wait for the back ends.
     pub(super) fn ask_about_resume(&self, serial: u64, check: &OwnerCheck, fx: &mut impl Effects) -> bool {
-        let WaitingConn { pending, since } = &check.waiting;
         if check.awaited == Some(OwnerQueryTarget::BackEnds) || self.login_change(check) == LoginChange::None {
             return false;
         }
+        let (client, wanted) = self.filters_for_back_ends(check, fx);
+        if wanted.is_empty() {
+            return false;
+        }
+        let query = WillQuery { client: client.id.clone(), number: serial, kind: WillQueryKind::Resume };
+        fx.ask_about_will(query, Profile(&client), wanted);
+        true
+    }
+
+    /// True if release 0.4 has stored the session, and has delivered its messages without asking a back end. It has not noted which
+    /// subscriptions an operator made (ADR 0147).
+    pub(super) fn lacks_markers(&self, check: &OwnerCheck) -> bool {
+        let info = &check.waiting.pending.info;
+        let local = self.owned_subscriptions(&info.client_id);
+        info.zone.acl_read_check == ReadCheck::Subscribe
+            && check.subscriptions.iter().chain(&local).all(|last| last.tenant.is_none() && !last.is_reduced)
+    }
+
+    /// The client of a login, and those filters of its session about which a back end decides.
+    pub(super) fn filters_for_back_ends(
+        &self,
+        check: &OwnerCheck,
+        fx: &mut impl Effects,
+    ) -> (Client, Vec<(Operation, String)>) {
+        let WaitingConn { pending, since } = &check.waiting;
         let id = pending.info.client_id.as_str();
         let mut client = Client::new(id.into(), pending, *since, State::Disconnected(Box::default()), fx.epoch());
         client.names = pending.login_attributes().map(Box::new);
@@ -110,11 +136,6 @@ impl Shard {
                 wanted.push((operation, filter.to_owned()));
             }
         }
-        if wanted.is_empty() {
-            return false;
-        }
-        let query = WillQuery { client: client.id.clone(), number: serial, kind: WillQueryKind::Resume };
-        fx.ask_about_will(query, Profile(&client), wanted);
-        true
+        (client, wanted)
     }
 }

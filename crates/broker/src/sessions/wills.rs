@@ -228,7 +228,9 @@ impl Shard {
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);
-            (known.node == started.node && known < started)
+            // A stamp from the future is of an earlier process too, as the clock was late at this start.
+            let is_from_future = known.unix_millis() > fx.epoch().0 + cluster::replica::SKEW_MAX / 2;
+            (known.node == started.node && (known < started || is_from_future))
                 || (is_own && (is_gone || will.end.may_have_been_open_at(known)))
         });
         let stamp = will.end.retained_will_stamp(&message, known, is_last);

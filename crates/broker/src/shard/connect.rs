@@ -74,7 +74,12 @@ impl Shard {
         if (is_present && last_serial == 0) || has_other_login || !pending.denied_filters.is_empty() {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
             // with other permissions.
-            self.recheck_client(slot, &pending.denied_filters, now, fx);
+            for filter in self.recheck_client(slot, &pending.denied_filters, now, fx) {
+                fx.log_resume(&self.clients[slot].id, Some(&filter), "a subscription ends, as the ACL denies it");
+            }
+        }
+        if is_present && !pending.assigned_filters.is_empty() {
+            self.assign_filters(slot, &pending.assigned_filters, fx);
         }
         let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
         let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };

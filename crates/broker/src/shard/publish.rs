@@ -466,8 +466,11 @@ impl Shard {
         published: &AcceptedPublish<'_>,
         fx: &mut impl Effects,
     ) -> bool {
-        let pressure = fx.pressure();
-        if pressure < Pressure::Shed {
+        let pressure = fx.pressure_for(conn);
+        // A tenant may always delete its retained messages.
+        if pressure < Pressure::Shed
+            || (published.retain && published.payload.is_empty() && fx.pressure() < Pressure::Shed)
+        {
             return false;
         }
         if published.qos == QoS::AtMostOnce {

@@ -107,7 +107,8 @@ impl Shard {
         if let Some(events) = events {
             events.allowed.push((filter_for_event(subscribed), wanted.options));
         }
-        if fx.pressure() >= Pressure::Refuse && !self.has_subscribed(slot, subscribed) {
+        let is_new = || !self.has_subscribed(slot, subscribed);
+        if (fx.pressure() >= Pressure::Refuse && is_new()) || !fx.admit_subscription(&self.clients[slot].id, is_new) {
             self.stats.overload_refused += 1;
             return Err(Reason::QuotaExceeded);
         }

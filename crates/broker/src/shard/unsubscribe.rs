@@ -6,6 +6,7 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::filter_for_event;
+use crate::base::assignment::ASSIGNED_BYTES_MAX;
 use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
@@ -162,15 +163,27 @@ impl Shard {
     pub(super) fn end_barred_subscriptions(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let is_barred = |it: &&Subscription| client.is_barred_from(self.subscriptions.index.filter(it.filter));
-        let keys: Vec<_> = client.subscriptions().iter().filter(is_barred).map(|it| it.key()).collect();
-        for key in keys {
+        let barred = client.subscriptions().iter().filter(is_barred);
+        for (key, filter) in Vec::from_iter(barred.map(|it| (it.key(), self.subscriptions.filter_text(*it)))) {
+            fx.log_resume(
+                &self.clients[slot].id,
+                Some(&filter),
+                "a subscription ends, as its topics belong to a tenant",
+            );
             self.end_subscription(slot, key, Properties::NONE, fx);
             self.session_changed(slot, Changed::Permission);
         }
     }
 
-    /// Ends the own subscriptions of one client that the rules do not allow, and those with the `denied` filters.
-    pub(super) fn recheck_client(&mut self, slot: u32, denied: &[String], now: Now, fx: &mut impl Effects) {
+    /// Ends the own subscriptions of one client that the rules do not allow, and those with the `denied` filters. Returns
+    /// their filters.
+    pub(super) fn recheck_client(
+        &mut self,
+        slot: u32,
+        denied: &[String],
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Vec<String> {
         let client = &self.clients[slot];
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().acl_operation(), filter(s.filter));
@@ -180,11 +193,35 @@ impl Shard {
                 || (s.group().is_none() && self.subscriptions.is_exclusive(slot, s.filter))
         };
         let all: Vec<_> = client.subscriptions().iter().filter(is_own).map(each).collect();
+        let mut ended = Vec::new();
         for (key, operation, filter) in all {
             if denied.contains(&filter) || !self.still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);
                 self.session_changed(slot, Changed::Permission);
+                ended.push(filter);
             }
+        }
+        ended
+    }
+
+    /// Lets the subscriptions with these filters count as those of an operator.
+    pub(super) fn assign_filters(&mut self, slot: u32, filters: &[String], fx: &mut impl Effects) {
+        let (client, login) = (&self.clients[slot], self.clients[slot].login_digest());
+        let each = |it: &Subscription| {
+            let (own, text) = (
+                client.strip_mountpoint(self.subscriptions.index.filter(it.filter)),
+                self.subscriptions.filter_text(*it),
+            );
+            (filters.iter().any(|filter| filter == own) && text.len() <= ASSIGNED_BYTES_MAX).then_some((it.key(), text))
+        };
+        for (key, filter) in Vec::from_iter(client.subscriptions().iter().filter_map(each)) {
+            fx.log_resume(
+                &self.clients[slot].id,
+                Some(&filter),
+                "a subscription from release 0.4 stays, although no back end allows it",
+            );
+            self.subscriptions.assignments.insert(slot, key, login);
+            self.session_changed(slot, Changed::Assigned(key));
         }
     }
 }

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::reader::{Reader, Setting, duration, flag, list, nonempty_secret, number, optional, path, string};
+use crate::reader::{
+    Reader, Setting, duration, flag, list, nonempty_secret, number, optional, path, positive_number, string,
+};
 use crate::table::{NO_ERLANG, Row, rows, settings};
 use crate::template::is_attribute_name;
 use crate::value::{self, Secret};
@@ -44,6 +46,12 @@ settings! {
         checks_delay_prefix: bool = flag, ["acl_check_delay_prefix": Flag = "on"];
         /// The client attribute that names the tenant of a client. It counts only if the client cannot choose its value.
         tenant_attribute: Option<String> = read_attribute_name, ["tenants.attribute": Text @ NewConnections];
+        /// `true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain
+        /// claim or field with the name of `tenants.attribute` name the tenant. Unset, such logins get in and raise an alarm, and with
+        /// `false` they raise none.
+        is_tenant_required: Option<bool> = optional(flag), ["tenants.required": Boolean @ NewConnections];
+        /// Maximum number of tenants with their own label in the metrics of a node. Each has eight series.
+        tenant_labels_max: usize = positive_number, ["tenants.max_metric_labels": Integer = "100" @ AtOnce];
         /// Users that the node creates.
         users: Vec<BuiltInUser> = read_built_in_users, {
             /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has

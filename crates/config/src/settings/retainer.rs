@@ -20,6 +20,9 @@ settings! {
         max_payload_size: Option<usize> = nonzero(size), ["retainer.max_payload_size": ByteSize = "1MB"];
         /// Lifetime of a retained message that has no expiry interval of its own; 0 is forever.
         expiry_interval: Option<Duration> = nonzero(milliseconds), ["retainer.expiry_interval": IntegerOrDuration = "0"];
+        /// Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes. Each
+        /// acknowledgement then waits for the disk.
+        syncs: bool = flag, ["retainer.sync_before_ack": Boolean = "false"];
         /// Does not deliver the empty message that clears a retained message.
         stop_publish_clear_msg: bool = flag, ["retainer.stop_publish_clear_msg": Boolean = "false"];
     }

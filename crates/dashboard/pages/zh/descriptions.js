@@ -1188,6 +1188,11 @@ export const descriptions = {
   "Changes the password of a client id. Fields: password, is_superuser.": "修改客户端 ID 的密码。字段：password、is_superuser。",
   "Lists the users. Filters: username, _like_username, group.": "列出用户。筛选条件：username、_like_username、group。",
   "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
+  "`true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant.":
+    "为 `true` 时，拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许与 `tenants.attribute` 同名的普通声明或字段指明租户。",
+  "Maximum number of tenants with their own label in the metrics of a node.": "在节点指标中拥有独立标签的租户数量上限。",
+  "Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes.":
+    "在发送 PUBACK 之前将保留消息同步到本节点的磁盘，使其在所有节点断电后仍然保留。",
   "The client attribute that names the tenant of a client. It counts only if the client cannot choose its value.":
     "指明客户端所属租户的客户端属性。仅当客户端无法自行选择其值时才生效。",
   "A delayed message needs the right to its `$delayed/` topic too, and not only to its final topic.":

@@ -42,6 +42,7 @@ export const tenants = {
   "Add an account": "添加账号",
   "Without one, the column tenant of the file decides.": "不选择时，以文件中的 tenant 列为准。",
   "The administrators of the platform manage the accounts and API keys of a tenant.": "租户的账号和 API 密钥由平台管理员管理。",
+  "Stored bytes": "存储字节数",
   "Retained bytes": "保留消息字节数",
   "Messages in each queue": "每个队列的消息数",
   "Bytes in each queue": "每个队列的字节数",

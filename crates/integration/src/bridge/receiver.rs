@@ -22,7 +22,7 @@ use crate::sinks::mqtt::echoes::{EchoListener, EchoQuery};
 use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::own_echoes::{OwnEchoes, own_echo_hash};
 use crate::sinks::mqtt::target::Mountpoint;
-use crate::source::{filter_publishable, publish_until_confirmed};
+use crate::source::{filter_publishable, publish_from_source};
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
@@ -212,7 +212,11 @@ impl Consumer for BridgeReceiver {
             };
             let messages: Vec<_> = (0..count).filter_map(local).collect();
             let messages = filter_publishable(&self.node, &messages, |why| self.count_failed(&why));
-            publish_until_confirmed(&self.node, &self.publisher, &messages).await;
+            let feeds = |tenant: &str| {
+                let (own, prefix) = (format!("bridge.mqtt.{}.", self.name), mqtt::tenant::qualify(tenant, ""));
+                self.node.settings().values.iter().any(|(key, value)| key.starts_with(&own) && value.contains(&prefix))
+            };
+            publish_from_source((&self.node, &self.publisher), &messages, feeds, |why| self.count_failed(&why)).await;
             self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
         })
     }

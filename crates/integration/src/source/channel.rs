@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::publishing::{filter_publishable, publish_until_confirmed};
+use super::publishing::{filter_publishable, publish_from_source};
 use crate::delivery::BoxFuture;
+use crate::record_kinds::{RESOURCES, RULES};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of messages on which the rules run before other tasks of the thread get their turn.
@@ -133,8 +134,19 @@ impl SourceChannel {
         let count = messages.len() as u64;
         self.metrics.lock().waiting += count;
         let _waiting = WaitingGuard(self, count);
-        publish_until_confirmed(&self.node, &self.publisher, messages).await;
+        self.publish_for_tenants(messages).await;
         self.metrics.lock().published += count;
+    }
+
+    async fn publish_for_tenants(&self, messages: &[Message]) {
+        // The prefix is in the mount point or the topic of the resource, or in a rule that republishes its messages.
+        let feeds = |tenant: &str| {
+            let has = |record: &[u8], text: &str| String::from_utf8_lossy(record).contains(text);
+            let (prefix, rules) = (mqtt::tenant::qualify(tenant, ""), self.node.records(RULES).all());
+            self.node.records(RESOURCES).get(&self.id).is_some_and(|record| has(&record, &prefix))
+                || rules.values().any(|rule| has(rule, &prefix) && has(rule, &self.id))
+        };
+        publish_from_source((&self.node, &self.publisher), messages, feeds, |why| self.count_failed(why)).await;
     }
 
     /// Passes messages to the rules that read the source, and returns when their results are safe. Subscribers get only what
@@ -147,7 +159,7 @@ impl SourceChannel {
             match self.rules.run(RemoteMessages { messages, ..remote }).await {
                 Ok(results) => {
                     let results = filter_publishable(&self.node, &results, |why| self.count_failed(why));
-                    publish_until_confirmed(&self.node, &self.publisher, &results).await;
+                    self.publish_for_tenants(&results).await;
                     self.metrics.lock().published += count;
                 }
                 Err(why) => messages.iter().for_each(|_| self.count_failed(why.clone())),

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use auth::TenantState;
 use broker::delayed;
 use mqtt::Message;
 use node::{FullQueuePolicy, LifecyclePhase, Node, Publisher};
 use tokio::time::sleep;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
+const TENANT_PAUSE: Duration = Duration::from_millis(100);
 /// Delay before a retry after a failed write. It is long, as connected subscribers get the messages again with each attempt.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -28,6 +30,50 @@ pub(crate) fn filter_publishable(node: &Node, messages: &[Message], mut report: 
         false
     };
     messages.iter().filter(is_publishable).cloned().collect()
+}
+
+/// Like [`publish_until_confirmed`], and counts the messages for tenants in their usage (ADR 0148).
+///
+/// `feeds` says whether the source is set up for a tenant. It then waits for that tenant: at its limits, and while it is not active.
+/// Any other source may serve many tenants, and must not stop for one. Its messages for a suspended tenant go to `report`.
+pub(crate) async fn publish_from_source(
+    (node, publisher): (&Node, &Publisher),
+    messages: &[Message],
+    feeds: impl Fn(&str) -> bool,
+    mut report: impl FnMut(String),
+) {
+    fn owner(message: &Message) -> Option<&str> {
+        mqtt::tenant::reserved_target(message.view().topic).and_then(mqtt::tenant::of)
+    }
+    let mut admitted = Vec::new();
+    for mut run in messages.chunk_by(|first, second| owner(first) == owner(second)) {
+        let Some(tenant) = owner(&run[0]) else {
+            admitted.extend_from_slice(run);
+            continue;
+        };
+        if !feeds(tenant) {
+            if node.access_control().lists().tenant(tenant).is_some_and(|it| it.state != TenantState::Active) {
+                run.iter().for_each(|_| report(format!("the tenant {tenant} is not active")));
+            } else {
+                node.count_tenant_messages(tenant, run);
+                admitted.extend_from_slice(run);
+            }
+            continue;
+        }
+        publish_until_confirmed(node, publisher, &std::mem::take(&mut admitted)).await;
+        while !run.is_empty() {
+            let record = node.access_control().lists().tenant(tenant).map(|it| (it.state, it.limits.max_publish_rate));
+            let rate = record.and_then(|(_, rate)| rate).unwrap_or(u64::MAX);
+            let (part, rest) = run.split_at(rate.min(run.len() as u64) as usize);
+            if matches!(record, Some((TenantState::Active, _))) && node.admit_tenant_messages(tenant, part).is_ok() {
+                publish_until_confirmed(node, publisher, part).await;
+                run = rest;
+            } else {
+                sleep(TENANT_PAUSE).await;
+            }
+        }
+    }
+    publish_until_confirmed(node, publisher, &admitted).await;
 }
 
 /// Retries publishing until all messages are confirmed. A starting, joining or stopping node accepts no messages, so the

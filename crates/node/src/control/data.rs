@@ -20,6 +20,7 @@ use crate::migration::MigratedData;
 use crate::records::RecordStore;
 use crate::registrations::RegistrationStore;
 use crate::retained::RetainedStore;
+use crate::set_aside::{SET_ASIDE_RECORDS, SET_ASIDE_RETAINED, put_part};
 use crate::shard::SharedNodeState;
 
 /// The file with [`NodeData::migrated`], for a node that ends during a join.
@@ -161,15 +162,20 @@ impl NodeData {
             let mut records = Vec::new();
             self.retained.read().scan(None, &mut |_, _, value| {
                 if let Some(value) = value {
-                    records.extend_from_slice(&(value.len() as u32).to_be_bytes());
-                    records.extend_from_slice(value);
+                    put_part(&mut records, value);
                 }
                 true
             });
-            write_atomically(&dir.join("retained.messages"), &records)?;
+            write_atomically(&dir.join(SET_ASIDE_RETAINED), &records)?;
             crate::replica::back_up(&self.dir, dir)?;
             self.delayed.back_up(&dir.join("delayed.messages"))?;
-            write_atomically(&dir.join("access.records"), &self.access.dump())
+            write_atomically(&dir.join(SET_ASIDE_RECORDS), &self.access.snapshot().encode())?;
+            let command = format!("emqx_ctl data import {}", dir.display());
+            tracing::warn!(
+                command,
+                "this command brings back the users, ACL, bans, rules and retained messages of this node"
+            );
+            Ok(())
         })
     }
 }

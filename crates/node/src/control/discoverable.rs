@@ -32,7 +32,7 @@ impl discovery::Node for DiscoveryAdapter {
         let Some((joiner, target)) = join else { return self.control.deactivate_alarm(NEEDS_JOIN) };
         let message = format!(
             "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {target}` \
-             on {joiner}, which deletes the data there. If they should stay apart, change the discovery source"
+             on {joiner}, which sets the data there aside. If they should stay apart, change the discovery source"
         );
         self.control.update_alarm(NEEDS_JOIN, json!({ "joiner": joiner.as_str(), "target": target.as_str() }), message);
     }

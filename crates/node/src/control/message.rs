@@ -147,7 +147,7 @@ pub enum RecordCommand {
     ExpireBans,
     /// Writes records of `auth` or of features in the whole cluster; a record without a value is removed. Replies `true` once the
     /// records are on disk, or `false` immediately if the disk is stuck.
-    Write { records: Vec<RecordWrite>, reply: Reply<bool> },
+    Write { records: Vec<RecordWrite>, syncs: bool, reply: Reply<bool> },
     /// Writes or removes the registration of a device in the whole cluster. Answers like [`RecordCommand::Write`].
     WriteRegistration { key: Vec<u8>, value: Option<Vec<u8>>, reply: Reply<bool> },
     /// Removes a batch of expired registrations after the key `after`. Replies with the key to continue from, if any.

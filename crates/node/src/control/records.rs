@@ -14,20 +14,24 @@ impl Control {
     pub(super) fn execute_record_command(&mut self, command: RecordCommand) {
         match command {
             RecordCommand::DeleteRetained { topics, reply } => {
-                send_reply(reply, topics.iter().filter(|topic| self.delete_retained(topic)).count() as u64);
+                let count = topics.iter().filter(|topic| self.delete_retained(topic)).count() as u64;
+                match count == 0 || self.shared.disk.is_stuck() {
+                    true => send_reply(reply, count),
+                    false => self.shared.disk.sync(Box::new(move || send_reply(reply, count))),
+                }
             }
             RecordCommand::ExpireRetained(reply) => send_reply(reply, self.expire_retained()),
             RecordCommand::ExpireBans => self.expire_bans(),
-            RecordCommand::Write { records, reply } => {
+            RecordCommand::Write { records, syncs, reply } => {
                 for (key, value) in records {
                     self.machine.input(|node, now, fx| node.write_map_record(ACCESS, &key, value.as_deref(), now, fx));
                 }
-                self.reply_when_on_disk(reply);
+                self.reply_when_on_disk(reply, syncs);
             }
             RecordCommand::WriteRegistration { key, value, reply } => {
                 self.machine
                     .input(|node, now, fx| node.write_map_record(REGISTRATIONS, &key, value.as_deref(), now, fx));
-                self.reply_when_on_disk(reply);
+                self.reply_when_on_disk(reply, false);
             }
             RecordCommand::ExpireRegistrations { after, reply } => {
                 let (expired, last) =
@@ -48,7 +52,7 @@ impl Control {
                 let is_refused = |message: &Message| !self.write_retained(message);
                 let refused: Vec<Message> = messages.into_iter().filter(is_refused).collect();
                 let topics = refused.iter().map(|message| message.view().topic.to_owned()).collect();
-                self.shared.disk.when_written(Box::new(move || send_reply(reply, topics)));
+                self.shared.disk.sync(Box::new(move || send_reply(reply, topics)));
             }
             RecordCommand::WriteLowPriority { records, reply } => {
                 for (key, value) in records {
@@ -75,9 +79,11 @@ impl Control {
         self.machine.input(|node, _, fx| node.announce_map_record(map, key, stamp, fx));
     }
 
-    fn reply_when_on_disk(&self, reply: Reply<bool>) {
+    fn reply_when_on_disk(&self, reply: Reply<bool>, syncs: bool) {
         if self.shared.disk.is_stuck() {
             send_reply(reply, false);
+        } else if syncs {
+            self.shared.disk.sync(Box::new(move || send_reply(reply, true)));
         } else {
             self.shared.disk.when_written(Box::new(move || send_reply(reply, true)));
         }

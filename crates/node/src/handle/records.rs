@@ -65,10 +65,15 @@ impl Node {
         })
     }
 
-    /// Writes records in the whole cluster, by the keys of [`RecordKind::key`] or of [`auth`]. Answers `true` once they are on
-    /// this node's disk, or `false` at once if the disk is stuck.
+    /// Writes records in the whole cluster, by the keys of [`RecordKind::key`] or of [`auth`]. Answers `true` once this node
+    /// has synced them, or `false` at once if the disk is stuck.
     pub fn write_records(&self, records: Vec<RecordWrite>) -> oneshot::Receiver<bool> {
-        self.control.ask(|reply| RecordCommand::Write { records, reply })
+        self.control.ask(|reply| RecordCommand::Write { records, syncs: true, reply })
+    }
+
+    /// The same for the frequent records of sessions. The answer does not wait for a sync, so a power cut may undo them.
+    pub fn write_session_records(&self, records: Vec<RecordWrite>) -> oneshot::Receiver<bool> {
+        self.control.ask(|reply| RecordCommand::Write { records, syncs: false, reply })
     }
 
     /// Answers with the records of operators as they are now, for an export.

@@ -18,6 +18,9 @@ const STEP_SLOTS: u32 = 1_024;
 
 type SessionCounts = BTreeMap<String, SessionCount>;
 
+/// The memory for the copy of a delayed message. Its content is on disk.
+const DELAYED_MEMORY_BYTES: u64 = 150;
+
 impl Node {
     /// Returns the meter of a tenant, and creates it if needed; `None` if there is no such tenant.
     pub fn open_tenant_meter(&self, tenant: &str) -> Option<Arc<TenantMeter>> {
@@ -53,6 +56,10 @@ impl Node {
             }
             from += STEP_SLOTS;
         }
+        for (tenant, delayed) in self.shared.delayed.totals_of_tenants() {
+            let (memory_bytes, replicated_bytes) = (delayed.messages * DELAYED_MEMORY_BYTES, delayed.bytes);
+            add_count(&mut all, &tenant, SessionCount { memory_bytes, replicated_bytes, ..SessionCount::default() });
+        }
         self.shared.tenants.end_census(&all, &self.shared.access_control);
         from
     }
@@ -76,15 +83,16 @@ impl Node {
         let views = || messages.iter().map(Message::view);
         let is_delayed = |message: &MessageRef<'_>| broker::delayed::stored_target(message.topic).is_some();
         let retained = views().filter(|message| message.retain && !is_delayed(message));
-        let cost = [messages.len() as u64, views().map(|message| counted_bytes(&message)).sum()];
-        let refusal =
-            if meter.limits().max_retained_bytes.is_some_and(|max| !self.retained().fits(tenant, retained, max)) {
-                Some(Limit::RetainedBytes)
-            } else if views().filter(is_delayed).count() as u64 > self.shared.delayed.capacity_of(tenant) {
-                Some(Limit::DelayedMessages)
-            } else {
-                meter.exhausted_rate(cost, self.now())
-            };
+        let cost = cost_of(messages);
+        let refusal = if meter.refuses_growth(self.shared.memory.is_short()) {
+            Some(Limit::StoredBytes)
+        } else if meter.limits().max_retained_bytes.is_some_and(|max| !self.retained().fits(tenant, retained, max)) {
+            Some(Limit::RetainedBytes)
+        } else if views().filter(is_delayed).count() as u64 > self.shared.delayed.capacity_of(tenant) {
+            Some(Limit::DelayedMessages)
+        } else {
+            meter.exhausted_rate(cost, self.now())
+        };
         if let Some(limit) = refusal {
             meter.record_hit(limit);
             return Err(limit);
@@ -92,14 +100,32 @@ impl Node {
         meter.charge(cost);
         Ok(())
     }
+
+    /// The same for messages that no limit may hold up.
+    pub fn count_tenant_messages(&self, tenant: &str, messages: &[Message]) {
+        self.open_tenant_meter(tenant).inspect(|meter| meter.charge(cost_of(messages)));
+    }
+
+    /// The memory limit of this node, and whether the largest tenants have to stop growing now.
+    pub fn memory_for_tenants(&self) -> (u64, bool) {
+        (self.shared.memory.used_and_limit().1, self.shared.memory.is_short())
+    }
+}
+
+fn cost_of(messages: &[Message]) -> [u64; 2] {
+    [messages.len() as u64, messages.iter().map(|message| counted_bytes(&message.view())).sum()]
 }
 
 /// Counts the sessions in `slots` of a shard and its replicas. Also returns whether higher slots remain.
 fn count_sessions(view: ShardView<'_>, slots: Range<u32>) -> (SessionCounts, bool) {
     let mut counts = SessionCounts::new();
     let mut count = |session: CountedSession<'_>| {
-        let one =
-            SessionCount { persistent: session.is_persistent.into(), subscriptions: session.subscriptions as u64 };
+        let one = SessionCount {
+            persistent: session.is_persistent.into(),
+            subscriptions: session.subscriptions as u64,
+            memory_bytes: session.mailbox_bytes + (session.subscriptions * session.filter_bytes) as u64,
+            replicated_bytes: session.replicated_bytes,
+        };
         add_count(&mut counts, session.tenant, one);
     };
     let in_shard = view.shard.count_tenant_sessions(slots.clone(), &mut count);
@@ -111,6 +137,8 @@ fn add_count(counts: &mut SessionCounts, tenant: &str, more: SessionCount) {
     if let Some(count) = counts.get_mut(tenant) {
         count.persistent += more.persistent;
         count.subscriptions += more.subscriptions;
+        count.memory_bytes += more.memory_bytes;
+        count.replicated_bytes += more.replicated_bytes;
     } else {
         counts.insert(tenant.to_owned(), more);
     }

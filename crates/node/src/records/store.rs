@@ -23,12 +23,18 @@ type Record = (Stamp, Option<Bytes>);
 type Bytes = Arc<[u8]>;
 
 /// A snapshot of the records of operators. It shares the records, so taking it copies no data.
-pub struct RecordSnapshot(Vec<(Bytes, Bytes)>);
+pub struct RecordSnapshot(pub(crate) Vec<(Bytes, Bytes)>);
 
 impl RecordSnapshot {
     /// Returns the keys and values, sorted by key.
     pub fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.0.iter().map(|(key, value)| (&**key, &**value))
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.entries().flat_map(<[_; 2]>::from).for_each(|part| crate::set_aside::put_part(&mut out, part));
+        out
     }
 
     pub fn records(&self, kind: RecordKind) -> RecordMap {
@@ -174,19 +180,6 @@ impl RecordStore {
         RecordSnapshot(live.collect())
     }
 
-    /// Returns all records as lines of key and JSON, for the backup before a wipe. The text includes the secrets of
-    /// resources and settings.
-    pub(crate) fn dump(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        for (key, value) in self.operator_records().filter_map(|(k, (_, v))| Some((k, v.as_ref()?))) {
-            out.extend_from_slice(String::from_utf8_lossy(key).replace('\0', " ").as_bytes());
-            out.push(b' ');
-            out.extend_from_slice(value);
-            out.push(b'\n');
-        }
-        out
-    }
-
     /// Returns all records except those that belong to sessions, and the digests of passwords.
     fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
         let [start, end] = self.session_keys.each_ref().map(Vec::as_slice);
@@ -321,7 +314,7 @@ mod tests {
         let (stamp, features) = (Stamp { time: 5 << 16, node: 7 }, records.feature_records());
         records.apply(&OF_SESSIONS.key("c"), stamp, Some(b"12"), Origin::Peer);
         records.apply(&User::digest_key("", Kind::Username, "u"), stamp, Some(b"1 2 3"), Origin::Peer);
-        assert!(records.dump().is_empty());
+        assert!(records.snapshot().encode().is_empty());
         assert!(records.has_no_operator_writes());
         assert_eq!(features.read()["ids"].bytes, 256 + 3);
         for key in [&b"rule\0all\0r"[..], b"rule\0all\0r\0later", b"rule\0someone\0s", b"rule\0all\0\xff"] {
@@ -331,7 +324,10 @@ mod tests {
         assert_eq!(records.version().load(Ordering::Relaxed), 0, "cached permissions stay valid");
         let (rules, snapshot) = (features.read()["rule"].by_id.clone(), records.snapshot());
         assert!(rules.keys().map(|id| &**id).eq(["r"]) && snapshot.records(RULES) == rules);
-        assert!(snapshot.records(OF_SESSIONS).is_empty() && records.dump().starts_with(b"rule all r {}\n"));
+        assert!(
+            snapshot.records(OF_SESSIONS).is_empty()
+                && snapshot.encode().starts_with(b"\0\0\0\x0arule\0all\0r\0\0\0\x02{}")
+        );
         records.write_low_priority(&RULES.key("r"), None);
         assert_eq!((rules.len(), features.read()["rule"].by_id.len(), features.read()["rule"].bytes), (1, 0, 0));
         records.wipe();

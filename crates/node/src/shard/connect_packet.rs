@@ -134,6 +134,7 @@ pub fn admit_client(
         placeholders: listener.zone.placeholders,
         certificate_username: names.and_then(|names| names.username.as_deref()),
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
+        tenant_field: None,
     };
     let mut grant = match sources.decide(&request, &listener.zone, earlier) {
         Decision::Allow(grant) => grant,

@@ -139,13 +139,12 @@ impl ShardEffects {
     /// delay is unknown.
     pub(super) fn must_pause_publisher(
         &mut self,
-        version: Version,
+        (conn, version): (ConnId, Version),
         publish: &Frame<'_>,
         is_spared: impl FnOnce() -> bool,
     ) -> bool {
         let (is_acknowledged, is_retained) = (publish.flags & 6 != 0, publish.flags & 1 != 0);
-        if control::memory::pauses_publisher(|| self.shared.memory.pressure(), version, is_acknowledged) && !is_spared()
-        {
+        if control::memory::pauses_publisher(|| self.pressure_for(conn), version, is_acknowledged) && !is_spared() {
             self.traffic.paused += 1;
             return true;
         }
@@ -188,7 +187,8 @@ impl ShardEffects {
     /// control thread. Each receiver is woken once.
     pub(super) fn send_all(&mut self, now: Now) {
         self.send_frames();
-        self.retaining.end_turn(&self.shared.disk, &self.siblings[usize::from(self.destination.number())], now);
+        let syncs = || self.shared.retained.read().syncs_before_ack();
+        self.retaining.end_turn(&self.shared.disk, syncs, &self.siblings[usize::from(self.destination.number())], now);
         if self.notes.is_empty() {
             return;
         }
@@ -242,6 +242,14 @@ impl NodeEffects for ShardEffects {
         self.shared.memory.pressure()
     }
 
+    #[inline]
+    fn pressure_for(&self, conn: ConnId) -> Pressure {
+        match self.metering.conn(conn.0) {
+            Some(own) if own.meter.refuses_growth(self.shared.memory.is_short()) => Pressure::Refuse,
+            _ => self.shared.memory.pressure(),
+        }
+    }
+
     fn accepts_client_messages(&self) -> bool {
         !self.siblings_are_behind
     }
@@ -288,6 +296,15 @@ impl NodeEffects for ShardEffects {
     fn is_within_retained_limit(&self, message: &MessageRef<'_>) -> bool {
         self.meter_of(message.topic)
             .is_none_or(|(tenant, meter)| self.shared.retained.read().admits(tenant, &meter, message))
+    }
+
+    fn admit_subscription(&mut self, client: &str, is_new: impl FnOnce() -> bool) -> bool {
+        let admits = |meter: &TenantMeter| meter.admit_subscription(self.shared.memory.is_short());
+        self.meter_of(client).is_none_or(|(_, meter)| !is_new() || admits(&meter))
+    }
+
+    fn log_resume(&mut self, clientid: &str, filter: Option<&str>, outcome: &'static str) {
+        tracing::warn!(clientid, filter, "at a resume, {outcome}");
     }
 
     fn log_dropped_will(&mut self, will: &MessageRef<'_>, cause: WillDropCause) {

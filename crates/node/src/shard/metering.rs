@@ -50,11 +50,17 @@ impl Drop for MeteredConn {
 }
 
 impl Metering {
-    pub fn admit(&mut self, at: u32, meter: Arc<TenantMeter>) {
+    pub fn admit(&mut self, at: u32, meter: Arc<TenantMeter>, is_memory_short: bool) {
         if self.conns.len() <= at as usize {
             self.conns.resize_with(at as usize + 1, || None);
         }
-        let conn = MeteredConn { admission: meter.admit(), meter, waiting: None, slowed: None, messages_out: 0 };
+        let conn = MeteredConn {
+            admission: meter.admit(is_memory_short),
+            meter,
+            waiting: None,
+            slowed: None,
+            messages_out: 0,
+        };
         self.conns[at as usize] = Some(Box::new(conn));
     }
 

@@ -32,10 +32,11 @@ impl RetainedWriteBatch {
 
     /// Wakes the disk thread if the batch is due. `shard` is told to release the acknowledgements once the batch is
     /// committed.
-    pub(super) fn end_turn(&mut self, disk: &Disk, shard: &ShardHandle, now: Now) {
+    pub(super) fn end_turn(&mut self, disk: &Disk, syncs: impl FnOnce() -> bool, shard: &ShardHandle, now: Now) {
         if !self.tickets.is_empty() {
             let (tickets, sender) = (std::mem::take(&mut self.tickets), shard.sender.clone());
-            disk.when_written(Box::new(move || sender.send(ShardMessage::Retained(tickets))));
+            let release = Box::new(move || sender.send(ShardMessage::Retained(tickets)));
+            if syncs() { disk.sync(release) } else { disk.when_written(release) }
         } else if self.due_at().is_some_and(|at| at <= now) {
             disk.commit_retained();
         } else {

@@ -18,6 +18,10 @@ pub struct TenantMeter {
     bytes_out: AtomicU64,
     /// Set by each change of the usage or the hits, so that readers can skip an idle tenant.
     has_changed: AtomicBool,
+    /// Set while the tenant has reached `max_stored_bytes`.
+    is_full: AtomicBool,
+    /// Set while the tenant is among the first to be refused if memory is short.
+    is_largest: AtomicBool,
 }
 
 #[derive(Default)]
@@ -30,7 +34,10 @@ struct State {
     transient: u64,
     /// The result of the last census, with the persistent sessions that were created since it began.
     counted: SessionCount,
-    created_in_census: u64,
+    created_in_census: SessionCount,
+    /// The numbers of sessions and subscriptions up to which a tenant that may not grow still gets new ones.
+    sessions_reserve: Reserve,
+    subscriptions_reserve: Reserve,
     received: Cost,
     throttles: [Throttle; 2],
     /// The bits of the limits that have refused or slowed a client.
@@ -46,16 +53,20 @@ pub enum Limit {
     ByteRate,
     RetainedBytes,
     DelayedMessages,
+    StoredBytes,
+    Subscriptions,
 }
 
 impl Limit {
-    pub const ALL: [Limit; 6] = [
+    pub const ALL: [Limit; 8] = [
         Limit::Connections,
         Limit::Sessions,
         Limit::PublishRate,
         Limit::ByteRate,
         Limit::RetainedBytes,
         Limit::DelayedMessages,
+        Limit::StoredBytes,
+        Limit::Subscriptions,
     ];
     const RATES: [Limit; 2] = [Limit::PublishRate, Limit::ByteRate];
 
@@ -67,6 +78,8 @@ impl Limit {
             Limit::ByteRate => "max_byte_rate",
             Limit::RetainedBytes => "max_retained_bytes",
             Limit::DelayedMessages => "max_delayed_messages",
+            Limit::StoredBytes => "max_stored_bytes",
+            Limit::Subscriptions => "max_subscriptions",
         }
     }
 
@@ -81,6 +94,7 @@ impl Limit {
 pub struct Allowance {
     pub peer_connections: u64,
     pub peer_sessions: u64,
+    pub peer_subscriptions: u64,
     /// The fractions of the message rate and of the byte rate, each below 1.
     pub peer_fractions: [f64; 2],
 }
@@ -95,6 +109,12 @@ pub struct NodeUsage {
     pub bytes_in: u64,
     pub messages_out: u64,
     pub bytes_out: u64,
+    /// The filters, and the queues in memory.
+    #[serde(default)]
+    pub memory_bytes: u64,
+    /// The queues in the Raft log, and delayed messages.
+    #[serde(default)]
+    pub replicated_bytes: u64,
 }
 
 /// The persistent sessions and the subscriptions that a *census*, a visit of all sessions, has found on this node.
@@ -102,6 +122,8 @@ pub struct NodeUsage {
 pub(crate) struct SessionCount {
     pub persistent: u64,
     pub subscriptions: u64,
+    pub memory_bytes: u64,
+    pub replicated_bytes: u64,
 }
 
 /// The counts that one connection holds in its meter.
@@ -138,6 +160,19 @@ impl State {
     }
 }
 
+/// Lets a refused tenant add a few sessions or subscriptions, with which it can consume or delete its messages.
+#[derive(Debug, Default)]
+struct Reserve(Option<u64>);
+
+impl Reserve {
+    const SIZE: u64 = 100;
+
+    fn is_used_up(&mut self, count: u64, is_refused: bool) -> bool {
+        self.0 = is_refused.then(|| self.0.unwrap_or(count + Reserve::SIZE));
+        self.0.is_some_and(|end| count >= end)
+    }
+}
+
 impl TenantMeter {
     /// Sets the mark under the lock, so a reader that takes the mark also sees the change.
     fn lock_for_change(&self) -> MutexGuard<'_, State> {
@@ -161,6 +196,8 @@ impl TenantMeter {
             bytes_in: state.received[1],
             messages_out: self.messages_out.load(Relaxed),
             bytes_out: self.bytes_out.load(Relaxed),
+            memory_bytes: state.counted.memory_bytes,
+            replicated_bytes: state.counted.replicated_bytes,
         }
     }
 
@@ -179,6 +216,33 @@ impl TenantMeter {
         state.update_rates();
     }
 
+    pub fn set_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Relaxed);
+    }
+
+    pub fn set_largest(&self, is_largest: bool) {
+        self.is_largest.store(is_largest, Relaxed);
+    }
+
+    /// True if the tenant gets no further messages, and only a [`Reserve`] of subscriptions and sessions (ADR 0148).
+    #[inline]
+    pub(crate) fn refuses_growth(&self, is_memory_short: bool) -> bool {
+        self.is_full.load(Relaxed) || (is_memory_short && self.is_largest.load(Relaxed))
+    }
+
+    /// Counts a new subscription until the next census, unless it is refused.
+    pub(crate) fn admit_subscription(&self, is_memory_short: bool) -> bool {
+        let mut state = self.lock_for_change();
+        let count = state.counted.subscriptions + state.allowance.peer_subscriptions;
+        let is_at_limit = state.limits.max_subscriptions.is_some_and(|limit| count >= limit);
+        state.hits |= if is_at_limit { Limit::Subscriptions.bit() } else { 0 };
+        let is_admitted =
+            !is_at_limit && !state.subscriptions_reserve.is_used_up(count, self.refuses_growth(is_memory_short));
+        state.counted.subscriptions += u64::from(is_admitted);
+        state.created_in_census.subscriptions += u64::from(is_admitted);
+        is_admitted
+    }
+
     /// The rates at which this node pays for earlier messages and bytes; 0 where it owes nothing.
     pub fn repayment_rates(&self, now: Now) -> [f64; 2] {
         let mut state = self.state.lock();
@@ -191,7 +255,7 @@ impl TenantMeter {
         std::mem::take(&mut self.state.lock().hits)
     }
 
-    pub(crate) fn record_hit(&self, limit: Limit) {
+    pub fn record_hit(&self, limit: Limit) {
         self.lock_for_change().hits |= limit.bit();
     }
 
@@ -209,14 +273,15 @@ impl TenantMeter {
     }
 
     /// Decides about a login. It counts at once, so that no other login takes the place that its takeover frees.
-    pub(crate) fn admit(&self) -> Admission {
+    pub(crate) fn admit(&self, is_memory_short: bool) -> Admission {
         let mut state = self.lock_for_change();
         let is_reached = |limit: Option<u64>, count: u64| limit.is_some_and(|limit| count >= limit);
         let sessions = state.transient + state.counted.persistent + state.allowance.peer_sessions;
+        let is_stopped = state.sessions_reserve.is_used_up(sessions, self.refuses_growth(is_memory_short));
         let condition =
             if is_reached(state.limits.max_connections, state.connections + state.allowance.peer_connections) {
                 LoginCondition::IsConnected
-            } else if is_reached(state.limits.max_sessions, sessions) {
+            } else if is_reached(state.limits.max_sessions, sessions) || is_stopped {
                 LoginCondition::HasSession
             } else {
                 LoginCondition::None
@@ -231,7 +296,7 @@ impl TenantMeter {
         let mut state = self.lock_for_change();
         if expiry_secs > 0 && change == SessionChange::Created {
             state.counted.persistent += 1;
-            state.created_in_census += 1;
+            state.created_in_census.persistent += 1;
         }
         state.release(admission);
         *admission = Admission { condition: LoginCondition::None, is_transient: expiry_secs == 0 };
@@ -248,13 +313,18 @@ impl TenantMeter {
     }
 
     pub(crate) fn begin_census(&self) {
-        self.state.lock().created_in_census = 0;
+        self.state.lock().created_in_census = SessionCount::default();
     }
 
     /// A census may have missed the sessions that were created meanwhile, so they are added until the next one.
     pub(crate) fn end_census(&self, found: SessionCount) {
         let mut state = self.state.lock();
-        let counted = SessionCount { persistent: found.persistent + state.created_in_census, ..found };
+        let SessionCount { persistent, subscriptions, .. } = state.created_in_census;
+        let counted = SessionCount {
+            persistent: found.persistent + persistent,
+            subscriptions: found.subscriptions + subscriptions,
+            ..found
+        };
         if std::mem::replace(&mut state.counted, counted) != counted {
             self.has_changed.store(true, Release);
         }
@@ -311,11 +381,11 @@ mod tests {
         meter.set_record(TenantLimits { max_sessions: Some(2), ..TenantLimits::default() }, 1);
         meter.set_allowance(Allowance { peer_sessions: 1, ..Allowance::default() });
         let condition = || {
-            let admission = meter.admit();
+            let admission = meter.admit(false);
             meter.release(&admission, None);
             admission.condition
         };
-        let mut first = meter.admit();
+        let mut first = meter.admit(false);
         assert_eq!((first.condition, condition()), (LoginCondition::None, LoginCondition::HasSession));
         meter.begin_census();
         meter.confirm(&mut first, 60, SessionChange::Created);
@@ -329,10 +399,11 @@ mod tests {
 
     #[test]
     fn each_use_marks_the_meter_and_an_equal_census_does_not() {
-        let (meter, found) = (TenantMeter::default(), SessionCount { persistent: 1, subscriptions: 2 });
+        let (meter, found) =
+            (TenantMeter::default(), SessionCount { persistent: 1, subscriptions: 2, ..Default::default() });
         let uses: [&dyn Fn(); 7] = [
             &|| meter.set_record(TenantLimits::default(), 1),
-            &|| _ = meter.admit(),
+            &|| _ = meter.admit(false),
             &|| _ = meter.pass(1, &mut None, Now(0)),
             &|| meter.charge([1, 1]),
             &|| meter.count_sent([1, 1]),

@@ -33,6 +33,7 @@ mod shortages;
 mod splits;
 mod stopping;
 mod switching_back;
+mod tenants;
 mod time;
 mod versions;
 mod waits;

@@ -16,9 +16,15 @@ fn entry(name: &str, more: &str) -> String {
 #[test]
 fn a_directory_decides_by_a_hash_or_a_bind_and_has_the_acl() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-    let schema = "attributetype ( 1.3.6.1.4.1.32473.1 NAME 'isSuperuser' SYNTAX 1.3.6.1.4.1.1466.115.121.1.7 )\n";
+    let schema = "attributetype ( 1.3.6.1.4.1.32473.1 NAME 'isSuperuser' SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )\n";
     let topics = "mqttPublishTopic: up/+\nmqttSubscriptionTopic: down/#\nmqttPubSubTopic: both";
-    let entries = [entry("pump", topics), entry("root", "isSuperuser: TRUE"), entry("off", "isEnabled: FALSE")];
+    let flags = [
+        ("root", "isSuperuser: TRUE"),
+        ("one", "isSuperuser: 1"),
+        ("zero", "isSuperuser: 0"),
+        ("off", "isEnabled: FALSE"),
+    ];
+    let entries = [vec![entry("pump", topics)], flags.map(|(name, flag)| entry(name, flag)).into()].concat();
     slapd::fill(dir.path(), schema, &entries.concat());
     let _server = slapd::server(dir.path(), "ldap", port);
     let server = format!(r#"server = "127.0.0.1:{port}", username = "cn=root,dc=emqx,dc=io", password = public"#);
@@ -53,5 +59,7 @@ fn a_directory_decides_by_a_hash_or_a_bind_and_has_the_acl() {
             [0, 0, NOT_AUTHORIZED]
         );
         assert_eq!(may_publish(&mut node.connect("r").login("root", "secret").open(), "other"), has_superusers);
+        let is_superuser = |name| may_publish(&mut node.connect("r").login(name, "secret").open(), "other");
+        assert_eq!(["one", "zero"].map(is_superuser), [has_superusers, false]);
     }
 }

@@ -1,6 +1,6 @@
 //! Completes the deletion of tenants. The state `deleting` is its only memory, so it goes on after any crash (ADR 0136).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use auth::{Tenant, TenantState};
 use node::{LifecyclePhase, Node};
 use platform::Clock;
 use platform::log::NOTICE;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -18,31 +17,25 @@ use crate::rest::query::{self, Query, Responder};
 use crate::rest::query_table;
 use crate::state::Admin;
 use crate::tenants::sweep::{Found, Sweep, SweepMode};
-use crate::tenants::{TENANTS, TOMBSTONES, find};
+use crate::tenants::{TENANTS, TENANTS_MAX, TOMBSTONES, Tombstone, find, references};
 
 /// Maximum number of tenants in one round.
 const BATCH: usize = 1_000;
+/// Number of the deleted tenants of one name that a tombstone knows.
+const CREATIONS_MAX: usize = 32;
 /// Pause between two rounds. The wills of ended sessions arrive meanwhile.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause grows up to this one while no deletion completes.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-pub(super) const SWEEP_LIMIT: Duration = Duration::from_secs(60);
+pub const SWEEP_LIMIT: Duration = Duration::from_secs(60);
 
 query_table! {
     /// Returns those of the tenants that are being deleted.
     "DeletingTenants1" SelectDeleting(names: Vec<String>) -> Vec<String> = |admin| only_deleting(&admin.node, names);
+    "TenantReferences1" FindReferences(name: String) -> Vec<String> = |admin| references::find(&admin.node, &name);
     "SweepTenants1" RemoveData(names: Vec<String>) -> Option<Found> = |admin| remove_local_data(&admin.node, names).await;
 }
 pub const RESPONDERS: &[Responder] = QUERIES;
-
-/// The record of a completed deletion, for a node that autoclean had removed and that returns with its data.
-#[derive(Serialize, Deserialize)]
-struct Tombstone {
-    /// Milliseconds since 1970.
-    at: u64,
-    /// The nodes that have removed their data.
-    nodes: Vec<String>,
-}
 
 /// Runs until the future is dropped.
 pub async fn run(admin: Arc<Admin>) {
@@ -122,19 +115,22 @@ async fn remove_local_data(node: &Arc<Node>, names: Vec<String>) -> Option<Found
     Sweep::all(node, names, SweepMode::Remove).await
 }
 
-/// Replaces the records of tenants with tombstones, and removes old tombstones.
+/// Replaces the records of tenants with tombstones, and removes the oldest tombstones beyond the limit.
 async fn finish(node: &Arc<Node>, names: Vec<String>, nodes: Vec<String>) {
     if names.is_empty() {
         return;
     }
     let (_turn, at) = (TURN.lock().await, Clock::epoch().0);
-    let mut old = tombstones(node);
-    old.retain(|_, tombstone| tombstone.at < at.saturating_sub(cluster::replica::TOMBSTONE_KEEP));
-    let mut writes = Vec::from_iter(old.keys().map(|name| (TOMBSTONES.key(name), None)));
-    let tombstone = json!(Tombstone { at, nodes }).to_string().into_bytes();
+    let mut old = Vec::from_iter(tombstones(node).into_iter().map(|(name, tombstone)| (tombstone.at, name)));
+    old.sort_unstable();
+    let mut writes = Vec::from_iter(old.iter().rev().skip(TENANTS_MAX).map(|(_, name)| (TOMBSTONES.key(name), None)));
     for tenant in only_deleting(node, names) {
         tracing::warn!(target: NOTICE, tenant, "a tenant is deleted with its data");
-        writes.extend([(TOMBSTONES.key(&tenant), Some(tombstone.clone())), (Tenant::key(&tenant), None)]);
+        let earlier = Tombstone::find(node, &tenant).unwrap_or_default().created;
+        let created =
+            find(node, &tenant).map(|it| it.created_at).into_iter().chain(earlier).take(CREATIONS_MAX).collect();
+        let tombstone = json!(Tombstone { at, nodes: nodes.clone(), created }).to_string().into_bytes();
+        writes.extend([(TOMBSTONES.key(&tenant), Some(tombstone)), (Tenant::key(&tenant), None)]);
     }
     // A failing disk has its own alarm, and the next start repeats the deletion.
     drop(records::write_many(node, writes).await);
@@ -143,6 +139,13 @@ async fn finish(node: &Arc<Node>, names: Vec<String>, nodes: Vec<String>) {
 fn tombstones(node: &Node) -> BTreeMap<String, Tombstone> {
     let all = node.records(TOMBSTONES).all();
     all.iter().filter_map(|(name, value)| Some((name.to_string(), serde_json::from_slice(value).ok()?))).collect()
+}
+
+/// Describes the rules, resources and settings that name a tenant. Each node has its own files, and one of release 0.5 does not answer.
+pub(super) async fn find_references(admin: &Admin, name: &str) -> Vec<String> {
+    let nodes = admin.node.cluster_status().await.running_nodes;
+    let outcomes = query::query_nodes_outcomes(admin, nodes, query::TIMEOUT, FindReferences(name.to_owned())).await;
+    BTreeSet::from_iter(outcomes.into_iter().filter_map(|(_, outcome)| outcome?.ok()).flatten()).into_iter().collect()
 }
 
 /// Removes the data that has arrived under the name of a deleted tenant, such as from a rule. Returns false if some may be left.
@@ -162,13 +165,18 @@ pub(super) async fn clear_name(admin: &Admin, name: &str) -> bool {
     false
 }
 
+/// The tenants that were deleted without this node, each with the time of that.
+pub fn missed(node: &Node) -> BTreeMap<String, u64> {
+    let missed =
+        tombstones(node).into_iter().filter(|(_, tombstone)| tombstone.nodes.iter().all(|name| name != node.name()));
+    missed.map(|(name, tombstone)| (name, tombstone.at)).collect()
+}
+
 /// Removes this node's part of the tenants that were deleted without it. Runs until the future is dropped.
 pub async fn catch_up(node: Arc<Node>) {
     let changed = node.watch_records(&[TOMBSTONES]);
     loop {
-        let mut missed = tombstones(&node);
-        missed.retain(|_, tombstone| tombstone.nodes.iter().all(|name| name != node.name()));
-        let times = BTreeMap::from_iter(missed.into_iter().map(|(name, tombstone)| (name, tombstone.at)));
+        let times = missed(&node);
         if times.is_empty() {
             changed.notified().await;
         } else if node.phase() == LifecyclePhase::Running {

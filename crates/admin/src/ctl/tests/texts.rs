@@ -410,6 +410,7 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         ("plugins reload emqx_retainer", 0, "Plugin emqx_retainer reloaded successfully.\n".into()),
         ("telemetry get data", 0, telemetry),
         ("data export", 0, exported.clone()),
+        ("data export --tenant acme", 0, exported.clone()),
         ("data export --retained", 0, exported),
         ("vm", 0, all.clone()),
         ("vm all", 0, all),

@@ -40,12 +40,14 @@ impl Row {
         self.user_id.trim_start().starts_with(['=', '+', '-', '@'])
     }
 
-    fn line(&self, has_escapes: bool) -> String {
+    fn line(&self, has_owners: bool, has_escapes: bool) -> String {
         let name = format!("{}{}", if self.looks_like_formula() { "'" } else { "" }, self.user_id);
         let needs_quotes = name.contains(|letter: char| letter.is_whitespace() || "\",;".contains(letter));
         let name = if needs_quotes { format!("\"{}\"", name.replace('"', "\"\"")) } else { name };
         let escaped = if has_escapes { format!(",{}", self.looks_like_formula()) } else { String::new() };
-        format!("{name},{},{}{escaped}\n", self.password, self.is_superuser)
+        let owner = format!(",{},{}", self.tenant.as_deref().unwrap_or_default(), self.is_platform);
+        let owner = if has_owners { &owner } else { "" };
+        format!("{name},{},{}{owner}{escaped}\n", self.password, self.is_superuser)
     }
 }
 
@@ -55,8 +57,10 @@ pub(super) fn write(path: &Path, rows: &[Row]) -> io::Result<Option<String>> {
     let mark = if rows.iter().all(|row| row.user_id.is_ascii()) { "" } else { "\u{feff}" };
     let has_escapes = rows.iter().any(Row::looks_like_formula);
     let escaped = if has_escapes { format!(",{ESCAPED_COLUMN}") } else { String::new() };
-    let mut text = format!("{mark}user_id,password,is_superuser{escaped}\n");
-    text.extend(rows.iter().map(|row| row.line(has_escapes)));
+    let has_owners = rows.iter().any(|row| row.tenant.is_some() || row.is_platform);
+    let owner = if has_owners { ",tenant,is_platform" } else { "" };
+    let mut text = format!("{mark}user_id,password,is_superuser{owner}{escaped}\n");
+    text.extend(rows.iter().map(|row| row.line(has_owners, has_escapes)));
     let path = std::path::absolute(path)?;
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;

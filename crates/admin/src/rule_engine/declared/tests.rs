@@ -1,7 +1,6 @@
 use std::path::Path;
 
 use super::*;
-use crate::rule_engine::store::{KINDS, Tables};
 
 /// The records of a cluster, by their keys.
 #[derive(Default)]
@@ -28,7 +27,7 @@ impl Cluster {
             (Draft::new(&tables), History::new(node, &members, [TAKEN, READ_BY].map(|kind| self.records(kind))));
         let declaration = Declaration::parse(&json!({"rules": rules}).to_string()).unwrap();
         assert_eq!(
-            declaration.add_changes(&history, &mut draft, &Environment::new(node, Path::new("/nowhere"))),
+            declaration.add_changes(&history, &mut draft, &Environment::new(node, Path::new("/nowhere"))).problems,
             [""; 0]
         );
         for (key, value) in draft.writes {

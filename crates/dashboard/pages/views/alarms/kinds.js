@@ -218,6 +218,21 @@ function kinds() {
       todo: t("Raise the limit, or add a node."),
       more: listeners,
     },
+    login_without_tenant: {
+      title: t("A login names no tenant"),
+      text: t("Such clients get in, and share their topics."),
+      todo: t("Set tenants.required to true, or to false if that is meant."),
+    },
+    tenant_labels_full: {
+      title: t("Tenants share a label in the metrics"),
+      text: t("The API still has the usage of each one."),
+      todo: t("Raise tenants.max_metric_labels."),
+    },
+    tenant_refused: {
+      title: t("A tenant is refused for lack of memory"),
+      text: t("It is the largest one that grows. Other tenants go on."),
+      todo: t("Let it consume or delete its messages, or give the nodes more memory."),
+    },
     tenant_limit: {
       title: t("A tenant is at a limit"),
       text: t("Its clients are slowed or refused."),

@@ -16,6 +16,8 @@ export const measuredLimits = () => [
   { name: "max_publish_rate", measure: "publish_rate", title: t("Messages per second"), format: number },
   { name: "max_byte_rate", measure: "byte_rate", title: t("Bytes per second"), format: bytes },
   { name: "max_retained_bytes", measure: "retained_bytes", title: t("Retained bytes"), format: bytes },
+  { name: "max_stored_bytes", measure: "stored_bytes", title: t("Stored bytes"), format: bytes },
+  { name: "max_subscriptions", measure: "subscriptions", title: t("Subscriptions"), format: number },
 ];
 
 /** @returns {Limit[]} */

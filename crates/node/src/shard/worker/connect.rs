@@ -294,6 +294,6 @@ impl Worker {
         let key = Ban::key(Kind::ClientId, client_id);
         let Ok(value) = serde_json::to_vec(&ban) else { return };
         let records = vec![(key, Some(value))];
-        drop(self.shared.control.ask(|reply| RecordCommand::Write { records, reply }));
+        drop(self.shared.control.ask(|reply| RecordCommand::Write { records, syncs: false, reply }));
     }
 }

@@ -372,7 +372,7 @@ impl Worker {
         let is_message = frame.kind == kind::PUBLISH;
         let is_unread = output.out.len_without_large_payloads() > UNREAD_MAX;
         let is_spared = || self.shard.allow_publish_in_shortage(ConnId(at));
-        if is_unread || (is_message && self.effects.must_pause_publisher(version, &frame, is_spared)) {
+        if is_unread || (is_message && self.effects.must_pause_publisher((ConnId(at), version), &frame, is_spared)) {
             conn.input_deferred = true;
             self.pause_reads(at, now.plus(FULL_PAUSE_MS));
             return NextPacket::Wait;

@@ -20,7 +20,7 @@ impl Worker {
         let open = |tenant| self.shared.tenants.open(tenant, &self.shared.access_control);
         if let Some(meter) = mqtt::tenant::of(&info.client_id).and_then(open) {
             info.zone = self.effects.metering.limited_zone(info.zone.clone(), queue_limits(&meter.limits()));
-            self.effects.metering.admit(at, meter);
+            self.effects.metering.admit(at, meter, self.shared.memory.is_short());
         }
     }
 

@@ -1,0 +1,33 @@
+//! The rules, resources and settings that name a tenant. They outlive it, and would serve the next tenant of that name (ADR 0148).
+
+use node::Node;
+
+use crate::rule_engine::store::KINDS;
+
+/// True if a text has the prefix of a tenant, or compares the column `tenant` with its name.
+pub fn names_tenant(text: &str, name: &str) -> bool {
+    // The text may be JSON, in which the double quotes of a statement are escaped.
+    let is_compared = || [format!("'{name}'"), format!("\\\"{name}\\\"")].iter().any(|quoted| text.contains(quoted));
+    text.contains(&mqtt::tenant::qualify(name, "")) || (text.contains("tenant") && is_compared())
+}
+
+/// Describes each such thing that this node knows.
+pub fn find(node: &Node, name: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for kind in KINDS {
+        let records = node.records(kind).all();
+        let naming = records.iter().filter(|(_, record)| names_tenant(&String::from_utf8_lossy(record), name));
+        found.extend(naming.map(|(id, _)| format!("the {} {id}", kind.0.replace('_', " "))));
+    }
+    let settings = node.settings();
+    let naming = settings.values.iter().filter(|(_, value)| names_tenant(value, name));
+    found.extend(naming.map(|(key, _)| format!("the setting {key}")));
+    found
+}
+
+/// The reason why the name of a deleted tenant cannot be used again, if anything was found.
+pub fn obstacle(name: &str, found: Vec<String>) -> Option<String> {
+    (!found.is_empty()).then(|| {
+        format!("the deleted tenant {name} is still named by {}: change or delete that first", found.join(", "))
+    })
+}

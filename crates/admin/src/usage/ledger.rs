@@ -1,0 +1,116 @@
+//! The messages and bytes of each tenant since its creation, for bills (ADR 0148). Each node counts its own in a *ledger*, and keeps the
+//! last known state of the other ledgers. So the sums survive restarts, and do not fall while a node is away.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use node::atomic_file::write_atomically;
+use node::tenants::NodeUsage;
+use serde::{Deserialize, Serialize};
+
+/// The name has the number of the format.
+const FILE: &str = "tenant_usage1.json";
+
+/// Messages in and out, and bytes in and out.
+pub type Totals = [u64; 4];
+
+pub fn totals_of(usage: &NodeUsage, earlier: Totals) -> Totals {
+    let own = [usage.messages_in, usage.messages_out, usage.bytes_in, usage.bytes_out];
+    std::array::from_fn(|at| own[at].saturating_add(earlier[at]))
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Ledgers {
+    /// The random number of this node's ledger. A node that has lost its file begins a new one.
+    pub own: u64,
+    tenants: BTreeMap<String, TenantLedgers>,
+    #[serde(skip)]
+    pub has_changed: bool,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct TenantLedgers {
+    created_at: u64,
+    totals: BTreeMap<u64, Totals>,
+}
+
+impl Default for Ledgers {
+    fn default() -> Ledgers {
+        Ledgers { own: u64::from_be_bytes(platform::random::bytes()), tenants: BTreeMap::new(), has_changed: false }
+    }
+}
+
+impl Ledgers {
+    /// This blocks, like [`Ledgers::save`].
+    pub fn load(data_dir: &Path) -> Ledgers {
+        let read = std::fs::read(data_dir.join(FILE)).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        if let Some(error) = read.as_ref().err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+            tracing::error!(file = FILE, %error, "the earlier usage of tenants cannot be read");
+        }
+        read.unwrap_or_default()
+    }
+
+    pub fn save(&self, data_dir: &Path) {
+        let written = serde_json::to_vec(self)
+            .map_err(io::Error::from)
+            .and_then(|bytes| write_atomically(&data_dir.join(FILE), &bytes));
+        if let Err(error) = written {
+            tracing::error!(file = FILE, %error, "the usage of tenants cannot be written");
+        }
+    }
+
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.tenants.keys().map(String::as_str)
+    }
+
+    pub fn retain(&mut self, exists: impl Fn(&str) -> bool) {
+        self.tenants.retain(|name, _| exists(name));
+    }
+
+    /// Takes the state of a ledger. After a crash it may be behind the known one, until new messages have made up for that.
+    pub fn record(&mut self, (name, created_at): (&str, u64), ledger: u64, totals: Totals) {
+        let known = self.of_ledger((name, created_at), ledger);
+        let highest = std::array::from_fn(|at| totals[at].max(known[at]));
+        if highest != known {
+            let tenant = self.tenants.entry(name.to_owned()).or_default();
+            if std::mem::replace(&mut tenant.created_at, created_at) != created_at {
+                tenant.totals.clear();
+            }
+            tenant.totals.insert(ledger, highest);
+            self.has_changed = true;
+        }
+    }
+
+    fn all(&self, (name, created_at): (&str, u64)) -> Option<&BTreeMap<u64, Totals>> {
+        self.tenants.get(name).filter(|tenant| tenant.created_at == created_at).map(|tenant| &tenant.totals)
+    }
+
+    pub fn of_ledger(&self, tenant: (&str, u64), ledger: u64) -> Totals {
+        self.all(tenant).and_then(|all| all.get(&ledger)).copied().unwrap_or_default()
+    }
+
+    pub fn sum_of_others(&self, tenant: (&str, u64)) -> Totals {
+        let others = || self.all(tenant).into_iter().flatten().filter(|(ledger, _)| **ledger != self.own);
+        std::array::from_fn(|at| others().fold(0_u64, |sum, (_, totals)| sum.saturating_add(totals[at])))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sums_survive_a_restart_never_fall_and_end_with_their_tenant() {
+        let (dir, mut ledgers, acme) = (tempfile::tempdir().unwrap(), Ledgers::default(), ("acme", 1));
+        [(ledgers.own, 5), (7, 10), (7, 8), (8, 1)]
+            .into_iter()
+            .for_each(|(ledger, count)| ledgers.record(acme, ledger, [count; 4]));
+        ledgers.save(dir.path());
+        let mut ledgers = Ledgers::load(dir.path());
+        assert_eq!((ledgers.of_ledger(acme, ledgers.own), ledgers.sum_of_others(acme)), ([5; 4], [11; 4]));
+        assert_eq!(ledgers.sum_of_others(("acme", 2)), [0; 4]);
+        ledgers.record(("acme", 2), 8, [1; 4]);
+        assert_eq!(ledgers.sum_of_others(("acme", 2)), [1; 4]);
+    }
+}
