@@ -29,7 +29,7 @@ const KNOWN_KEYS_MAX: usize = 4_096;
 /// Number and interval of the early retries for a key that had bad records recently.
 const QUICK_RETRIES: u32 = 3;
 const QUICK_MS: u64 = 25;
-/// Once a key has had this many bad records, the first failure of a record lets the later ones be tried.
+/// Once a key has had this many bad records, its records get no patience, and a first failure lets the later ones be tried.
 const HABIT_FROM: u32 = 3;
 /// Minimum interval between two health probes, unless the early retry of a suspect key's record waits for a probe.
 const PROBE_INTERVAL_MS: u64 = 250;
@@ -51,6 +51,8 @@ struct SuspectKey {
     history: DeliveryCounters,
     /// The last record that has failed in a look-ahead scan, and its first failure. All waiting records before it have failed too.
     tried: Option<(u64, Moment)>,
+    /// The records up to this number have waited behind a bad record. They get no patience, as they are late already.
+    late_until: Option<u64>,
     /// The records up to this number have failed before the deliveries that proved a bad record. So one more failure is enough.
     condemned_until: Option<u64>,
 }
@@ -202,18 +204,19 @@ impl BadRecordDetector {
         let entry = self.keys.get(&key);
         let known = entry.filter(|it| now < it.until && health.is_reliable_since(it.history));
         let (bad_before, condemned_until) = known.map_or((0, None), |it| (it.bad, it.condemned_until));
+        let lacks_patience = bad_before >= HABIT_FROM || known.is_some_and(|it| Some(number) <= it.late_until);
         let tried_until = entry.and_then(|it| it.tried).map_or(number, |(last, _)| last.max(number));
 
         let earlier = suspicion.take().filter(|it| {
             it.number == number && health.is_reliable_since(it.first.1) && !health.has_failed_probe_since(it.last.0)
         });
         let has_answered = earlier.as_ref().is_some_and(|it| health.probes.has_passed_since(it.last.0));
-        health.has_new_suspect |= earlier.is_none() && bad_before == 0;
+        health.has_new_suspect |= earlier.is_none() && !lacks_patience;
         let mut evidence = earlier.unwrap_or_else(|| RecordEvidence::new(number, Moment(sent, health.history)));
         let has_proof = evidence.add_failure(failure, health);
         health.record_suspect_failure(failure.failing_keys, now);
 
-        let is_quick = bad_before > 0 && evidence.unproven_ms() < failure.confirmation_ms() + 3 * now.since(sent);
+        let is_quick = lacks_patience && evidence.unproven_ms() < failure.confirmation_ms() + 3 * now.since(sent);
         let has_untried = failure.last_waiting > Some(tried_until) || failure.has_sample;
         let untried = has_untried.then_some(ScanKind::After(tried_until));
         let verdict = if Some(number) <= condemned_until {
@@ -231,6 +234,7 @@ impl BadRecordDetector {
             *suspicion = Some(evidence);
         } else if let Some(known) = self.track_key(key, now) {
             (known.bad, known.history) = (bad_before.saturating_add(1), health.history);
+            known.late_until = failure.last_waiting;
             let proven = known.tried.filter(|(_, failed)| failed.precedes_delivery(health));
             known.condemned_until = condemned_until.max(proven.map(|(last, _)| last));
         }
@@ -290,7 +294,7 @@ impl BadRecordDetector {
     }
 }
 
-/// Judges a record whose key has had bad records recently. It needs no patience, or many bad records would build a backlog.
+/// Judges a record that gets no patience, as many bad records would build a backlog.
 fn judge_known(evidence: &RecordEvidence, failure: &FailedAttempt, scan: Option<ScanKind>) -> BadRecordVerdict {
     let (now, unproven_ms) = (failure.now, evidence.unproven_ms());
     match evidence.singled_out_at {

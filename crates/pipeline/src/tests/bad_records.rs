@@ -39,6 +39,8 @@ enum State {
     Closed,
     /// All records fail as bad ones do. Probes pass.
     Deceptive,
+    /// Only the records of this key do.
+    Lacks(u64),
     /// All records time out. Probes pass.
     Sluggish,
     /// It is healthy for this many of 100 attempts, and deceptive for the others.
@@ -194,6 +196,7 @@ impl World {
             State::Sluggish => (Outcome::Failed, TIME_OUT_MS),
             State::Closed => (Outcome::Blocked, ANSWER_MS),
             State::Deceptive => (self.refusal, ANSWER_MS),
+            State::Lacks(key) if batch.records.iter().any(|record| record.key == key) => (self.refusal, ANSWER_MS),
             State::Recovering(percent) if chance >= percent => (self.refusal, ANSWER_MS),
             _ if has(Kind::Hanging) => (Outcome::Failed, TIME_OUT_MS),
             _ if has(Kind::Refused) => (self.refusal, ANSWER_MS),

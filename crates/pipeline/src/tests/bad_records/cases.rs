@@ -171,6 +171,19 @@ fn an_announced_outage_throttle_or_quota_keeps_all_records_and_their_order() {
 }
 
 #[test]
+fn a_key_that_had_a_bad_record_gets_the_full_patience_again() {
+    for (mut world, begin) in each_sink_with(&[35, 50, 75]) {
+        for second in 0..120 {
+            world.state = if (begin..begin + 3).contains(&second) { State::Lacks(1) } else { State::Healthy };
+            world.push(1, if second == 1 { Kind::Refused } else { Kind::Good });
+            world.push(2, Kind::Good);
+            world.run(1_000);
+        }
+        world.check(60_000, 60_000);
+    }
+}
+
+#[test]
 fn a_key_that_had_bad_records_keeps_its_good_ones_in_an_outage() {
     for (mut world, bad) in each_sink_with(&[1, 10, 400]) {
         world.overtaken_max = 4;
