@@ -221,7 +221,8 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
     fs::write(node.root.join("acl"), "topic readwrite t/open\n").unwrap();
     let broker = mosquitto(&node, "acl_file acl\nmax_packet_size 300");
     let (mut device, mut reader) = (node.start().client("device"), subscribed(far(&node, "reader"), "t/open"));
-    // Before 5.0 Mosquitto acknowledges a denied message, and closes the connection after a large one.
+    // Before 5.0 Mosquitto acknowledges a denied message, and closes the connection after a large one. With 5.0, some versions close
+    // it after each denial.
     for (version, count, cause) in [("mqttv5", 4, "not_authorized"), ("mqttv4", 1, "connection")] {
         reload(
             &node,

@@ -135,8 +135,9 @@ impl Driver {
                     }
                 },
             };
-            let is_suspect =
-                matches!(end, DisconnectCause::ByBroker(_)) && self.session.outgoing.has_inflight_messages();
+            let outgoing = &self.session.outgoing;
+            let is_suspect = matches!(end, DisconnectCause::ByBroker(_))
+                && (outgoing.has_inflight_messages() || outgoing.has_refusal);
             self.on_disconnected(&end, is_suspect);
             self.current = next;
             pause = if began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
@@ -279,7 +280,7 @@ impl Driver {
             self.channels.is_returning.send_replace(false);
         }
         if self.session.out.is_empty()
-            && let Some(outcomes) = self.session.outgoing.take_outcomes()
+            && let Some(outcomes) = self.session.take_outcomes(self.now())
         {
             self.send_outcomes(outcomes);
         }

@@ -18,6 +18,8 @@ pub(super) const MESSAGE_ID_MAX: u16 = 60_000;
 /// A message that has had no answer in the full time gets this long for each further attempt, or ten times as long as the slowest
 /// recent answer. Otherwise it would stop all other messages for the full time again.
 const REPEAT_ANSWER_MS: u64 = 2_000;
+/// Number of such messages that are remembered.
+const UNANSWERED_MAX: usize = 32;
 /// After this many time-outs of QoS 2 without any PUBREC, the broker is taken not to support it. AWS IoT Core is such a broker.
 const QOS2_SILENCES_MAX: u8 = 2;
 /// Inflight window for QoS 2 before MQTT 5.0, where a broker cannot announce its limit. Mosquitto's default is 20.
@@ -48,8 +50,10 @@ pub(super) struct OutgoingBatch {
     last_id: u16,
     /// The cause for which the rest of the batch is not sent: it must not overtake a message that a throttle has refused.
     throttled: Option<String>,
-    /// The last message that was the only one without an answer at a time-out.
-    unanswered: Option<Message>,
+    /// True if the broker has answered a message of the batch with an error.
+    pub has_refusal: bool,
+    /// The last messages that had no answer at a time-out.
+    unanswered: Vec<Message>,
     /// Number of time-outs of QoS 2; `None` once the broker has answered such a message.
     qos2_silences: Option<u8>,
     /// The longest recent wait for an acknowledgement, and the start of the present one.
@@ -76,7 +80,8 @@ impl OutgoingBatch {
 
     /// The time limit for an answer if it is shorter than usual. See [`REPEAT_ANSWER_MS`].
     pub fn short_answer_ms(&self) -> Option<u64> {
-        let is_repeat = matches!(&self.batch[..], [only] if self.unanswered.as_ref() == Some(only));
+        let is_repeat = self.has_inflight_messages()
+            && self.inflight.values().all(|(at, _)| self.unanswered.contains(&self.batch[*at]));
         is_repeat.then(|| REPEAT_ANSWER_MS.max(10 * self.answer_ms))
     }
 
@@ -200,6 +205,7 @@ impl OutgoingBatch {
         // After a reconnection, an error in a PUBCOMP only means that the first PUBREL had arrived.
         if code >= 0x80 && kind != AckKind::Pubcomp {
             self.outcomes[at] = Err(self.error_for(code, at));
+            self.has_refusal = true;
         } else if kind == AckKind::Pubrec {
             *awaited = AckKind::Pubcomp;
             encode_pubrel(id, version, out);
@@ -208,7 +214,7 @@ impl OutgoingBatch {
             self.denials.record_accepted(&self.batch[at]);
             self.pace.record_accepted(now);
         }
-        self.unanswered.take_if(|message| *message == self.batch[at]);
+        self.unanswered.retain(|message| *message != self.batch[at]);
         self.inflight.remove(&id);
         true
     }
@@ -229,10 +235,14 @@ impl OutgoingBatch {
         }
     }
 
+    pub fn is_complete(&self) -> bool {
+        self.inflight.is_empty() && self.outcomes.len() == self.batch.len()
+    }
+
     /// Takes the outcomes of the batch, if all are known.
     pub fn take_outcomes(&mut self) -> Option<Outcomes> {
-        (self.inflight.is_empty() && self.outcomes.len() == self.batch.len()).then(|| {
-            (self.batch, self.throttled) = (Vec::new(), None);
+        self.is_complete().then(|| {
+            (self.batch, self.throttled, self.has_refusal) = (Vec::new(), None, false);
             std::mem::take(&mut self.outcomes)
         })
     }
@@ -243,9 +253,12 @@ impl OutgoingBatch {
 
     /// Handles a time-out at a broker that answers pings. It has dropped the messages in flight, because of them or of their rate.
     pub fn record_silence(&mut self) {
-        if let Some((at, _)) = self.inflight.values().next().filter(|_| self.inflight.len() == 1) {
-            self.unanswered = Some(self.batch[*at].clone());
+        let is_repeat = self.short_answer_ms().is_some();
+        for message in self.inflight.values().take(UNANSWERED_MAX).map(|(at, _)| &self.batch[*at]) {
+            self.unanswered.retain(|known| known != message);
+            self.unanswered.push(message.clone());
         }
+        self.unanswered.drain(..self.unanswered.len().saturating_sub(UNANSWERED_MAX));
         if self.inflight.values().any(|(_, awaited)| *awaited == AckKind::Pubrec)
             && let Some(silences) = &mut self.qos2_silences
         {
@@ -253,7 +266,7 @@ impl OutgoingBatch {
             if *silences == QOS2_SILENCES_MAX {
                 tracing::warn!("another broker does not answer messages with QoS 2, so they go with QoS 1");
             }
-        } else if self.batch.len() > 1 {
+        } else if self.batch.len() > 1 && !is_repeat {
             self.pace.slow_down();
         }
     }

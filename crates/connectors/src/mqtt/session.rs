@@ -10,7 +10,7 @@ use super::drain::DrainDetector;
 use super::identifiers::{filter_from_identifier, identifier_for_filter};
 use super::incoming::IncomingQueue;
 use super::options::{DesiredSubscriptions, Limits, Options, Subscriptions, reason_text};
-use super::outgoing::{MESSAGE_ID_MAX, OutgoingBatch, is_throttle};
+use super::outgoing::{MESSAGE_ID_MAX, Outcomes, OutgoingBatch, is_throttle};
 
 /// Maximum size of an incoming packet. A larger PUBLISH is skipped, and any other larger packet ends the connection.
 pub(super) const PACKET_BYTES_MAX: usize = 32 << 20;
@@ -70,6 +70,8 @@ struct ConnectionState {
     last_ping: Now,
     /// While a ping is unanswered: the time of the broker's last sign of life.
     pinged: Option<Now>,
+    /// True if the outcomes of the batch wait for the answer to a ping.
+    holds_outcomes: bool,
     /// While any other answer is outstanding: the time of the last progress.
     waiting: Option<Now>,
     /// The time at which the pace allows the next message.
@@ -318,6 +320,19 @@ impl Session {
             }
             self.conn.requests.insert(id, filter);
         }
+    }
+
+    /// Takes the outcomes of the batch. A broker may close the connection after a refusal, and the next message must not get the blame for
+    /// that. So these outcomes wait for a ping.
+    pub fn take_outcomes(&mut self, now: Now) -> Option<Outcomes> {
+        if self.outgoing.has_refusal
+            && self.outgoing.is_complete()
+            && !std::mem::replace(&mut self.conn.holds_outcomes, true)
+        {
+            self.ping(now);
+        }
+        self.conn.holds_outcomes &= self.conn.pinged.is_some();
+        if self.conn.holds_outcomes { None } else { self.outgoing.take_outcomes() }
     }
 
     fn ping(&mut self, now: Now) {
