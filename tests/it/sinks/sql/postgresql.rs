@@ -114,6 +114,25 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
 }
 
 #[test]
+fn a_resend_uses_the_corrected_statement_or_says_why_it_cannot() {
+    let (db, node) = (Server::new(), started());
+    db.sql("create table t (small int2, large int8); grant insert on t to broker");
+    let resource = Resource::new(&node, "backend_pgsql", "data_to_pgsql", config(db.port));
+    resource.write("r", "insert into t (small) values (${item})", json!([100_000]), 1);
+    let resend_with = |sql: &str| {
+        let mut rule = data(&node, "GET rules/r", Value::Null);
+        rule["actions"][0]["params"]["sql"] = sql.into();
+        data(&node, "PUT rules/r", json!({"actions": rule["actions"]}));
+        wait_for("the dead letter", || node.ctl(&["rules", "dead-letters", "r"]).ok().contains("100000"));
+        node.ctl(&["rules", "dead-letters", "r", "resend"]).ok().contains("it has other placeholders")
+    };
+    assert!(resend_with("insert into t (small) values (${clientid})"));
+    assert!(resend_with("insert into t (small, large) values (${clientid}, ${item})"));
+    assert!(!resend_with("insert into t (large) values (${item})"));
+    wait_for("the row", || db.sql("select large from t") == "100000");
+}
+
+#[test]
 fn with_sync_the_acknowledgement_waits_for_the_row_or_for_its_time_limit() {
     let (db, node) = (Server::new(), started());
     db.sql("create table t (v text); grant insert on t to broker");

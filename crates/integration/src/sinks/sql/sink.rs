@@ -183,7 +183,11 @@ impl<T: SqlDatabase> Sink for SqlSink<T> {
         let values: Vec<_> = rows.iter_rows().flatten().map(show).collect();
         let target = rows.statement.to_sql(1, |number| format!("${number}"));
         let mut described = json!({"target": target, "payload": format!("[{}]", values.join(","))});
-        if self.latest.as_ref().is_some_and(|it| it.statement != rows.statement.0 && !has_values_for::<T>(data, it)) {
+        // An old record may lack its placeholders.
+        let is_changed = |it: &CurrentStatement| {
+            it.statement != rows.statement.0 || placeholders_of::<T>(data).is_some_and(|own| !own.is_empty())
+        };
+        if self.latest.as_ref().is_some_and(|it| is_changed(it) && !has_values_for::<T>(data, it)) {
             described["warning"] = OTHER_PLACEHOLDERS.into();
         }
         described
@@ -192,7 +196,11 @@ impl<T: SqlDatabase> Sink for SqlSink<T> {
 
 /// A record has only the values of its own placeholders, in their order.
 fn has_values_for<T: SqlDatabase>(data: &[u8], statement: &CurrentStatement) -> bool {
-    PartReader::new(T::FORMAT, data).and_then(|mut parts| parts.nth(1)) == Some(&statement.placeholders[..])
+    placeholders_of::<T>(data) == Some(&statement.placeholders[..])
+}
+
+fn placeholders_of<T: SqlDatabase>(data: &[u8]) -> Option<&[u8]> {
+    PartReader::new(T::FORMAT, data)?.nth(1)
 }
 
 /// Parses the leading records that share the statement of the first record. `None` if the first record has another format.
