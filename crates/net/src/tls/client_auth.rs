@@ -86,7 +86,9 @@ pub struct Verifier {
     /// Checks chains: signatures, dates, depth, revocation.
     pub store: X509Store,
     pub rules: ClientAuth,
+    /// Those of the file come first.
     lists: Vec<X509Crl>,
+    lists_of_file: usize,
 }
 
 impl ClientAuth {
@@ -117,7 +119,8 @@ impl ClientAuth {
         flags.set(X509VerifyFlags::PARTIAL_CHAIN, !self.needs_root);
         // With CRL checks, a client certificate is refused if its issuer has no current CRL.
         flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some() && self.crl_cache().is_none());
-        let lists = self.revoked.as_ref().map(RevocationLists::load_crls).transpose()?.unwrap_or_default();
+        let (lists, lists_of_file) =
+            self.revoked.as_ref().map(RevocationLists::load_crls).transpose()?.unwrap_or_default();
         for list in &lists {
             ffi::add_revocation_list(&mut store, list).map_err(broken)?;
         }
@@ -128,7 +131,7 @@ impl ClientAuth {
         param.set_purpose(purpose).map_err(broken)?;
         param.set_depth(i32::try_from(self.depth).unwrap_or(i32::MAX));
         store.set_param(&param).map_err(broken)?;
-        Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists })
+        Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists, lists_of_file })
     }
 
     pub(super) fn crl_cache(&self) -> Option<&CrlCache> {
@@ -148,6 +151,14 @@ impl ClientAuth {
 }
 
 impl Verifier {
+    /// Checks that its file of revocation lists may replace the one in use.
+    pub(super) fn check_update_of(&self, present: &Verifier) -> Result<(), TlsError> {
+        let Some(path) = self.rules.revoked.as_ref().and_then(|lists| lists.file.clone()) else { return Ok(()) };
+        let [new, present] = [self, present].map(|it| &it.lists[..it.lists_of_file]);
+        super::crl_update::check_file_update(new, present, &read_chain(&self.rules.cacertfile)?)
+            .map_err(|cause| TlsError::File { path, cause })
+    }
+
     /// Verifies a certificate and its chain without an OpenSSL handshake.
     pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), X509VerifyResult> {
         self.verified_path(own, others).map(drop)
@@ -243,18 +254,19 @@ fn verify_error<T>(code: i32) -> Result<T, X509VerifyResult> {
 }
 
 impl RevocationLists {
-    fn load_crls(&self) -> Result<Vec<X509Crl>, TlsError> {
+    /// Also returns the number of those from the file.
+    fn load_crls(&self) -> Result<(Vec<X509Crl>, usize), TlsError> {
         let mut lists = Vec::new();
         if let Some(path) = &self.file {
             let unfit = |cause: String| TlsError::File { path: path.clone(), cause };
             let bytes = std::fs::read(path).map_err(|why| unfit(why.to_string()))?;
             lists.extend(parse_crls(&bytes).ok_or_else(|| unfit("it holds no revocation list".into()))?);
         }
-        let all = self.fetched.0.lock();
+        let (of_file, all) = (lists.len(), self.fetched.0.lock());
         for bytes in self.urls.iter().filter_map(|url| all.get(url)) {
             lists.extend(parse_crls(bytes).unwrap_or_default());
         }
-        Ok(lists)
+        Ok((lists, of_file))
     }
 }
 

@@ -1,9 +1,9 @@
-//! Decides whether a downloaded revocation list replaces the present one. A cache or an attacker may answer with an old list.
+//! Decides whether a new revocation list replaces the present one. A cache or an attacker may answer with an old list.
 
 use std::cmp::Ordering;
 
 use openssl::asn1::Asn1Time;
-use openssl::x509::{X509, X509Crl};
+use openssl::x509::{X509, X509Crl, X509NameRef};
 use x509_parser::num_bigint::BigUint;
 
 /// Checks that each list is authentic and current, and not older than a present list of its issuer that is still current.
@@ -14,8 +14,37 @@ use x509_parser::num_bigint::BigUint;
 /// # Errors
 /// The reason why the present lists stay.
 pub fn check_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X509]) -> Result<(), String> {
-    let has_issuer = |list: &X509Crl, name| list.issuer_name().try_cmp(name).is_ok_and(Ordering::is_eq);
-    let present = Vec::from_iter(present.iter().filter(|list| check_dates(list).is_ok()));
+    check_each(new.iter(), present.iter(), authorities)
+}
+
+/// The same for the lists of a file. Those of new issuers may come at any time, and those that have not changed may have expired.
+///
+/// # Errors
+/// The reason why the present lists stay.
+pub fn check_file_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X509]) -> Result<(), String> {
+    let unchanged = Vec::from_iter(present.iter().map(|list| list.to_der().ok()));
+    for list in new.iter().filter(|list| !unchanged.contains(&list.to_der().ok())) {
+        let earlier = present.iter().filter(|it| has_issuer(it, list.issuer_name()));
+        check_each(std::iter::once(list), earlier, authorities)?;
+    }
+    // The file of another CA would shut out all clients.
+    let current =
+        Vec::from_iter(present.iter().filter(|list| check_dates(list).is_ok()).map(|list| list.issuer_name()));
+    let mut known = authorities.iter().map(|it| it.subject_name()).chain(current.iter().copied());
+    let is_foreign = !current.is_empty() && !known.any(|name| new.iter().any(|list| has_issuer(list, name)));
+    if is_foreign { Err("it has no list of a CA in cacertfile, or of one that had a list".into()) } else { Ok(()) }
+}
+
+fn has_issuer(list: &X509Crl, name: &X509NameRef) -> bool {
+    list.issuer_name().try_cmp(name).is_ok_and(Ordering::is_eq)
+}
+
+fn check_each<'a>(
+    new: impl Iterator<Item = &'a X509Crl>,
+    present: impl Iterator<Item = &'a X509Crl>,
+    authorities: &[X509],
+) -> Result<(), String> {
+    let present = Vec::from_iter(present.filter(|list| check_dates(list).is_ok()));
     for list in new {
         let issuers = Vec::from_iter(authorities.iter().filter(|it| has_issuer(list, it.subject_name())));
         let has_signed = |issuer: &&X509| issuer.public_key().and_then(|key| list.verify(&key)).unwrap_or(false);
@@ -82,6 +111,25 @@ mod tests {
             };
             X509Crl::from_der(list.signed_by(&issuer).unwrap().der()).unwrap()
         })
+    }
+
+    #[test]
+    fn a_file_may_add_an_issuer_and_keep_an_expired_list_but_not_go_back() {
+        let ((ca, list), (_, forged), (_, other)) = (authority("ca"), authority("ca"), authority("other"));
+        let expired = other(1, 2020, 2021).to_der().unwrap();
+        let with_expired = |list| vec![list, X509Crl::from_der(&expired).unwrap()];
+        for (new, refusal) in [
+            (with_expired(list(6, 2020, 2200)), ""),
+            (vec![list(6, 2020, 2200), other(2, 2020, 2200)], ""),
+            (with_expired(list(4, 2020, 2200)), "older"),
+            (vec![list(6, 2020, 2021)], "expired"),
+            (vec![forged(6, 2020, 2200)], "not signed"),
+            (vec![other(2, 2020, 2200)], "no list of a CA"),
+        ] {
+            let outcome = check_file_update(&new, &with_expired(list(5, 2020, 2200)), std::slice::from_ref(&ca));
+            let why = outcome.err().unwrap_or_default();
+            assert!(why.contains(refusal) && why.is_empty() == refusal.is_empty(), "{why}, not {refusal}");
+        }
     }
 
     #[test]

@@ -156,7 +156,10 @@ impl ListenerTls {
     }
 
     fn read_verifier(&self) -> Result<Option<Arc<Verifier>>, TlsError> {
-        Ok(self.client_auth.as_ref().map(ClientAuth::build_verifier).transpose()?.map(Arc::new))
+        let new = self.client_auth.as_ref().map(ClientAuth::build_verifier).transpose()?;
+        let present = self.last_valid.lock().0.as_ref().and_then(|(_, verifier)| verifier.clone());
+        new.as_ref().zip(present).map_or(Ok(()), |(new, present)| new.check_update_of(&present))?;
+        Ok(new.map(Arc::new))
     }
 
     fn build_config_with(
