@@ -40,7 +40,7 @@ pub(super) fn text(dir: &Path, state: &State, changes: &[(&Host, Change)], remar
         lines.extend(with(Change::Created).map(|host| start_command(dir, host)));
     } else if with(Change::Renewed).next().is_none() {
         lines.push(
-            "\nNothing has changed. --renew renews the certificates, and a new name in --hosts adds a host.".into(),
+            "\nNothing has changed in the installations. --renew renews the certificates, and a new name in --hosts adds a host.".into(),
         );
     }
     if with(Change::Renewed).next().is_some() {
@@ -59,7 +59,13 @@ pub(super) fn remarks(options: &Options, state: &State) -> Vec<String> {
         (!all.is_empty()).then(|| format!("{title}: {}", Vec::from_iter(all.iter().map(Host::as_str)).join(", ")))
     };
     let dropped = [options.dropped_hosts.clone(), options.dropped_names.clone()].concat();
-    line("Further names in each new certificate", &state.names).into_iter().chain(line("Dropped", &dropped)).collect()
+    let unused = Vec::from_iter(options.names.iter().filter(|name| !state.names.contains(name)).cloned());
+    let lines = [
+        line("Further names in each new certificate", &state.names),
+        line("Dropped for later runs", &dropped),
+        line("NOT added, as that needs --renew or a new host", &unused),
+    ];
+    lines.into_iter().flatten().collect()
 }
 
 fn change_line(root: &Path, change: Change) -> String {

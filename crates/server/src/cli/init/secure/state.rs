@@ -116,6 +116,10 @@ impl State {
         if let Some(unknown) = options.dropped_hosts.iter().chain(&options.dropped_names).find(|it| !is_known(it)) {
             return Err(format!("{unknown} cannot be dropped, as no earlier run has named it"));
         }
+        let is_only_host = |it: &&Host| self.hosts().any(|host| host == *it) && !self.names.contains(it);
+        if let Some(host) = options.dropped_names.iter().find(is_only_host) {
+            return Err(format!("{host} is a host, and no further name: use --drop-hosts"));
+        }
         if let Some(both) = options.dropped_hosts.iter().find(|it| options.hosts.contains(it)) {
             return Err(format!(
                 "{both} is in --hosts and in --drop-hosts: drop it first, and move its directory away"
