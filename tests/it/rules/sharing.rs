@@ -78,6 +78,21 @@ fn a_mistake_in_the_file_fails_the_check_and_the_reload_and_the_last_valid_rule_
 
     write("SELECT * FROM t", false);
     node.ctl(&["conf", "reload"]).has("the rule r uses it").fails();
+    write("SELECT * FROM t", true);
+    let valid = fs::read_to_string(&file).unwrap();
+    let second = r#""rules":[{"id":"r","rawsql":"SELECT * FROM v","actions":[]},"#;
+    for (text, cause) in [
+        (String::new(), "the file is empty"),
+        (valid.replace("\"rules\"", "\"rule\""), "must have the name rules"),
+        (valid.replace("\"rules\":[", second), "two definitions have this id"),
+        (valid.replace("FROM t", "FROM 'a/#/b'"), "no valid topic filter"),
+        (valid.replace("http://", "htp:/"), "resource/web"),
+        (valid.replace("data_to_webserver", "shared").replace("$resource", "shared_id"), "rule/r"),
+        (valid.replace("web_hook", "backend_redis_single").replace("\"url\":\"http://", "\"server\":\""), "rule/r"),
+    ] {
+        fs::write(&file, text).unwrap();
+        node.ctl(&["conf", "reload"]).has(cause).fails();
+    }
     write("SELECT * FORM t", true);
     node.emqx(&["check_conf"]).has("rule_engine.definitions").fails();
     node.ctl(&["conf", "reload"]).has("rule_engine.definitions").fails();
@@ -85,6 +100,10 @@ fn a_mistake_in_the_file_fails_the_check_and_the_reload_and_the_last_valid_rule_
     node.stop();
     passes(node.start(), "t", "after the start");
     until("the alarm begins", || has_alarm(&node, "rule_definitions"));
+
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("\"r\"", "\"renamed\"")).unwrap();
+    node.stop();
+    passes(node.start(), "t", "although its id has changed too");
 
     write("SELECT * FROM u", true);
     node.ctl(&["conf", "reload"]).ok();

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use config::Settings;
 use integration::catalog;
 use integration::definition::{Action, Resource, Rule, SharedAction};
-use integration::engine::{check_rule, check_shared_action};
+use integration::engine::{check_resource, check_rule, check_shared_action};
 use integration::environment::Environment;
 use integration::sharing::Definitions;
 use node::{Node, NodeEvent, RecordKind, RecordMap};
@@ -42,6 +42,8 @@ struct Declaration {
     definitions: Definitions,
     /// The problems that the author of the text has found already. `None` if it has not looked.
     problems: Option<Vec<String>>,
+    /// True for a file without any text, which an editor or a full disk may have left.
+    is_blank: bool,
 }
 
 /// Applies the setting after each change, and when the node has left its cluster. Runs until the future is dropped.
@@ -194,11 +196,19 @@ impl<'a> History<'a> {
 impl Declaration {
     fn parse(text: &str) -> Result<Declaration, String> {
         if text.trim().is_empty() {
-            return Ok(Declaration::default());
+            return Ok(Declaration { is_blank: !text.is_empty(), ..Declaration::default() });
         }
         let all: Value = text.parse().map_err(|why| format!("the text is no JSON: {why}"))?;
         if !all.is_object() || ["resources", "rules"].iter().any(|name| !all[name].is_array() && !all[name].is_null()) {
             return Err("the text must be an object with the arrays resources and rules".into());
+        }
+        for (name, field) in [("resources", "config"), ("rules", "rawsql")] {
+            let is_misspelt = |(_, list): &(&String, &Value)| {
+                all[name].is_null() && !list[0][field].is_null() && !list[0]["id"].is_null()
+            };
+            if let Some((other, _)) = all.as_object().into_iter().flatten().find(is_misspelt) {
+                return Err(format!("the array {other:.40} must have the name {name}"));
+            }
         }
         let rows = |name: &str| all[name].as_array().into_iter().flatten().zip(1..);
         let mut definitions = Definitions::default();
@@ -210,12 +220,14 @@ impl Declaration {
         for (row, number) in rows("rules") {
             definitions.rules.push(read_rule(row, 0).map_err(|why| format!("rule {number}: {why}"))?);
         }
-        Ok(Declaration { definitions, problems: serde_json::from_value(all["problems"].clone()).ok() })
+        Ok(Declaration { definitions, problems: serde_json::from_value(all["problems"].clone()).ok(), is_blank: false })
     }
 
     /// Adds the new and removed definitions to a draft.
     fn add_changes(self, history: &History<'_>, draft: &mut Draft, environment: &Environment) -> Findings {
         let Definitions { resources, shared_actions, rules } = self.definitions;
+        // An installation of EMQX 5 may have rules that can never run here. They must not stop each reload.
+        let (is_strict, before) = (self.problems.is_none(), draft.tables.clone());
         let mut pass = Pass {
             history,
             draft,
@@ -231,7 +243,9 @@ impl Declaration {
                 let earlier = draft.tables.resources.by_id.get(&resource.id).map(|it| it.created_at);
                 resource.created_at = creation_time(resource.created_at, earlier, now);
                 draft.tables.expand_resource(resource);
-                resource.config.check(catalog::resource_type(&resource.type_name)?.fields)
+                resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
+                let is_changed = before.resources.by_id.get(&resource.id).is_some_and(|it| it != resource);
+                if is_strict && is_changed { check_resource(&mut resource.clone(), environment) } else { Ok(()) }
             });
         }
         for action in shared_actions {
@@ -242,6 +256,7 @@ impl Declaration {
                 check_shared_action(action, resource.as_slice(), environment)
             });
         }
+        let mut broken = Vec::new();
         for rule in rules {
             pass.take(rule, |rule, draft, now| {
                 let earlier = draft.tables.rules.by_id.get(&rule.id);
@@ -249,20 +264,44 @@ impl Declaration {
                 draft.tables.expand_rule(rule);
                 assign_ids(rule, earlier);
                 let resources = draft.tables.resources.used_by(rule);
-                let statement = check_rule(rule, &resources, environment).map_err(|why| why.to_string())?;
-                statement.missing_features().first().cloned().map_or(Ok(()), Err)
+                let statement = check_rule(rule, &resources, environment).map_err(|why| {
+                    let has_run =
+                        |it: &Rule| check_rule(&mut it.clone(), &before.resources.used_by(it), environment).is_ok();
+                    broken.extend(
+                        earlier.filter(|it| has_run(it)).map(|it| format!("{}/{}: {why}", Rule::KIND.0, it.id)),
+                    );
+                    why.to_string()
+                })?;
+                let mistake =
+                    earlier.filter(|it| is_strict && *it != rule).and_then(|_| find_mistake(rule, statement.topics()));
+                statement.missing_features().first().cloned().or(mistake).map_or(Ok(()), Err)
             });
         }
-        pass.finish();
-        // An installation of EMQX 5 may have rules that can never run here. They must not stop each reload.
-        let refused =
-            [if self.problems.is_some() { Vec::new() } else { pass.new_and_invalid }, pass.unstored.clone()].concat();
+        broken.retain(|problem| !pass.unstored.iter().any(|known| known.starts_with(problem)));
+        let mistakes =
+            if is_strict { [std::mem::take(&mut pass.new_and_invalid), broken].concat() } else { Vec::new() };
+        let has_mistake = !mistakes.is_empty() || (is_strict && !pass.unstored.is_empty());
+        pass.finish(match (self.is_blank, has_mistake) {
+            (true, _) => Some("the file is empty, and only {} removes all definitions"),
+            (_, true) => Some("a file with a mistake removes nothing"),
+            _ => None,
+        });
+        let refused = [mistakes, pass.unstored.clone()].concat();
         Findings {
             problems: [self.problems.unwrap_or(pass.invalid), pass.unstored].concat(),
             changed: pass.changed,
             refused,
         }
     }
+}
+
+/// Finds a cause for which a changed rule would silently do nothing.
+fn find_mistake(rule: &Rule, topics: &[String]) -> Option<String> {
+    let filter = topics.iter().find(|topic| !mqtt::topic::valid_filter(topic, None));
+    let action = rule.all_actions().find(|action| action.is_reference()).and_then(Action::shared_id);
+    filter
+        .map(|it| format!("{it} is no valid topic filter"))
+        .or(action.map(|id| format!("there is no shared action {id}")))
 }
 
 fn creation_time(declared: u64, earlier: Option<u64>, now: u64) -> u64 {
@@ -293,6 +332,9 @@ impl Pass<'_> {
     ) {
         let key = format!("{}/{}", T::KIND.0, definition.id());
         let digest = format!("{:.32x}", Sha256::digest(json!(definition).to_string()));
+        if self.digests.contains_key(&key) {
+            return self.unstored.push(format!("{key}: two definitions have this id"));
+        }
         self.now += 1;
         let outcome = prepare(&mut definition, self.draft, self.now);
         let problem = outcome.as_ref().err().map(|why| format!("{key}: {why}"));
@@ -318,26 +360,34 @@ impl Pass<'_> {
         self.digests.extend(earlier.map(|digest| (key, digest.clone())));
     }
 
-    /// Removes the definitions that this node has read before and no longer finds, and stores what it has read now.
-    fn finish(&mut self) {
+    /// Says which rule needs a resource or a shared action.
+    fn find_user(&self, kind: &str, id: &str) -> Option<String> {
+        let Tables { rules, resources, .. } = &self.draft.tables;
+        let uses_it = |rule: &&Rule| match kind {
+            _ if kind == Resource::KIND.0 => resources.used_by(rule).iter().any(|it| it.id == id),
+            _ => kind == SharedAction::KIND.0 && rule.all_actions().any(|action| action.shared_id() == Some(id)),
+        };
+        rules.by_id.values().find(uses_it).map(|rule| format!("the rule {} uses it", rule.id))
+    }
+
+    /// Removes the definitions that this node has read before and no longer finds, unless there is an `obstacle`. Stores what it has read now.
+    fn finish(&mut self, obstacle: Option<&str>) {
         let History { node, taken, read, former_nodes } = self.history;
         let is_gone = |key: &&String| !self.digests.contains_key(*key) && taken.contains_key(*key);
-        // By their keys the rules come last, so they are removed first.
-        for key in Vec::from_iter(read.iter().flat_map(Digests::keys).filter(is_gone)).into_iter().rev() {
-            match key.split_once('/').unwrap_or_default() {
-                (kind, id) if kind == Rule::KIND.0 => self.draft.remove::<Rule>(id),
-                (kind, id) if kind == Resource::KIND.0 => {
-                    let Tables { rules, resources, .. } = &self.draft.tables;
-                    let uses_it = |rule: &&Rule| resources.used_by(rule).iter().any(|it| it.id == id);
-                    if let Some(rule) = rules.by_id.values().find(uses_it) {
-                        self.keep_earlier(key.clone(), &format!("it is missing, but the rule {} uses it", rule.id));
-                        continue;
-                    }
-                    self.draft.remove::<Resource>(id);
-                }
-                (_, id) => self.draft.remove::<SharedAction>(id),
+        let mut gone = Vec::from_iter(read.iter().flat_map(Digests::keys).filter(is_gone));
+        gone.sort_by_key(|key| key.split('/').next() != Some(Rule::KIND.0));
+        for key in gone {
+            let (kind, id) = key.split_once('/').unwrap_or_default();
+            if let Some(why) = obstacle.map(str::to_owned).or_else(|| self.find_user(kind, id)) {
+                self.keep_earlier(key.clone(), &format!("it is missing, but {why}"));
+                continue;
             }
-            self.changed.push(key.clone());
+            match kind {
+                _ if kind == Rule::KIND.0 => self.draft.remove::<Rule>(id),
+                _ if kind == Resource::KIND.0 => self.draft.remove::<Resource>(id),
+                _ => self.draft.remove::<SharedAction>(id),
+            }
+            self.changed.push(format!("{key} (removed)"));
             self.draft.writes.insert(TAKEN.key(key), None);
         }
         self.draft.writes.extend(former_nodes.iter().map(|name| (READ_BY.key(name), None)));

@@ -40,7 +40,9 @@ fn read_definitions(setting: &Setting) -> Secret {
     if text.reveal().is_empty() || text.reveal().starts_with('{') {
         return text;
     }
-    let content = crate::text_file::read(&path(setting), None);
+    // An empty file must differ from no file.
+    let content =
+        crate::text_file::read(&path(setting), None).map(|text| if text.is_empty() { "\n".into() } else { text });
     Secret::new(content.map_err(|why| setting.report_invalid(&why.to_string())).unwrap_or_default())
 }
 
