@@ -71,6 +71,7 @@ fn a_node_with_data_is_not_wiped_for_a_finder_and_can_import_what_a_join_sets_as
     let nodes = finder_and_younger(|other| set_seeds(other, &[&other.name]));
     nodes[0].client("x").retain("older", "1");
     nodes[1].ctl(&["users", "add", "ann", "secret"]).ok();
+    [0, 1].into_iter().for_each(|n| _ = nodes[n].ctl(&["users", "add", "bob", &format!("of-node-{n}")]).ok());
     search(&nodes[0]);
     until_within(3 * LIMIT, "both name the command", || {
         needs_join(&nodes) && advises_join(&nodes[1], &nodes[1], &nodes[0])
@@ -84,6 +85,7 @@ fn a_node_with_data_is_not_wiped_for_a_finder_and_can_import_what_a_join_sets_as
     nodes[1].ctl(&["data", "import", dir.to_str().unwrap()]).ok();
     are_one_cluster_with(&nodes, &["older", "younger"]);
     until("the cluster has the user", || nodes[0].ctl(&["users", "list"]).ok().contains("ann"));
+    nodes[1].connect("bob").login("bob", "of-node-0").open();
 }
 
 #[test]

@@ -126,7 +126,7 @@ impl Service {
             boxed_local(crate::api::tenant_usage::run_exchange(admin.clone())),
             boxed_local(crate::api::tenant_usage::run_saving(admin.clone())),
             boxed_local(crate::queues::lag::run(node.clone(), admin.metrics.clone())),
-            boxed_local(census::count_sessions(node.clone())),
+            boxed_local(census::count_sessions(node.clone(), admin.integration.clone())),
             boxed_local(census::apply_limits(node.clone())),
             boxed_local(certificates::watch_expiry(admin.clone())),
             boxed_local(crate::exposures::maintain_alarms(node.clone())),
@@ -194,21 +194,6 @@ impl Service {
             tracing::warn!("clients are let in although other nodes may have newer rules");
         }
         crate::rule_engine::declared::apply(&self.admin).await;
-    }
-
-    /// Leaves out the sessions of tenants that were deleted without this node. Their wills would reach a later tenant of that name.
-    pub fn drop_sessions_of_deleted_tenants(&self, sessions: &mut Vec<broker::StoredSession>) {
-        let missed = crate::api::tenants::deletion::missed(&self.admin.node);
-        sessions.retain(|it| !crate::tenants::sweep::is_selected(&missed, it.client_id(), it.created_at()));
-    }
-
-    /// Removes the delayed messages of such tenants, before those that are due get published.
-    pub async fn catch_up_with_tenants(&self) {
-        let (node, missed) = (&self.admin.node, crate::api::tenants::deletion::missed(&self.admin.node));
-        if !missed.is_empty() {
-            let sweep = crate::tenants::sweep::Sweep::remove_older(node, missed);
-            drop(tokio::time::timeout(crate::api::tenants::deletion::SWEEP_LIMIT, sweep).await);
-        }
     }
 
     /// Applies the settings that were changed while this node was down. Clients must not connect before that.

@@ -9,7 +9,7 @@ pub mod report;
 pub mod signals;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use mqtt::Now;
 use node::Node;
@@ -30,8 +30,8 @@ pub const RATE_ROUNDS: usize = 6;
 const IDLE_SAMPLES: usize = 20;
 /// A tenant is at a limit for this time after the limit has refused or slowed a client.
 const AT_LIMIT_MS: u64 = 10_000;
-/// Maximum number of reports in a reply. Each has less than 800 bytes.
-const REPORTS_MAX: usize = 1_100;
+/// Maximum number of reports in a reply. Each has less than 900 bytes.
+const REPORTS_MAX: usize = 1_000;
 /// The memory of a session and of a subscription, besides their texts and messages.
 const SESSION_BYTES: u64 = 500;
 const SUBSCRIPTION_BYTES: u64 = 250;
@@ -79,8 +79,11 @@ pub struct UsageTable {
     /// Selects the idle tenants of the next sample.
     sample_turn: usize,
     pub ledgers: Ledgers,
-    largest: LargestTenants,
-    /// The tenants that a shortage of memory refuses now.
+    /// For the memory and for the disk.
+    largest: [LargestTenants; 2],
+    /// The free and the total bytes of this node's disk, if they are known.
+    pub disk_space: Option<(u64, u64)>,
+    /// The tenants that a shortage refuses now.
     refused: Vec<Arc<str>>,
 }
 
@@ -97,6 +100,8 @@ struct TenantEntry {
     own: Report,
     /// The number of the last change of `own`.
     change: u64,
+    /// A join replaces it with one that counts from 0.
+    meter: Weak<TenantMeter>,
     /// The received messages and bytes at the last rounds.
     readings: VecDeque<(Now, [u64; 2])>,
     at_limit_until: [Now; Limit::ALL.len()],
@@ -143,6 +148,8 @@ impl TenantEntry {
             rates,
             demands: [0, 1].map(|n| rates[n].max(latest[n]).max(repaid[n])),
             at_limit,
+            is_refused: false,
+            ledger: self.own.ledger,
             earlier: self.own.earlier,
         }
     }
@@ -161,7 +168,8 @@ impl Default for UsageTable {
             lacks_labels: false,
             sample_turn: 0,
             ledgers: Ledgers::default(),
-            largest: LargestTenants::default(),
+            largest: Default::default(),
+            disk_space: None,
             refused: Vec::new(),
         }
     }
@@ -204,11 +212,13 @@ impl UsageTable {
         for (name, meter) in due {
             self.renew_allowance(&name, &meter);
             let entry = self.tenants.entry(name.clone()).or_default();
-            if entry.own.created_at != meter.created_at() {
+            if entry.own.created_at != meter.created_at() || entry.meter.as_ptr() != Arc::as_ptr(&meter) {
                 self.labels -= usize::from(std::mem::take(&mut **entry).has_label == Some(true));
-                entry.own.earlier = self.ledgers.of_ledger((&name, meter.created_at()), self.ledgers.own);
+                entry.meter = Arc::downgrade(&meter);
+                let (ledger, earlier) = self.ledgers.own((&name, meter.created_at()));
+                (entry.own.ledger, entry.own.earlier) = (Some(ledger), earlier);
             }
-            let report = entry.read_meter(&meter, now);
+            let report = Report { is_refused: self.refused.contains(&name), ..entry.read_meter(&meter, now) };
             entry.is_sampled = false;
             if report != entry.own {
                 self.cursor.change += 1;
@@ -219,40 +229,55 @@ impl UsageTable {
                 self.lacks_labels |= self.labels >= labels_max;
                 self.labels += usize::from(self.labels < labels_max);
             }
-            self.ledgers.record((&name, report.created_at), self.ledgers.own, totals_of(&report.usage, report.earlier));
+            let totals = totals_of(&report.usage, report.earlier);
+            self.ledgers.record_own((&name, report.created_at), report.ledger.unwrap_or_default(), totals);
             let is_full =
                 meter.limits().max_stored_bytes.is_some_and(|max| self.usage(node, &name).stored_bytes >= max);
-            meter.set_full(is_full);
+            let is_refused_by_peer = self.peer_reports(&name, report.created_at).any(|it| it.is_refused);
+            meter.set_full(is_full || is_refused_by_peer);
             if is_full {
                 meter.record_hit(Limit::StoredBytes);
             }
-            if !report.is_idle() || is_full {
+            if !report.is_idle() || is_full || is_refused_by_peer {
                 self.active.insert(name, meter);
             }
         }
         self.name_largest(node);
     }
 
-    fn name_largest(&mut self, node: &Node) {
-        let (limit, is_short) = node.memory_for_tenants();
+    /// The memory of a tenant on this node, its part of the disk, and the part of that which no shortage can cut.
+    fn sizes_of(&self, node: &Node, name: &str, own: &Report) -> [u64; 3] {
         // Each node has all retained messages and routes, and most have the replicated sessions.
-        let size = |(name, entry): (&Arc<str>, &TenantEntry)| {
-            let all = self.peer_reports(name, entry.own.created_at).chain([&entry.own]);
-            let shared: u64 = all.map(|report| bytes_of_sessions(&report.usage)).sum();
-            let retained = node.retained().total_of(name);
-            (
-                name.clone(),
-                shared + entry.own.usage.memory_bytes + retained.bytes + retained.messages * SUBSCRIPTION_BYTES,
-            )
-        };
-        let sizes =
-            Vec::from_iter(self.tenants.iter().map(|(name, entry)| size((name, entry))).filter(|(_, size)| *size > 0));
-        let before = self.largest.named.clone();
-        self.largest.update(&sizes, (limit, is_short), node.now());
-        for name in before.symmetric_difference(&self.largest.named) {
-            node.tenant_meter(name).inspect(|meter| meter.set_largest(!before.contains(name)));
+        let (all, retained) = (self.peer_reports(name, own.created_at).chain([own]), node.retained().total_of(name));
+        let sum = |part: fn(&NodeUsage) -> u64| all.clone().map(|report| part(&report.usage)).sum::<u64>();
+        let memory =
+            sum(bytes_of_sessions) + own.usage.memory_bytes + retained.bytes + retained.messages * SUBSCRIPTION_BYTES;
+        let kept = sum(|usage| usage.disk_bytes) + retained.bytes;
+        [memory, kept + sum(|usage| usage.replicated_bytes), kept]
+    }
+
+    fn name_largest(&mut self, node: &Node) {
+        let all = BTreeMap::from_iter(self.tenants.iter().map(|(name, it)| (name, self.sizes_of(node, name, &it.own))));
+        let sizes = [0, 1].map(|at| {
+            Vec::from_iter(all.iter().filter(|(_, it)| it[at] > 0).map(|(name, it)| ((*name).clone(), it[at])))
+        });
+        let memory = node.memory_for_tenants();
+        let disk = largest::disk_for_tenants(self.disk_space, sizes[1].iter().map(|(_, size)| size).sum());
+        let before = Vec::from_iter(self.largest.iter().flat_map(|it| it.named.clone()));
+        let [in_memory, on_disk] = &mut self.largest;
+        in_memory.update(&sizes[0], memory, node.now());
+        on_disk.update(&sizes[1], disk, node.now());
+        let mut refused = BTreeSet::new();
+        for name in before.iter().chain(&in_memory.named).chain(&on_disk.named) {
+            // A tenant whose queues fill the disk goes on, as they are cut.
+            let keeps_much = all.get(name).is_some_and(|[.., kept]| largest::is_large(*kept, disk.0));
+            let (is_largest, lacks_disk) =
+                (in_memory.named.contains(name), disk.1 && keeps_much && on_disk.named.contains(name));
+            node.tenant_meter(name).inspect(|meter| meter.set_largest(is_largest, lacks_disk));
+            refused.extend((lacks_disk || (is_largest && memory.1)).then(|| name.clone()));
         }
-        self.refused = self.largest.named.iter().filter(|_| is_short).cloned().collect();
+        self.active.extend(refused.iter().filter_map(|name| Some((name.clone(), node.tenant_meter(name)?))));
+        self.refused = refused.into_iter().collect();
     }
 
     /// Adds the present usage to the histories of the tenants that have changed, and of some others in turn.
@@ -287,7 +312,6 @@ impl UsageTable {
         Changes {
             cursor,
             has_more,
-            ledger: Some(self.ledgers.own),
             reports: changed.iter().map(|(name, entry)| (name.to_string(), entry.own)).collect(),
         }
     }
@@ -316,7 +340,7 @@ impl UsageTable {
                 Some(meter) => {
                     self.renew_allowance(name, &meter);
                     if report.created_at == meter.created_at() {
-                        let ledger = changes.ledger.unwrap_or(changes.cursor.run);
+                        let ledger = report.ledger.unwrap_or(changes.cursor.run);
                         self.ledgers.record(
                             (name, report.created_at),
                             ledger,
@@ -357,9 +381,9 @@ impl UsageTable {
             at_limit |= report.at_limit;
         }
         let tenant = (name, meter.created_at());
-        let earlier =
-            if own.created_at == tenant.1 { own.earlier } else { self.ledgers.of_ledger(tenant, self.ledgers.own) };
-        let (here, others) = (totals_of(&own.usage, earlier), self.ledgers.sum_of_others(tenant));
+        let known = own.ledger.filter(|_| own.created_at == tenant.1);
+        let (ledger, earlier) = known.map_or_else(|| self.ledgers.own(tenant), |ledger| (ledger, own.earlier));
+        let (here, others) = (totals_of(&own.usage, earlier), self.ledgers.sum_of_others(tenant, ledger));
         [all.messages_in, all.messages_out, all.bytes_in, all.bytes_out] =
             std::array::from_fn(|at| here[at].saturating_add(others[at]));
         let limits = meter.limits();
@@ -400,7 +424,7 @@ impl Usage {
         self.connections += usage.connections;
         self.sessions += usage.sessions;
         self.subscriptions += usage.subscriptions;
-        self.stored_bytes += bytes_of_sessions(usage) + usage.memory_bytes + usage.replicated_bytes;
+        self.stored_bytes += bytes_of_sessions(usage) + usage.memory_bytes + usage.replicated_bytes + usage.disk_bytes;
         self.publish_rate = history::rounded(self.publish_rate + rates[0]);
         self.byte_rate = history::rounded(self.byte_rate + rates[1]);
     }

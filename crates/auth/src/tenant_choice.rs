@@ -89,7 +89,7 @@ impl Sources {
 
     /// Notes in the result of a login that it comes from a source which should deliver the tenant.
     pub(crate) fn mark_external(&self, mut grant: Option<Arc<Grant>>) -> Option<Arc<Grant>> {
-        if self.tenant_attribute.is_some() {
+        if self.tenant_attribute.is_some() || self.is_tenant_required == Some(true) {
             add_field(Arc::make_mut(grant.get_or_insert_default()), EXTERNAL, String::new());
         }
         grant

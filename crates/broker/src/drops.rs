@@ -95,7 +95,7 @@ reasons! {
     // The client is the publisher.
     LaneFull [] = "messages_dropped/lane_full", "of a publisher dropped, as too many wait for another node or thread";
     MemoryShort [messages_dropped] = "messages_refused/memory",
-        "of a publisher refused, as the node is short of memory (node.max_memory)";
+        "of a publisher refused, as the node is short of memory (node.max_memory), or its tenant may store no more";
     Quota [messages_dropped] = "messages_refused/quota", "refused, as a publisher has used up its quota";
     NoQuorum [durable_refused] = "messages_refused/no_quorum",
         "of a publisher refused, as no quorum of disks has confirmed them in time";

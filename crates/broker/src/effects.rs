@@ -136,6 +136,11 @@ pub trait NodeEffects {
         false
     }
 
+    /// True if the tenant of a client has been deleted after that time, in milliseconds since 1970.
+    fn is_tenant_deleted_since(&self, _client: &str, _time: u64) -> bool {
+        false
+    }
+
     /// Asks the ACL sources about a will. The driver always answers, later, with [`crate::Shard::will_answered`]. Only a driver
     /// whose rules have back ends gets this call.
     fn ask_about_will(&mut self, _query: WillQuery, _client: Profile<'_>, _wanted: Vec<(Operation, String)>) {}

@@ -11,7 +11,7 @@ use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::{Value, json};
 
-use crate::tenants::{self, TENANT_RECORDS};
+use crate::tenants::{self, DELETED_TENANTS, TENANT_RECORDS};
 use crate::{ImportedData, OldAccount, Record, User, lenient};
 
 /// The top-level JSON key for FlockMQ's own data, which EMQ X ignores.
@@ -175,6 +175,8 @@ impl ImportedData {
         self.acl_file = serde_json::from_value(own["acl_file"].clone()).map_err(|_| unreadable("acl_file".into()))?;
         let files = serde_json::from_value::<Option<_>>(own["setting_files"].clone());
         self.setting_files = files.map_err(|_| unreadable("setting_files".into()))?.unwrap_or_default();
+        let deleted = serde_json::from_value::<Option<_>>(own[DELETED_TENANTS].clone());
+        self.deleted_tenants = deleted.map_err(|_| unreadable(DELETED_TENANTS.into()))?.unwrap_or_default();
         for (list, parse) in [
             ("users", parse_own_user as fn(&Value) -> Option<Vec<Record>>),
             ("acl_lists", parse_acl_list),

@@ -52,6 +52,8 @@ pub struct ImportedData {
     pub rule_records: Vec<Record>,
     /// Records that the format of 4.4 cannot hold: superusers, users of other groups, ACL lists, bans by pattern and tenants.
     pub more_records: Vec<Record>,
+    /// The names of deleted tenants, each with the times at which tenants of that name were created.
+    pub deleted_tenants: Vec<(String, Vec<u64>)>,
     /// The text of the edited ACL file.
     pub acl_file: Option<String>,
     /// The texts of files that the cluster shares, by the key of the setting that names each.

@@ -9,12 +9,15 @@ use crate::{ImportedData, Record};
 
 /// The name of the list, with the number of its format.
 pub(crate) const TENANT_RECORDS: &str = "tenant_records1";
+/// The same for the list of the deleted tenants. Each row is a name, and the times at which tenants of that name were created.
+pub(crate) const DELETED_TENANTS: &str = "deleted_tenants1";
 
 /// The tenants of an export. A tenant that is being deleted is left out.
 #[derive(Default)]
 pub struct ExportedTenants {
     names: BTreeSet<String>,
     records: Vec<(String, Vec<u8>, Vec<u8>)>,
+    pub deleted: Vec<(String, Vec<u64>)>,
 }
 
 impl ExportedTenants {

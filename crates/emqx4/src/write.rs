@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::export::OWN;
 use crate::rule_rows::RuleRows;
-use crate::tenants::{ExportedTenants, TENANT_RECORDS};
+use crate::tenants::{DELETED_TENANTS, ExportedTenants, TENANT_RECORDS};
 
 /// An export that is being written.
 pub struct ExportWriter<W: Write> {
@@ -93,6 +93,7 @@ impl<W: Write> ExportWriter<W> {
         self.write_rows("retained", all.map(|message| retained_message_row(&message)))?;
         let rows = tenants.rows().filter(|(content, _)| has_accounts || !matches!(content, TenantRecord::Account(_)));
         self.write_rows_if_any(TENANT_RECORDS, rows.map(|(_, row)| row))?;
+        self.write_rows_if_any(DELETED_TENANTS, tenants.deleted.iter().map(|row| json!(row)))?;
         if !restricted.is_empty() {
             self.write_rows("restricted_rights", restricted.into_iter().map(acl_entry_row))?;
         }

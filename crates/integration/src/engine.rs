@@ -37,7 +37,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use crate::definition::{Resource, Rule};
-use crate::delivery::{Delivery, Queue};
+use crate::delivery::{Delivery, Queue, Storage};
 use crate::environment::Environment;
 use crate::events::EventState;
 use crate::mqtt_sources::declare_fixed_sessions;
@@ -242,6 +242,23 @@ impl Engine {
             .filter_map(|action| Some((action.id.clone(), action.queue.as_deref()?.clone())))
             .chain(rule.failed_sql.as_deref().map(|queue| (String::new(), queue.clone())))
             .collect()
+    }
+
+    /// The bytes in memory and on disk of each buffer whose rule reads only the topics of one tenant.
+    pub fn buffers_of_tenants(&self) -> Vec<(Box<str>, [u64; 2])> {
+        let rules = Vec::from_iter(self.running.lock().rules.values().cloned());
+        let mut found = Vec::new();
+        for rule in &rules {
+            let mut owners = rule.statement.iter().flat_map(|it| it.topics()).map(|topic| mqtt::tenant::of(topic));
+            let Some(tenant) = owners.next().flatten().filter(|first| owners.all(|it| it == Some(first))) else {
+                continue;
+            };
+            for queue in rule.all_actions().filter_map(|action| action.queue.as_deref()) {
+                let (bytes, is_in_memory) = (queue.metrics().queued_bytes, queue.options().storage == Storage::Memory);
+                found.push((tenant.into(), if is_in_memory { [bytes, 0] } else { [0, bytes] }));
+            }
+        }
+        found
     }
 
     fn rule(&self, id: &str) -> Option<Arc<RunningRule>> {

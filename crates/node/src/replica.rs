@@ -17,7 +17,7 @@ use config::Settings;
 use consensus::{Bytes, Capacity, Now, Uptime};
 pub(crate) use control::replica::{ClusterView, ReplicaMessage};
 use control::replica::{JournalState, ReplicaDriver, ReplicaSettings, Resources};
-pub use control::replica::{Routes, is_replication_enabled};
+pub use control::replica::{Routes, disk_capacity, is_replication_enabled};
 use discovery::DiscoveryHandle;
 
 pub use journal::{Journal, OpenedSubgroups, back_up};

@@ -1,6 +1,7 @@
 //! The usage of tenants on this node, and the part of their limits that it may use (ADR 0134). A feature exchanges the usage
 //! with the other nodes.
 
+mod deletions;
 mod meter;
 mod throttle;
 
@@ -11,6 +12,7 @@ use auth::{AccessControl, TenantLimits};
 use broker::TenantQueueLimits;
 use parking_lot::RwLock;
 
+pub use deletions::{Deletions, TOMBSTONES};
 pub(crate) use meter::{Admission, SessionCount};
 pub use meter::{Allowance, Limit, NodeUsage, TenantMeter};
 pub(crate) use throttle::Reservation;

@@ -186,11 +186,8 @@ impl RunningNode {
         ready: &StartupReporter,
         stop_signal: impl Future<Output = ()>,
     ) -> Result<bool, StartError> {
-        let waits = StartSettings {
-            join_wait: settings.cluster.join_wait,
-            may_replace_member: pending.may_replace_member,
-            has_tenant_sessions: pending.stored_sessions.iter().any(|it| mqtt::tenant::of(it.client_id()).is_some()),
-        };
+        let waits =
+            StartSettings { join_wait: settings.cluster.join_wait, may_replace_member: pending.may_replace_member };
         let (node, mut has_all_crls, mut status) = (self.node.clone(), false, ClusterStatus::default());
         let run = async |step| {
             match step {
@@ -205,17 +202,13 @@ impl RunningNode {
                     self.admin.apply_rules().await;
                     self.integration.bridges.start().await;
                 }
-                StartStep::RestoreSessions => {
-                    self.admin.drop_sessions_of_deleted_tenants(&mut pending.stored_sessions);
-                    node.restore_sessions(std::mem::take(&mut pending.stored_sessions)).await;
-                }
+                StartStep::RestoreSessions => node.restore_sessions(std::mem::take(&mut pending.stored_sessions)).await,
                 StartStep::ApplyAcl => node.apply_acl_file().await,
                 StartStep::CatchUpFeatures => {
                     self.taken_messages.iter().for_each(|taken| taken.drop_if_taken_twice(&node));
                     self.admin.catch_up_with_files().await?;
                     self.admin.catch_up_with_settings().await;
                     self.admin.catch_up_with_rules().await;
-                    self.admin.catch_up_with_tenants().await;
                     self.integration.delivery.resume();
                     self.admin.create_configured_users().await;
                     // Without its revocation lists a listener refuses valid clients.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::life::{await_deletion, data_of, populate, started};
 use super::{PASSWORD, add_tenant, add_user, await_user, ctl, device, platform};
 use crate::bridges::{far, mosquitto};
-use crate::node::{Node, cluster, until};
+use crate::node::{Node, cluster, cluster_with, until};
 use crate::rules::{becomes, data, get};
 
 fn delete(node: &Node, tenant: &str) {
@@ -42,6 +42,11 @@ fn an_import_skips_only_the_tenants_that_this_cluster_has_deleted() {
     ctl(node, &format!("data import {file}")).ok();
     ctl(node, &format!("data import {file} --tenant acme")).has("--restore-deleted").fails();
     assert_eq!(data_of(node, "acme"), json!({}));
+    let copy = started();
+    [export(node, "--retained"), file.clone()]
+        .iter()
+        .for_each(|file| _ = ctl(&copy, &format!("data import {file}")).ok());
+    assert_eq!(data_of(&copy, "acme"), json!({}));
 
     delete(node, "acme");
     ctl(node, &format!("data import {file} --restore-deleted")).ok();
@@ -100,6 +105,8 @@ fn a_source_counts_and_stops_with_its_tenant_and_holds_its_name() {
         "POST rules",
         json!({"id": "own", "rawsql": "SELECT * FROM \"$tenants/+/t\" WHERE tenant = 'acme'", "actions": []}),
     );
+    let of_other = "SELECT * FROM \"$tenants/bolt/t\" WHERE payload.vendor = 'acme'";
+    data(&node, "POST rules", json!({"id": "other", "rawsql": of_other, "actions": []}));
     ctl(&node, "tenants delete acme --yes").has("the resource feed").ok();
     await_deletion(&node, "acme");
     ctl(&node, "tenants add acme").has("the resource feed, the rule own").fails();
@@ -154,4 +161,48 @@ fn the_usage_of_more_tenants_than_labels_survives_restarts_and_an_absent_node() 
     counts(nodes[0].start(), 10);
     send(nodes[1].start());
     nodes.iter().for_each(|node| counts(node, 15));
+
+    ctl(&nodes[1], "cluster leave").ok();
+    ctl(&nodes[1], &format!("cluster join {}", nodes[0].name)).ok();
+    await_user(&nodes, "c");
+    send(&nodes[1]);
+    nodes.iter().for_each(|node| counts(node, 20));
+}
+
+#[test]
+fn a_name_is_not_used_again_while_a_node_is_down_whose_settings_have_named_it() {
+    let mut nodes = cluster(3);
+    nodes[2].stop();
+    nodes[2].set("zone.internal.mountpoint", "$tenants/acme/");
+    nodes[2].start();
+    nodes[0].sees(&Vec::from_iter(&nodes), &[]);
+    for name in ["acme", "bolt"] {
+        add_tenant(&nodes[0], name);
+        delete(&nodes[0], name);
+    }
+    nodes[2].stop();
+    ctl(&nodes[0], "tenants add acme").has(&nodes[2].name).fails();
+    ctl(&nodes[0], "tenants add bolt").ok();
+}
+
+#[test]
+fn the_delayed_messages_of_a_removed_node_reach_no_later_tenant() {
+    let mut nodes = cluster_with(3, |node| {
+        crate::delayed::switch_on(node);
+        node.set("mqtt.session_durability", "quorum");
+    });
+    crate::quorum::is_healthy(&nodes);
+    add_tenant(&nodes[0], "acme");
+    add_user(&nodes[0], "acme", "ann");
+    await_user(&nodes, "ann");
+    device(&nodes[2], "ann", "old").open().publish("$delayed/8/late", "of the former tenant", 1);
+    nodes[2].kill();
+    nodes[0].sees(&[&nodes[0], &nodes[1]], &[&nodes[2]]);
+    ctl(&nodes[0], &format!("cluster force-leave {}", nodes[2].name)).ok();
+    delete(&nodes[0], "acme");
+    add_tenant(&nodes[0], "acme");
+    add_user(&nodes[0], "acme", "heir");
+    let mut heir = device(&nodes[0], "heir", "new").open();
+    heir.subscribe("#", 1).publish("$delayed/15/new", "last", 1);
+    assert_eq!(heir.lines_until("last"), [""; 0]);
 }

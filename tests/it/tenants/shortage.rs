@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::seeded::Random;
 use super::{add_tenant, add_user, ctl, device};
 use crate::client::Client;
 use crate::live::has_alarm;
 use crate::node::{Node, until, until_within};
+use crate::rules::data;
+use crate::rules::receiver::Receiver;
 
 const QUOTA_EXCEEDED: u8 = 0x97;
 /// The flood goes on for this many steps after it was first cut or refused.
@@ -113,6 +117,25 @@ fn sessions() {
         client.close();
         false
     });
+}
+
+#[test]
+fn wills() {
+    let (node, payload, mut clients) = (with_little_memory(""), "x".repeat(30_000), Vec::new());
+    spares_the_neighbour(&node, |_, step| {
+        let client = device(&node, "acme", &format!("device-{step}")).will("gone", &payload, 1, false).attempt();
+        client.map(|client| clients.push(client)).is_none()
+    });
+}
+
+#[test]
+fn the_buffer_of_a_sink() {
+    let (node, payload, receiver) = (with_little_memory(""), "x".repeat(200_000), Receiver::start());
+    receiver.answer_with(503);
+    data(&node, "POST resources", json!({"id": "hook", "type": "web_hook", "config": {"url": receiver.url}}));
+    let actions = json!([{"name": "data_to_webserver", "params": {"$resource": "hook"}}]);
+    data(&node, "POST rules", json!({"rawsql": "SELECT payload FROM \"$tenants/acme/#\"", "actions": actions}));
+    spares_the_neighbour(&node, |client, _| client.publish_with("t", &payload, 1, false, vec![]) == QUOTA_EXCEEDED);
 }
 
 #[test]

@@ -31,8 +31,8 @@ pub(crate) fn left_behind(node: &Node, former: Option<&str>) -> String {
     let rules = node.records(Rule::KIND).all().len();
     let place = former.map_or("outside the tenants".to_owned(), |name| format!("in the tenant {name}"));
     format!(
-        "Only the login has moved. Its sessions with their queues stay {place}, and so do {bans} bans, {acl} ACL rules and {retained} \
-         retained messages there, which are NOT IN EFFECT for it any more. Its topics have another prefix in the {rules} rules. \
+        "Only the login moves. Its sessions with their queues stay {place}, and so do {bans} bans, {acl} ACL rules and {retained} \
+         retained messages there, which are NOT IN EFFECT for it any more. Rules see its topics with another prefix; there are {rules}. \
          See \"Move a fleet\" in the guide to tenants."
     )
 }

@@ -17,6 +17,7 @@ use crate::state::Admin;
 pub use crate::usage::Usage;
 use crate::usage::census::{TENANT_RECORDS, has_tenants};
 use crate::usage::history::UsageSample;
+use crate::usage::ledger::TenantLedgers;
 use crate::usage::report::{Changes, Cursor};
 use crate::usage::{RATE_ROUNDS, ROUND_MS, signals};
 
@@ -30,6 +31,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "TenantUsage1" ReadChanges(known: Cursor) -> Changes = |admin| admin.usage.lock().changes_after(known);
+    "TenantLedgers1" ReadLedgers(after: String) -> Vec<(String, TenantLedgers)> = |admin| admin.usage.lock().ledgers.page_after(&after);
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -116,8 +118,11 @@ pub async fn run_exchange(admin: Arc<Admin>) {
         let running = node.cluster_status().await.running_nodes.into_iter();
         let is_needed = has_tenants(node);
         let peers: BTreeSet<String> = running.filter(|peer| is_needed && peer != node.name()).collect();
+        let data_dir = node.settings().node.data_dir.clone();
+        let disk_space = platform::task::spawn_blocking(move || platform::host::disk_space(&data_dir).ok()).await;
         {
             let mut table = admin.usage.lock();
+            table.disk_space = disk_space.ok().flatten();
             table.keep_peers(&peers);
             table.measure(node);
             if round == 0 {
@@ -147,7 +152,7 @@ pub async fn run_exchange(admin: Arc<Admin>) {
 
 /// Writes the counts for bills to the disk now and then. It sleeps while there is no tenant.
 pub async fn run_saving(admin: Arc<Admin>) {
-    let changed = admin.node.watch_records(TENANT_RECORDS);
+    let (changed, mut next) = (admin.node.watch_records(TENANT_RECORDS), Default::default());
     loop {
         while !has_tenants(&admin.node) {
             changed.notified().await;
@@ -155,7 +160,24 @@ pub async fn run_saving(admin: Arc<Admin>) {
         let tenants = admin.usage.lock().ledgers.names().len() as u32;
         tokio::time::sleep(SAVE_EVERY + SAVE_PAUSE_PER_TENANT * tenants).await;
         save(&admin).await;
+        next = fetch_ledgers(&admin, next).await;
     }
+}
+
+/// Fetches the ledgers behind the name of a tenant from the peer whose turn it is. Returns the next turn and name. A new node learns in
+/// this way what the nodes have counted that are gone.
+async fn fetch_ledgers(admin: &Admin, (turn, after): (usize, String)) -> (usize, String) {
+    let mut peers = admin.node.cluster_status().await.running_nodes;
+    peers.retain(|peer| peer != admin.node.name());
+    let Some(peer) = peers.get(turn % peers.len().max(1)) else { return Default::default() };
+    let page = query::send(&admin.node, peer, query::TIMEOUT, &ReadLedgers(after)).await;
+    let mut page = page.and_then(|page| page.ok()).unwrap_or_default();
+    for (name, of_peer) in &page {
+        if let Some(meter) = admin.node.open_tenant_meter(name) {
+            admin.usage.lock().ledgers.merge((name, meter.created_at()), of_peer);
+        }
+    }
+    page.pop().map_or((turn + 1, String::new()), |(last, _)| (turn, last))
 }
 
 pub async fn save(admin: &Admin) {

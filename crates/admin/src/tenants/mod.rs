@@ -4,13 +4,14 @@ pub mod references;
 pub mod suspension;
 pub mod sweep;
 
+use std::collections::BTreeSet;
+
 use auth::Tenant;
+pub use node::tenants::TOMBSTONES;
 use node::{Node, RecordKind};
 use serde::{Deserialize, Serialize};
 
 pub const TENANTS: RecordKind = RecordKind(auth::TENANT);
-/// The completed deletions, by the name of the tenant.
-pub const TOMBSTONES: RecordKind = RecordKind("deleted_tenant1");
 
 /// Each node has the records of all tenants in memory.
 pub const TENANTS_MAX: usize = 100_000;
@@ -18,16 +19,26 @@ pub const TENANTS_MAX: usize = 100_000;
 /// The record of a completed deletion, for imports, and for a node that autoclean had removed and that returns with its data.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Tombstone {
-    /// Milliseconds since 1970.
+    /// Milliseconds since 1970; 0 if the tombstone has come with an import.
     pub at: u64,
     /// The nodes that have removed their data.
     pub nodes: Vec<String>,
     /// The times at which the last deleted tenants of this name were created. Release 0.5 has not noted them.
     #[serde(default)]
     pub created: Vec<u64>,
+    /// The nodes whose settings named the tenant at its deletion.
+    #[serde(default)]
+    pub naming_nodes: Vec<String>,
 }
 
 impl Tombstone {
+    /// Adds deleted tenants of this name.
+    pub fn add_creations(&mut self, times: impl IntoIterator<Item = u64>) {
+        const CREATIONS_MAX: usize = 32;
+        let all = BTreeSet::from_iter(times.into_iter().chain(self.created.drain(..)));
+        self.created = all.into_iter().rev().take(CREATIONS_MAX).collect();
+    }
+
     pub fn find(node: &Node, name: &str) -> Option<Tombstone> {
         serde_json::from_slice(&node.records(TOMBSTONES).get(name)?).ok()
     }

@@ -8,7 +8,8 @@ use crate::rule_engine::store::KINDS;
 pub fn names_tenant(text: &str, name: &str) -> bool {
     // The text may be JSON, in which the double quotes of a statement are escaped.
     let is_compared = || [format!("'{name}'"), format!("\\\"{name}\\\"")].iter().any(|quoted| text.contains(quoted));
-    text.contains(&mqtt::tenant::qualify(name, "")) || (text.contains("tenant") && is_compared())
+    let has_column = || text.split("tenant").skip(1).any(|rest| !rest.starts_with('s'));
+    text.contains(&mqtt::tenant::qualify(name, "")) || (has_column() && is_compared())
 }
 
 /// Describes each such thing that this node knows.
@@ -23,6 +24,14 @@ pub fn find(node: &Node, name: &str) -> Vec<String> {
     let naming = settings.values.iter().filter(|(_, value)| names_tenant(value, name));
     found.extend(naming.map(|(key, _)| format!("the setting {key}")));
     found
+}
+
+pub fn named_by_settings(node: &Node, mut names: Vec<String>) -> Vec<String> {
+    let settings = node.settings();
+    let values =
+        Vec::from_iter(settings.values.iter().map(|(_, value)| value).filter(|value| value.contains("tenant")));
+    names.retain(|name| values.iter().any(|value| names_tenant(value, name)));
+    names
 }
 
 /// The reason why the name of a deleted tenant cannot be used again, if anything was found.

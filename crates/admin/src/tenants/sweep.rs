@@ -257,6 +257,6 @@ impl Sweep<'_> {
 }
 
 /// True if a name belongs to one of the tenants, and is older than its time.
-pub fn is_selected(tenants: &BTreeMap<String, u64>, qualified: &str, created_at: u64) -> bool {
+fn is_selected(tenants: &BTreeMap<String, u64>, qualified: &str, created_at: u64) -> bool {
     tenant::of(qualified).and_then(|name| tenants.get(name)).is_some_and(|end| created_at < *end)
 }

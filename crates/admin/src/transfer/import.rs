@@ -96,6 +96,7 @@ impl Transfer {
     fn write_data(&self, mut data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
         super::tenants::check_import(&self.node, &data).map_err(Failure::import)?;
         super::tenants::keep_states(&self.node, &mut data);
+        super::tenants::add_tombstones(&self.node, &mut data);
         let settings = self.node.settings();
         RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
         if let Some(text) = data.acl_file.take() {
@@ -179,9 +180,7 @@ impl Transfer {
                 };
                 let named = |why: String| Failure::import(format!("{}: {why}", file.display()));
                 if file.is_dir() {
-                    let is_not_ours =
-                        |error| named(format!("it is no data that release 0.6 or a later one has set aside: {error}"));
-                    let text = self.export_set_aside(&file).map_err(is_not_ours)?;
+                    let text = self.export_set_aside(&file).map_err(named)?;
                     return read_export(&serde_json::from_slice(&text).map_err(Failure::import)?);
                 }
                 if let Some(bytes) = read_if_archive(&file)? {

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{Account, AccountKind, TenantRecord};
+use auth::TenantRecord;
 use config::foreign_file::{self, ExpectedFormat};
 use emqx4::{ExportWriter, ExportedTenants};
 use emqx5::data::archive::{self, Archive};
@@ -161,20 +161,19 @@ impl Transfer {
         })
     }
 
-    /// Returns the text of an export with the data that a join or a leave has set aside.
-    fn export_set_aside(&self, dir: &Path) -> io::Result<Vec<u8>> {
-        let (snapshot, mut retained) = node::set_aside::read(dir)?;
-        retained.retain(is_exported);
-        let ((mut lists, tenants), rows) = (ExportedTenants::split(snapshot.entries()), export::rows(&snapshot));
+    /// Returns the text of an export with the data that a join or a leave has set aside. It replaces nothing in the present cluster.
+    fn export_set_aside(&self, dir: &Path) -> Result<Vec<u8>, String> {
+        let (mut snapshot, mut retained) = node::set_aside::read(dir).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => "it is no data that release 0.6 or a later one has set aside".to_owned(),
+            _ => error.to_string(),
+        })?;
+        snapshot.prefer(&self.snapshot().map_err(|failure| failure.message)?);
+        retained.retain(|message| is_exported(message) && self.node.retained().find(message.view().topic).is_none());
+        let ((lists, tenants), rows) = (ExportedTenants::split(snapshot.entries()), export::rows(&snapshot));
         let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
         writer.tenants = tenants;
-        // The settings, the ACL file and accounts such as `admin` would replace those of the present cluster, so they are left out.
-        let here = self.node.access_control().lists();
-        for kind in [AccountKind::User, AccountKind::Application] {
-            here.accounts(kind).for_each(|(name, _)| _ = lists.apply(&Account::key(kind, name), None));
-        }
-        drop(here);
-        writer.write(&lists, rows, &Default::default(), true, "", || std::mem::take(&mut retained))
+        let text = writer.write(&lists, rows, &Default::default(), true, "", || std::mem::take(&mut retained));
+        text.map_err(|error| error.to_string())
     }
 
     /// Writes a scheduled backup, and deletes all but the latest `keep` backups.
@@ -235,6 +234,7 @@ impl Transfer {
         values.extend(History::from_records(&snapshot.records(SETTINGS_CHANGES)).values());
         values.retain(|key, _| accounts.allows_setting(key));
         writer.tenants = tenants;
+        writer.tenants.deleted = tenants::deletions_in(snapshot);
         writer.has_accounts = accounts == Accounts::Included;
         writer.acl_file = acl_file::text_in(&snapshot.records(ACL_FILE));
         writer.setting_files = setting_files::named_by(&values, &settings, &snapshot.records(setting_files::FILES));

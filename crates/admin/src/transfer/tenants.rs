@@ -1,13 +1,15 @@
 //! Checks an import against the tenants of the cluster, before anything is written.
 
+use std::sync::Arc;
+
 use auth::{Account, AccountKind, Tenant, TenantRecord, TenantState, User};
-use emqx4::ImportedData;
-use node::Node;
+use emqx4::{ImportedData, Record};
+use node::{Node, RecordSnapshot};
 
 use super::Failure;
 use super::import::ImportContent;
 use crate::tenants::references::{self, names_tenant};
-use crate::tenants::{Tombstone, check_capacity, find};
+use crate::tenants::{TENANTS_MAX, TOMBSTONES, Tombstone, check_capacity, find};
 
 /// Says which tenants of a file an import takes (ADR 0148).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +52,7 @@ impl TenantChoice {
     }
 }
 
-const OVERRIDE: &str = "--restore-deleted or restore_deleted imports it anyway";
+const OVERRIDE: &str = "--restore-deleted or restore_deleted imports it anyway, also into a new tenant of that name";
 
 /// Removes a tenant from the data, with the rules, resources and settings that name it.
 fn skip_deleted(data: &mut ImportedData, name: &str) {
@@ -118,6 +120,28 @@ pub(super) fn keep_states(node: &Node, data: &mut ImportedData) {
             && let Ok(imported) = serde_json::from_slice::<Tenant>(&record.value)
         {
             record.value = serde_json::json!(Tenant { state, created_at, ..imported }).to_string().into_bytes();
+        }
+    }
+}
+
+/// Returns the deleted tenants for an export, so that a restored cluster knows them too.
+pub(super) fn deletions_in(snapshot: &RecordSnapshot) -> Vec<(String, Vec<u64>)> {
+    let row = |(name, value): (&Arc<str>, &Arc<[u8]>)| {
+        Some((name.to_string(), serde_json::from_slice::<Tombstone>(value).ok()?.created))
+    };
+    snapshot.records(TOMBSTONES).iter().filter_map(row).collect()
+}
+
+/// Adds the records for the deleted tenants of an export. They remove nothing here.
+pub(super) fn add_tombstones(node: &Node, data: &mut ImportedData) {
+    let deleted =
+        data.deleted_tenants.drain(..).filter(|(name, times)| mqtt::tenant::is_valid_name(name) && !times.is_empty());
+    for (name, times) in deleted.take(TENANTS_MAX) {
+        let mut tombstone = Tombstone::find(node, &name).unwrap_or_default();
+        // A tombstone of release 0.5 covers all earlier tenants, as long as it lists none.
+        if tombstone.at == 0 || !tombstone.created.is_empty() {
+            tombstone.add_creations(times);
+            data.more_records.push(Record::new("", TOMBSTONES.key(&name), serde_json::json!(tombstone)));
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use integration::Integration;
 use node::tenants::queue_limits;
 use node::{Node, RecordKind};
 use tokio::time::sleep;
@@ -22,13 +23,13 @@ pub fn has_tenants(node: &Node) -> bool {
 }
 
 /// Counts the sessions again and again, as they also expire, move and are restored.
-pub async fn count_sessions(node: Arc<Node>) {
+pub async fn count_sessions(node: Arc<Node>, integration: Arc<Integration>) {
     let changed = node.watch_records(TENANT_RECORDS);
     loop {
         while !has_tenants(&node) {
             changed.notified().await;
         }
-        let slots = node.count_tenant_sessions().await;
+        let slots = node.count_tenant_sessions(integration.engine.buffers_of_tenants()).await;
         sleep(Duration::from_millis(ROUND_MS).max(PAUSE_PER_SLOT * slots)).await;
     }
 }

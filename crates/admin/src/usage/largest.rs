@@ -1,17 +1,30 @@
-//! Names the tenants that a node refuses first if its memory gets short: of those that grow, the largest (ADR 0148). The queues of the
-//! Raft log do not count here, as its leader cuts them.
+//! Names the tenants that a node refuses first if its memory or disk gets short: of those that grow, the largest (ADR 0148). Nobody is
+//! refused here for the queues of the Raft log, as its leader cuts them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mqtt::Now;
 
-/// A tenant with less than this fraction (1/N) of the memory limit is no cause of a shortage.
+/// A tenant with less than this fraction (1/N) of the limit is no cause of a shortage.
 const SIZE_SHARE: u64 = 40;
 /// A tenant grows if it has added this fraction of the limit lately.
 const GROWTH_SHARE: u64 = 200;
 /// Growth is measured over one to two times this period.
 const PERIOD_MS: u64 = 600_000;
+
+/// The disk is short below this many reserves. Queues are cut from three on, and all messages are refused at one.
+const DISK_RESERVES: u64 = 4;
+
+pub fn is_large(size: u64, limit: u64) -> bool {
+    size >= limit / SIZE_SHARE
+}
+
+/// Returns the room that the tenants have on a disk of which they use `used` bytes, and whether it is short.
+pub fn disk_for_tenants(space: Option<(u64, u64)>, used: u64) -> (u64, bool) {
+    let Some((free, total)) = space else { return (u64::MAX, false) };
+    (free + used, free < DISK_RESERVES * node::replica::disk_capacity(total, free).disk_reserve)
+}
 
 #[derive(Default)]
 pub struct LargestTenants {
@@ -23,7 +36,7 @@ pub struct LargestTenants {
 }
 
 impl LargestTenants {
-    /// Takes the memory of the tenants that have some. A tenant stays named as long as the shortage lasts, although it stops growing.
+    /// Takes the sizes of the tenants that have one. A tenant stays named as long as the shortage lasts, although it stops growing.
     pub fn update(&mut self, sizes: &[(Arc<str>, u64)], (limit, is_short): (u64, bool), now: Now) {
         let is_new_period = now.since(self.period_began) >= PERIOD_MS;
         self.period_began = if is_new_period { now } else { self.period_began };
@@ -32,7 +45,7 @@ impl LargestTenants {
             let [this, last] = earlier.get(name).copied().unwrap_or([0; 2]);
             self.least.insert(name.clone(), if is_new_period { [*size, this] } else { [this.min(*size), last] });
         }
-        let large = BTreeMap::from_iter(sizes.iter().filter(|(_, size)| *size >= limit / SIZE_SHARE).cloned());
+        let large = BTreeMap::from_iter(sizes.iter().filter(|(_, size)| is_large(*size, limit)).cloned());
         self.named.retain(|name| is_short && large.contains_key(name));
         let grows =
             |name: &Arc<str>, size: u64| self.least[name].iter().any(|least| size >= least + limit / GROWTH_SHARE);
@@ -53,6 +66,13 @@ impl LargestTenants {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_disk_is_short_before_queues_are_cut_and_counts_without_other_programs() {
+        let of_free = |free| disk_for_tenants(Some((free, 1_000)), 50);
+        assert_eq!([of_free(400), of_free(399)], [(450, false), (449, true)]);
+        assert!(!disk_for_tenants(Some((0, 0)), 50).1 && !disk_for_tenants(None, 50).1);
+    }
 
     #[test]
     fn the_largest_tenant_that_grows_is_named_and_the_next_one_only_if_it_goes_on() {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Bound;
 use std::path::Path;
 
 use node::atomic_file::write_atomically;
@@ -11,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name has the number of the format.
 const FILE: &str = "tenant_usage1.json";
+/// Number of ledgers in a reply. Each has less than 150 bytes.
+const PAGE_LEDGERS: usize = 4_000;
 
 /// Messages in and out, and bytes in and out.
 pub type Totals = [u64; 4];
@@ -20,25 +23,19 @@ pub fn totals_of(usage: &NodeUsage, earlier: Totals) -> Totals {
     std::array::from_fn(|at| own[at].saturating_add(earlier[at]))
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Ledgers {
-    /// The random number of this node's ledger. A node that has lost its file begins a new one.
-    pub own: u64,
     tenants: BTreeMap<String, TenantLedgers>,
     #[serde(skip)]
     pub has_changed: bool,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct TenantLedgers {
+pub struct TenantLedgers {
     created_at: u64,
+    /// The random number of this node's ledger. A node that has lost this entry begins a new one.
+    own: Option<u64>,
     totals: BTreeMap<u64, Totals>,
-}
-
-impl Default for Ledgers {
-    fn default() -> Ledgers {
-        Ledgers { own: u64::from_be_bytes(platform::random::bytes()), tenants: BTreeMap::new(), has_changed: false }
-    }
 }
 
 impl Ledgers {
@@ -68,14 +65,47 @@ impl Ledgers {
         self.tenants.retain(|name, _| exists(name));
     }
 
+    /// Returns the number of this node's ledger, and its state.
+    pub fn own(&self, tenant: (&str, u64)) -> (u64, Totals) {
+        let known = self.tenants.get(tenant.0).filter(|it| it.created_at == tenant.1).and_then(|it| it.own);
+        let own = known.unwrap_or_else(|| u64::from_be_bytes(platform::random::bytes()));
+        (own, self.of_ledger(tenant, own))
+    }
+
+    pub fn record_own(&mut self, tenant: (&str, u64), ledger: u64, totals: Totals) {
+        self.record(tenant, ledger, totals);
+        self.tenants
+            .get_mut(tenant.0)
+            .filter(|it| it.created_at == tenant.1)
+            .into_iter()
+            .for_each(|it| it.own = Some(ledger));
+    }
+
+    /// Returns the next tenants behind a name.
+    pub fn page_after(&self, name: &str) -> Vec<(String, TenantLedgers)> {
+        let mut count = 0;
+        let later = self.tenants.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).take_while(|(_, it)| {
+            count += 1 + it.totals.len();
+            count <= PAGE_LEDGERS || count == 1 + it.totals.len()
+        });
+        later.map(|(name, it)| (name.clone(), it.clone())).collect()
+    }
+
+    /// Takes the ledgers that a peer knows of a tenant. Some may be of nodes that are gone.
+    pub fn merge(&mut self, tenant: (&str, u64), of_peer: &TenantLedgers) {
+        for (ledger, totals) in of_peer.totals.iter().filter(|_| of_peer.created_at == tenant.1) {
+            self.record(tenant, *ledger, *totals);
+        }
+    }
+
     /// Takes the state of a ledger. After a crash it may be behind the known one, until new messages have made up for that.
     pub fn record(&mut self, (name, created_at): (&str, u64), ledger: u64, totals: Totals) {
         let known = self.of_ledger((name, created_at), ledger);
         let highest = std::array::from_fn(|at| totals[at].max(known[at]));
         if highest != known {
             let tenant = self.tenants.entry(name.to_owned()).or_default();
-            if std::mem::replace(&mut tenant.created_at, created_at) != created_at {
-                tenant.totals.clear();
+            if tenant.created_at != created_at {
+                *tenant = TenantLedgers { created_at, ..TenantLedgers::default() };
             }
             tenant.totals.insert(ledger, highest);
             self.has_changed = true;
@@ -86,12 +116,12 @@ impl Ledgers {
         self.tenants.get(name).filter(|tenant| tenant.created_at == created_at).map(|tenant| &tenant.totals)
     }
 
-    pub fn of_ledger(&self, tenant: (&str, u64), ledger: u64) -> Totals {
+    fn of_ledger(&self, tenant: (&str, u64), ledger: u64) -> Totals {
         self.all(tenant).and_then(|all| all.get(&ledger)).copied().unwrap_or_default()
     }
 
-    pub fn sum_of_others(&self, tenant: (&str, u64)) -> Totals {
-        let others = || self.all(tenant).into_iter().flatten().filter(|(ledger, _)| **ledger != self.own);
+    pub fn sum_of_others(&self, tenant: (&str, u64), own: u64) -> Totals {
+        let others = || self.all(tenant).into_iter().flatten().filter(|(ledger, _)| **ledger != own);
         std::array::from_fn(|at| others().fold(0_u64, |sum, (_, totals)| sum.saturating_add(totals[at])))
     }
 }
@@ -103,14 +133,22 @@ mod tests {
     #[test]
     fn the_sums_survive_a_restart_never_fall_and_end_with_their_tenant() {
         let (dir, mut ledgers, acme) = (tempfile::tempdir().unwrap(), Ledgers::default(), ("acme", 1));
-        [(ledgers.own, 5), (7, 10), (7, 8), (8, 1)]
-            .into_iter()
-            .for_each(|(ledger, count)| ledgers.record(acme, ledger, [count; 4]));
+        let (own, _) = ledgers.own(acme);
+        ledgers.record_own(acme, own, [5; 4]);
+        [(7, 10), (7, 8), (8, 1)].into_iter().for_each(|(ledger, count)| ledgers.record(acme, ledger, [count; 4]));
         ledgers.save(dir.path());
         let mut ledgers = Ledgers::load(dir.path());
-        assert_eq!((ledgers.of_ledger(acme, ledgers.own), ledgers.sum_of_others(acme)), ([5; 4], [11; 4]));
-        assert_eq!(ledgers.sum_of_others(("acme", 2)), [0; 4]);
+        assert_eq!((ledgers.own(acme), ledgers.sum_of_others(acme, own)), ((own, [5; 4]), [11; 4]));
+
+        let (mut empty, [(_, of_peer)]) = (Ledgers::default(), &ledgers.page_after("")[..]) else {
+            panic!("one tenant")
+        };
+        empty.merge(acme, of_peer);
+        assert_eq!(empty.sum_of_others(acme, empty.own(acme).0), [16; 4]);
+        assert!(ledgers.page_after("acme").is_empty());
+
+        assert_eq!(ledgers.sum_of_others(("acme", 2), own), [0; 4]);
         ledgers.record(("acme", 2), 8, [1; 4]);
-        assert_eq!(ledgers.sum_of_others(("acme", 2)), [1; 4]);
+        assert_eq!(ledgers.sum_of_others(("acme", 2), own), [1; 4]);
     }
 }

@@ -16,7 +16,12 @@ pub struct Report {
     pub demands: [f64; 2],
     /// The bits of the limits that have lately refused or slowed a client.
     pub at_limit: u8,
-    /// The counts of the node's earlier runs.
+    /// True if the node refuses the tenant for a shortage. The others do so too, as much of their data goes to all nodes.
+    #[serde(default)]
+    pub is_refused: bool,
+    /// The ledger of the node, and the counts of its earlier runs. One of release 0.5 has none, and counts anew in each run.
+    #[serde(default)]
+    pub ledger: Option<u64>,
     #[serde(default)]
     pub earlier: super::ledger::Totals,
 }
@@ -24,7 +29,7 @@ pub struct Report {
 impl Report {
     /// True if the report stays as it is until the meter changes.
     pub fn is_idle(&self) -> bool {
-        self.demands == [0.0; 2] && self.at_limit == 0
+        self.demands == [0.0; 2] && self.at_limit == 0 && !self.is_refused
     }
 }
 
@@ -41,9 +46,6 @@ pub struct Cursor {
 pub struct Changes {
     pub cursor: Cursor,
     pub has_more: bool,
-    /// The ledger of the node. One of release 0.5 has none, and counts anew in each run.
-    #[serde(default)]
-    pub ledger: Option<u64>,
     pub reports: Vec<(String, Report)>,
 }
 

@@ -39,7 +39,7 @@ pub fn update_shared_alarms(node: &Node, table: &UsageTable, raised: &mut [Optio
     let refused = (!table.refused.is_empty()).then(|| {
         let names = table.refused.join(", ");
         format!(
-            "Memory is short, so the largest tenants that grow get no new messages, subscriptions and sessions: {names}"
+            "Memory or disk is short, so the largest tenants that grow get no new messages, subscriptions and sessions: {names}"
         )
     });
     let labels = table

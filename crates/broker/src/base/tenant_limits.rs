@@ -31,7 +31,7 @@ pub struct CountedSession<'a> {
     pub subscriptions: usize,
     /// The mean length of the first filters.
     pub filter_bytes: usize,
-    /// The messages that wait in the memory of a shard, and in the Raft log.
+    /// The will and the messages in the memory of a shard, and the messages in the Raft log.
     pub mailbox_bytes: u64,
     pub replicated_bytes: u64,
 }

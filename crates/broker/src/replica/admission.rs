@@ -191,8 +191,9 @@ impl ShortageRefusal {
         self.refuses(|backlogs| backlogs.buffers.contains(id))
     }
 
-    pub fn refuses_delayed(&self) -> bool {
-        self.refuses(|backlogs| backlogs.has_delayed)
+    /// The delayed messages of tenants are not refused as one: the nodes stop the largest tenant.
+    pub fn refuses_delayed(&self, topic: &str) -> bool {
+        self.refuses(|backlogs| backlogs.has_delayed && !mqtt::tenant::is_reserved(topic))
     }
 
     fn refuses(&self, is_listed: impl FnOnce(&StalledBacklogs) -> bool) -> bool {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use consensus::{Machine, Now, Shortage, StateSize};
 
+use super::SessionGroup;
 use super::admission::{FilterSums, StalledBacklogs};
 use super::backlog::Backlog;
 use super::queue::{Queue, SHORTENED_MAX};
@@ -48,6 +49,7 @@ pub(super) struct ReliefConditions {
     pub node_items: BacklogItems,
     /// True while no replica has to use its reserve of memory.
     pub has_free_memory: bool,
+    pub disk_reserve: u64,
 }
 
 /// The items of some backlogs, as of the last round of a memory shortage.
@@ -234,7 +236,17 @@ impl ShortageRelief {
             || (growth == 0 && round.need.node_usage == 0 && (!is_first_round || round.tenants.len() == 1));
         let grows = |own: &TenantBacklogs| has_no_choice || own.growth > growth / LARGE_SHARE;
         let growing = round.tenants.iter().filter(|(_, own)| grows(own));
-        growing.max_by_key(|(_, own)| own.sizes.total).map(|(name, _)| name.clone())
+        // The reserves have room for queues whose cut would free next to nothing.
+        let total: u64 = round.tenants.values().map(|own| own.sizes.total).sum();
+        let negligible = (total.max(round.need.node_usage / SessionGroup::SUBGROUPS as u64) / LARGE_SHARE).min(
+            if matches!(round.need.shortage, Shortage::Disk(_)) {
+                round.need.disk_reserve / FREED_SHARE
+            } else {
+                u64::MAX
+            },
+        );
+        let matters = has_no_choice || growing.clone().map(|(_, own)| own.sizes.total).sum::<u64>() > negligible;
+        growing.max_by_key(|(_, own)| own.sizes.total).filter(|_| matters).map(|(name, _)| name.clone())
     }
 
     fn end_first_pass(

@@ -152,6 +152,7 @@ impl Replica {
             node_delayed_usage: resource_usage(node.delayed, shortage),
             node_items: node.items,
             has_free_memory: self.group.memory_free(now) > 0,
+            disk_reserve: self.group.disk_reserve(),
         };
         if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, now, &mut requests) {
             self.shortages.backlogs = Some(Arc::new(backlogs));

@@ -152,13 +152,15 @@ impl Shard {
         for client in (slots.start..slots.end.min(end)).filter_map(|slot| self.clients.get(slot)) {
             if let Some(tenant) = mqtt::tenant::of(&client.id).filter(|_| client.is_here()) {
                 let is_persistent = client.expiry > 0 && !client.is_replicated();
+                // The Raft log has a copy of the will.
+                let will_bytes = client.will.as_ref().map_or(0, |will| 2 * will.message.as_bytes().len());
                 let (own, index) = (client.subscriptions(), &self.subscriptions.index);
                 count(CountedSession {
                     tenant,
                     is_persistent,
                     subscriptions: own.len(),
                     filter_bytes: sampled_mean(own.iter().map(|it| index.filter(it.filter).len())),
-                    mailbox_bytes: if client.is_replicated() { 0 } else { client.kept_bytes() as u64 },
+                    mailbox_bytes: (if client.is_replicated() { 0 } else { client.kept_bytes() } + will_bytes) as u64,
                     replicated_bytes: 0,
                 });
             }

@@ -36,7 +36,9 @@ use crate::timing::shard::LATE_WILL_MS;
 impl Shard {
     /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
     pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
-        let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
+        let client = &self.clients[slot];
+        let will = client.will.clone().filter(|_| !fx.is_tenant_deleted_since(&client.id, client.info.connected_at));
+        let will = will.filter(|_| self.is_will_allowed(slot, now))?;
         let new = self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
         Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
     }

@@ -24,8 +24,6 @@ pub struct StartSettings {
     /// A node without a member list may replace a lost member. It learns that only when the cluster connects to it, and messages
     /// that it acknowledged earlier would reach no subscriber (ADR 0025).
     pub may_replace_member: bool,
-    /// True if sessions of tenants wait on the disk. The other nodes may have deleted such a tenant meanwhile.
-    pub has_tenant_sessions: bool,
 }
 
 /// The steps of a start that the driver runs, in their order.
@@ -55,7 +53,7 @@ pub enum StartStep {
 /// A step has failed. The caller stops the node.
 pub async fn start<E>(
     node: &impl LifecycleDriver,
-    StartSettings { join_wait, may_replace_member, has_tenant_sessions }: StartSettings,
+    StartSettings { join_wait, may_replace_member }: StartSettings,
     stop_signal: impl Future,
     mut run: impl AsyncFnMut(StartStep) -> Result<(), E>,
 ) -> Result<bool, E> {
@@ -76,9 +74,6 @@ pub async fn start<E>(
         }
         run(StartStep::AwaitCore).await?;
         run(StartStep::StartRules).await?;
-        if has_tenant_sessions {
-            wait_for_tables_of_peers(node, connect_until).await;
-        }
         run(StartStep::RestoreSessions).await?;
         wait_for_tables_of_peers(node, connect_until).await;
         run(StartStep::ApplyAcl).await?;

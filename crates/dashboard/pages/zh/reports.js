@@ -207,7 +207,8 @@ export const reports = {
   "dropped, as the queue for a node that cannot be reached is full": "被丢弃：不可达节点的队列已满",
   "dropped, as the silent node for which they waited has ended or was removed": "被丢弃：所等待的无响应节点已终止或被移除",
   "of a publisher dropped, as too many wait for another node or thread": "被丢弃：发往其他节点或线程的积压过多",
-  "of a publisher refused, as the node is short of memory (node.max_memory)": "被拒绝：节点内存不足（node.max_memory）",
+  "of a publisher refused, as the node is short of memory (node.max_memory), or its tenant may store no more":
+    "被拒绝：节点内存不足（node.max_memory），或其租户不能再存储更多数据",
   "refused, as a publisher has used up its quota": "被拒绝：发布者配额已用完",
   "of a publisher refused, as no quorum of disks has confirmed them in time": "被拒绝：未及时得到多数派磁盘确认",
   "of a publisher refused, as the disk or the memory for replicated sessions is full": "被拒绝：复制会话的磁盘或内存已满",

@@ -135,7 +135,8 @@ impl DelayedDriver for Node {
         self.shared.delayed.remove(&keys).await;
     }
 
-    async fn publish(&self, shard: usize, messages: Vec<Message>) -> Option<PublishReceipt> {
+    async fn publish(&self, shard: usize, mut messages: Vec<Message>) -> Option<PublishReceipt> {
+        messages.retain(|it| !self.shared.deleted_tenants.is_deleted_since(it.view().topic, it.view().created.0));
         let publisher = Publisher { shard: self.shards[shard].clone() };
         let receipt = publisher.publish(messages, FullQueuePolicy::Accepted).await.ok()?;
         publisher.shard.ask(ShardCommand::Barrier).await.ok().map(|()| receipt)

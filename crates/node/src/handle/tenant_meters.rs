@@ -42,9 +42,9 @@ impl Node {
         self.shared.tenants.take_changed()
     }
 
-    /// Counts the persistent sessions and the subscriptions of all tenants into their meters. Returns the number of slots
-    /// that each shard has visited.
-    pub async fn count_tenant_sessions(&self) -> u32 {
+    /// Counts the persistent sessions and the subscriptions of all tenants into their meters, with the bytes that their `buffers` have in
+    /// memory and on disk. Returns the number of slots that each shard has visited.
+    pub async fn count_tenant_sessions(&self, buffers: Vec<(Box<str>, [u64; 2])>) -> u32 {
         self.shared.tenants.begin_census();
         let (mut all, mut from, mut has_more) = (SessionCounts::new(), 0, true);
         while std::mem::take(&mut has_more) {
@@ -56,9 +56,10 @@ impl Node {
             }
             from += STEP_SLOTS;
         }
-        for (tenant, delayed) in self.shared.delayed.totals_of_tenants() {
-            let (memory_bytes, replicated_bytes) = (delayed.messages * DELAYED_MEMORY_BYTES, delayed.bytes);
-            add_count(&mut all, &tenant, SessionCount { memory_bytes, replicated_bytes, ..SessionCount::default() });
+        let delayed = self.shared.delayed.totals_of_tenants();
+        let delayed = delayed.map(|(tenant, total)| (tenant, [total.messages * DELAYED_MEMORY_BYTES, total.bytes]));
+        for (tenant, [memory_bytes, disk_bytes]) in delayed.chain(buffers) {
+            add_count(&mut all, &tenant, SessionCount { memory_bytes, disk_bytes, ..SessionCount::default() });
         }
         self.shared.tenants.end_census(&all, &self.shared.access_control);
         from
@@ -125,6 +126,7 @@ fn count_sessions(view: ShardView<'_>, slots: Range<u32>) -> (SessionCounts, boo
             subscriptions: session.subscriptions as u64,
             memory_bytes: session.mailbox_bytes + (session.subscriptions * session.filter_bytes) as u64,
             replicated_bytes: session.replicated_bytes,
+            disk_bytes: 0,
         };
         add_count(&mut counts, session.tenant, one);
     };
@@ -139,6 +141,7 @@ fn add_count(counts: &mut SessionCounts, tenant: &str, more: SessionCount) {
         count.subscriptions += more.subscriptions;
         count.memory_bytes += more.memory_bytes;
         count.replicated_bytes += more.replicated_bytes;
+        count.disk_bytes += more.disk_bytes;
     } else {
         counts.insert(tenant.to_owned(), more);
     }

@@ -266,6 +266,10 @@ impl NodeEffects for ShardEffects {
         self.shared.access_control.sources().is_banned(&client.identity())
     }
 
+    fn is_tenant_deleted_since(&self, client: &str, time: u64) -> bool {
+        self.shared.deleted_tenants.is_deleted_since(client, time)
+    }
+
     fn is_publisher_banned(&self, message: &MessageRef<'_>) -> bool {
         let id = str::from_utf8(message.publisher_id()).unwrap_or_default();
         !id.is_empty() && self.shared.access_control.lists().is_client_id_banned(id, self.epoch.0 / 1_000)

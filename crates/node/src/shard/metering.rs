@@ -85,6 +85,7 @@ impl Metering {
         {
             match conn.admission.condition {
                 LoginCondition::None => {}
+                LoginCondition::HasSession if conn.meter.limits().max_sessions.is_none() => {}
                 LoginCondition::HasSession => conn.meter.record_hit(Limit::Sessions),
                 LoginCondition::IsConnected => conn.meter.record_hit(Limit::Connections),
             }

@@ -84,6 +84,7 @@ pub struct SharedNodeState {
     pub access_control: Arc<AccessControl>,
     /// The usage and the allowance of each tenant.
     pub tenants: crate::tenants::TenantMeters,
+    pub deleted_tenants: crate::tenants::Deletions,
     /// The registrations of devices at the gateways of the cluster.
     pub registrations: Arc<RwLock<crate::registrations::Registrations>>,
     /// The disk thread. Publishers wait if its queue is long.

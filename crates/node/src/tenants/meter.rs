@@ -18,10 +18,12 @@ pub struct TenantMeter {
     bytes_out: AtomicU64,
     /// Set by each change of the usage or the hits, so that readers can skip an idle tenant.
     has_changed: AtomicBool,
-    /// Set while the tenant has reached `max_stored_bytes`.
+    /// Set while the tenant has reached `max_stored_bytes`, or another node refuses it.
     is_full: AtomicBool,
     /// Set while the tenant is among the first to be refused if memory is short.
     is_largest: AtomicBool,
+    /// Set while the tenant is refused for a shortage of the disk.
+    lacks_disk: AtomicBool,
 }
 
 #[derive(Default)]
@@ -109,12 +111,15 @@ pub struct NodeUsage {
     pub bytes_in: u64,
     pub messages_out: u64,
     pub bytes_out: u64,
-    /// The filters, and the queues in memory.
+    /// The filters, the wills, and the queues and buffers in memory.
     #[serde(default)]
     pub memory_bytes: u64,
-    /// The queues in the Raft log, and delayed messages.
+    /// The queues in the Raft log.
     #[serde(default)]
     pub replicated_bytes: u64,
+    /// Delayed messages and the other buffers. No shortage cuts them.
+    #[serde(default)]
+    pub disk_bytes: u64,
 }
 
 /// The persistent sessions and the subscriptions that a *census*, a visit of all sessions, has found on this node.
@@ -124,6 +129,7 @@ pub(crate) struct SessionCount {
     pub subscriptions: u64,
     pub memory_bytes: u64,
     pub replicated_bytes: u64,
+    pub disk_bytes: u64,
 }
 
 /// The counts that one connection holds in its meter.
@@ -198,6 +204,7 @@ impl TenantMeter {
             bytes_out: self.bytes_out.load(Relaxed),
             memory_bytes: state.counted.memory_bytes,
             replicated_bytes: state.counted.replicated_bytes,
+            disk_bytes: state.counted.disk_bytes,
         }
     }
 
@@ -220,14 +227,17 @@ impl TenantMeter {
         self.is_full.store(is_full, Relaxed);
     }
 
-    pub fn set_largest(&self, is_largest: bool) {
-        self.is_largest.store(is_largest, Relaxed);
+    pub fn set_largest(&self, in_memory: bool, lacks_disk: bool) {
+        self.is_largest.store(in_memory, Relaxed);
+        self.lacks_disk.store(lacks_disk, Relaxed);
     }
 
     /// True if the tenant gets no further messages, and only a [`Reserve`] of subscriptions and sessions (ADR 0148).
     #[inline]
     pub(crate) fn refuses_growth(&self, is_memory_short: bool) -> bool {
-        self.is_full.load(Relaxed) || (is_memory_short && self.is_largest.load(Relaxed))
+        self.is_full.load(Relaxed)
+            || self.lacks_disk.load(Relaxed)
+            || (is_memory_short && self.is_largest.load(Relaxed))
     }
 
     /// Counts a new subscription until the next census, unless it is refused.

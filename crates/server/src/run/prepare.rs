@@ -103,6 +103,7 @@ impl PreparedNode {
             control: ControlHandle { sender },
             watchers: Default::default(),
             tenants: Default::default(),
+            deleted_tenants: node::tenants::Deletions::new(&access),
             has_peers: Arc::new(AtomicBool::new(false)),
             is_closed: Arc::new(AtomicBool::new(false)),
             service: Default::default(),

@@ -64,8 +64,7 @@ impl World {
         let Some(node) = known.process.as_ref().map(|process| process.tasks.handle.clone()) else { return };
         // The first process of a host starts like one that has discovery, so that runs do not begin with a wait.
         let may_replace_member = known.run > 1 && known.disk.state.is_none() && node.life().replicates;
-        let settings =
-            StartSettings { join_wait: Duration::from_secs(5), may_replace_member, has_tenant_sessions: false };
+        let settings = StartSettings { join_wait: Duration::from_secs(5), may_replace_member };
         let (signal, stop_signal) = oneshot::channel();
         node.life().stop_signal.replace(Some(signal));
         node.spawn(node.clone().live(settings, self.rng.random_range(0..self.shards), stop_signal));

@@ -21,18 +21,18 @@ use crate::tenants::{TENANTS, TENANTS_MAX, TOMBSTONES, Tombstone, find, referenc
 
 /// Maximum number of tenants in one round.
 const BATCH: usize = 1_000;
-/// Number of the deleted tenants of one name that a tombstone knows.
-const CREATIONS_MAX: usize = 32;
 /// Pause between two rounds. The wills of ended sessions arrive meanwhile.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The pause grows up to this one while no deletion completes.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-pub const SWEEP_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const SWEEP_LIMIT: Duration = Duration::from_secs(60);
 
 query_table! {
     /// Returns those of the tenants that are being deleted.
     "DeletingTenants1" SelectDeleting(names: Vec<String>) -> Vec<String> = |admin| only_deleting(&admin.node, names);
     "TenantReferences1" FindReferences(name: String) -> Vec<String> = |admin| references::find(&admin.node, &name);
+    /// Returns those of the tenants that the settings name.
+    "NamedTenants1" SelectNamed(names: Vec<String>) -> Vec<String> = |admin| references::named_by_settings(&admin.node, names);
     "SweepTenants1" RemoveData(names: Vec<String>) -> Option<Found> = |admin| remove_local_data(&admin.node, names).await;
 }
 pub const RESPONDERS: &[Responder] = QUERIES;
@@ -52,7 +52,7 @@ pub async fn run(admin: Arc<Admin>) {
             // A session or will that moves between nodes can escape one round.
             let (done, once) = empty.into_iter().partition(|name| were_empty.contains(name));
             were_empty = once;
-            finish(&admin.node, done, nodes).await;
+            finish(&admin, done, nodes).await;
             timeout(pause - PAUSE, changed.notified()).await.unwrap_or(());
         }
         sleep(PAUSE).await;
@@ -116,20 +116,24 @@ async fn remove_local_data(node: &Arc<Node>, names: Vec<String>) -> Option<Found
 }
 
 /// Replaces the records of tenants with tombstones, and removes the oldest tombstones beyond the limit.
-async fn finish(node: &Arc<Node>, names: Vec<String>, nodes: Vec<String>) {
+async fn finish(admin: &Admin, names: Vec<String>, nodes: Vec<String>) {
     if names.is_empty() {
         return;
     }
-    let (_turn, at) = (TURN.lock().await, Clock::epoch().0);
+    let named = query::query_nodes_outcomes(admin, nodes.clone(), query::TIMEOUT, SelectNamed(names.clone())).await;
+    let named = Vec::from_iter(named.into_iter().filter_map(|(node, outcome)| Some((node, outcome?.ok()?))));
+    let (node, _turn, at) = (&admin.node, TURN.lock().await, Clock::epoch().0);
     let mut old = Vec::from_iter(tombstones(node).into_iter().map(|(name, tombstone)| (tombstone.at, name)));
     old.sort_unstable();
     let mut writes = Vec::from_iter(old.iter().rev().skip(TENANTS_MAX).map(|(_, name)| (TOMBSTONES.key(name), None)));
     for tenant in only_deleting(node, names) {
         tracing::warn!(target: NOTICE, tenant, "a tenant is deleted with its data");
-        let earlier = Tombstone::find(node, &tenant).unwrap_or_default().created;
-        let created =
-            find(node, &tenant).map(|it| it.created_at).into_iter().chain(earlier).take(CREATIONS_MAX).collect();
-        let tombstone = json!(Tombstone { at, nodes: nodes.clone(), created }).to_string().into_bytes();
+        let naming_nodes =
+            named.iter().filter(|(_, names)| names.contains(&tenant)).map(|(node, _)| node.clone()).collect();
+        let created = Tombstone::find(node, &tenant).unwrap_or_default().created;
+        let mut tombstone = Tombstone { at, nodes: nodes.clone(), created, naming_nodes };
+        tombstone.add_creations(find(node, &tenant).map(|it| it.created_at));
+        let tombstone = json!(tombstone).to_string().into_bytes();
         writes.extend([(TOMBSTONES.key(&tenant), Some(tombstone)), (Tenant::key(&tenant), None)]);
     }
     // A failing disk has its own alarm, and the next start repeats the deletion.
@@ -143,9 +147,17 @@ fn tombstones(node: &Node) -> BTreeMap<String, Tombstone> {
 
 /// Describes the rules, resources and settings that name a tenant. Each node has its own files, and one of release 0.5 does not answer.
 pub(super) async fn find_references(admin: &Admin, name: &str) -> Vec<String> {
-    let nodes = admin.node.cluster_status().await.running_nodes;
-    let outcomes = query::query_nodes_outcomes(admin, nodes, query::TIMEOUT, FindReferences(name.to_owned())).await;
-    BTreeSet::from_iter(outcomes.into_iter().filter_map(|(_, outcome)| outcome?.ok()).flatten()).into_iter().collect()
+    let (status, tombstone) =
+        (admin.node.cluster_status().await, Tombstone::find(&admin.node, name).unwrap_or_default());
+    let outcomes =
+        query::query_nodes_outcomes(admin, status.running_nodes, query::TIMEOUT, FindReferences(name.to_owned())).await;
+    let mut found = BTreeSet::new();
+    for (node, outcome) in outcomes.into_iter().chain(status.stopped_nodes.into_iter().map(|node| (node, None))) {
+        let unchecked =
+            || tombstone.naming_nodes.contains(&node).then(|| format!("a setting of {node}, which does not answer"));
+        found.extend(outcome.and_then(Result::ok).unwrap_or_else(|| unchecked().into_iter().collect()));
+    }
+    found.into_iter().collect()
 }
 
 /// Removes the data that has arrived under the name of a deleted tenant, such as from a rule. Returns false if some may be left.
@@ -166,9 +178,9 @@ pub(super) async fn clear_name(admin: &Admin, name: &str) -> bool {
 }
 
 /// The tenants that were deleted without this node, each with the time of that.
-pub fn missed(node: &Node) -> BTreeMap<String, u64> {
+fn missed(node: &Node) -> BTreeMap<String, u64> {
     let missed =
-        tombstones(node).into_iter().filter(|(_, tombstone)| tombstone.nodes.iter().all(|name| name != node.name()));
+        tombstones(node).into_iter().filter(|(_, it)| it.at > 0 && it.nodes.iter().all(|name| name != node.name()));
     missed.map(|(name, tombstone)| (name, tombstone.at)).collect()
 }
 

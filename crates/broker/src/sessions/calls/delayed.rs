@@ -37,7 +37,7 @@ impl Shard {
         };
         message.qos > QoS::AtMostOnce
             && self.replicates_delayed(publisher)
-            && (outbox[own].scarcity.refuses_delayed()
+            && (outbox[own].scarcity.refuses_delayed(message.topic)
                 || outbox.groups().iter().any(has_stalled_queue)
                 || outbox.is_full(own.into()))
     }
@@ -48,7 +48,7 @@ impl Shard {
         let outbox = &mut self.sessions.outbox;
         let group = crate::delayed::group_of(key, outbox.is_divided());
         let is_full = if is_awaited { outbox.is_full(group.into()) } else { outbox[group].needs_backpressure() };
-        if is_replicated && !outbox[group].scarcity.refuses_delayed() && !is_full {
+        if is_replicated && !outbox[group].scarcity.refuses_delayed(message.topic) && !is_full {
             let message = message.to_message();
             let keep = DelayedRequest::Keep(key, CheckedMessageBytes(message.as_bytes()));
             outbox.push_lazy_extension(group, &Extension::Delayed(keep));

@@ -78,6 +78,7 @@ impl Shard {
         let is_banned = self.settings.rechecks_publishers && client.zone.enable_ban && fx.is_banned(Profile(client));
         match verdict {
             _ if is_banned => Some(WillDropCause::Banned),
+            _ if fx.is_tenant_deleted_since(&client.id, client.info.connected_at) => Some(WillDropCause::Denied),
             Some(Verdict::Allow) => None,
             Some(Verdict::Deny) => Some(WillDropCause::Denied),
             None => Some(WillDropCause::Unanswered),

@@ -2,15 +2,21 @@
 
 use broker::DropReason;
 use broker::access::Grant;
+use config::OverflowPolicy;
 use mqtt::tenant::qualify;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::harness::Connect;
+
+fn connect(node: &Node, tenant: &str, id: &str) -> Connect {
+    let grant = Grant { tenant: Some(tenant.into()), mountpoint: Some(qualify(tenant, "")), ..Grant::default() };
+    node.connect(&qualify(tenant, id)).grant(grant)
+}
 
 fn of_tenant(node: &Node, tenant: &str, id: &str, expiry: u32) -> Client {
-    let grant = Grant { tenant: Some(tenant.into()), mountpoint: Some(qualify(tenant, "")), ..Grant::default() };
-    node.connect(&qualify(tenant, id)).grant(grant).expiry(expiry).open()
+    connect(node, tenant, id).expiry(expiry).open()
 }
 
 fn absent_of(node: &Node, tenant: &str, topic: &str) {
@@ -54,4 +60,28 @@ fn a_tenant_that_fills_the_memory_costs_another_one_nothing() {
     (0..3).for_each(|seed| {
         spares_the_neighbour(seed, (600, 10_000), |n| n.to_string(), |node| node.limit_memory(100_000))
     });
+}
+
+#[test]
+fn a_few_messages_are_not_cut_for_a_backlog_that_has_stopped_growing() {
+    let nodes = quorum_with(3, |config| config.log_bytes = 1 << 20);
+    let hoarder = connect(&nodes[0], "acme", "hoarder").expiry(3_600);
+    let mut hoarder = hoarder.zone(|it| it.mqueue_overflow = OverflowPolicy::Refuse).open();
+    hoarder.subscribe("large", 1);
+    hoarder.close();
+    absent_of(&nodes[0], "bolt", "archive");
+    nodes.iter().for_each(|node| node.limit_disk(20_000_000));
+    let [mut flooder, mut meter] = ["acme", "bolt"].map(|tenant| of_tenant(&nodes[1], tenant, "sender", 0));
+    for number in 0..75 {
+        flooder.publish("large", &large(number), 1);
+        nodes.wait(20);
+    }
+    nodes.wait(10_000);
+    let payload = |number: u32| format!("{number:0500}");
+    for number in 0..300 {
+        meter.publish("archive", &payload(number), 1);
+        nodes.wait(100);
+    }
+    let mut archive = of_tenant(&nodes[2], "bolt", "archive", 3_600);
+    (0..300).for_each(|number| assert!(archive.message().text == payload(number), "message {number}"));
 }

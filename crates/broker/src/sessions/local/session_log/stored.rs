@@ -337,11 +337,6 @@ impl StoredSession {
         &self.id
     }
 
-    /// Milliseconds since 1970.
-    pub fn created_at(&self) -> u64 {
-        self.header.as_ref().map_or(0, |header| header.created_at)
-    }
-
     /// Forgets the client's QoS 2 ids that await PUBREL, if it was connected when the node ended. A message may then be
     /// published twice.
     pub fn forget_awaiting_pubrel_ids(&mut self) {
