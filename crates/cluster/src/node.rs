@@ -320,10 +320,10 @@ impl Node {
         matches!(reason, Some(DownReason::Refused | DownReason::Stopped))
     }
 
-    /// Running members whose clocks and this node's differ by more than [`crate::replica::SKEW_MAX`], with the milliseconds by
+    /// Running members whose clocks and this node's keep differing by 2 s or more, with the milliseconds by
     /// which each is ahead.
     pub fn peers_with_clock_skew(&self) -> impl Iterator<Item = (&NodeName, i64)> {
-        let is_apart = |peer: &&Peer| peer.running && peer.clock_ahead.unsigned_abs() > crate::replica::SKEW_MAX;
+        let is_apart = |peer: &&Peer| peer.running && peer.has_clock_skew;
         self.peers.values().filter(is_apart).map(|peer| (&peer.name, peer.clock_ahead))
     }
 

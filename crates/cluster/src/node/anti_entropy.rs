@@ -5,6 +5,10 @@ use crate::replica::{CHUNK_BYTES, MapTransfer, TOMBSTONE_KEEP, merge, purge, rea
 use crate::table::{CopyUpdate, PeerCursor};
 use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
 
+/// A difference of two clocks from which it is reported, and the time for which it has to last. A late frame looks like a slow clock.
+const CLOCK_SKEW_MS: u64 = 2_000;
+const CLOCK_SKEW_LASTS_MS: u64 = 10_000;
+
 impl Node {
     pub(super) fn send_table_position(&mut self, id: NodeId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
@@ -125,9 +129,12 @@ impl Node {
 
     fn check_clock_skew(&mut self, from: NodeId, theirs: &[u8], fx: &mut dyn Effects) {
         let (Some(theirs), Some(peer)) = (as_u64(theirs), self.peers.get_mut(&from)) else { return };
-        let was_wrong = peer.clock_ahead.unsigned_abs() > SKEW_MAX;
         peer.clock_ahead = theirs.wrapping_sub(self.now.unix).cast_signed();
-        if !was_wrong && peer.clock_ahead.unsigned_abs() > SKEW_MAX {
+        let (difference, now) = (peer.clock_ahead.unsigned_abs(), self.now.at);
+        peer.clocks_differ_since = (difference >= CLOCK_SKEW_MS).then(|| peer.clocks_differ_since.unwrap_or(now));
+        let is_wrong =
+            difference > SKEW_MAX || peer.clocks_differ_since.is_some_and(|since| now >= since + CLOCK_SKEW_LASTS_MS);
+        if !std::mem::replace(&mut peer.has_clock_skew, is_wrong) && is_wrong {
             fx.report_event(Event::ClocksApart { name: peer.name.clone(), ahead: peer.clock_ahead });
         }
     }

@@ -78,6 +78,9 @@ pub(crate) struct Peer {
     pub sent_at: u64,
     /// Milliseconds by which the peer's wall clock is ahead of this node's.
     pub clock_ahead: i64,
+    /// The time since which the two clocks seem to differ, and whether that has lasted too long for a mere delay.
+    pub clocks_differ_since: Option<u64>,
+    pub has_clock_skew: bool,
     /// Time of the last heartbeat sent to the peer.
     pub heartbeat_at: u64,
     pub flaps: FlapDetector,
@@ -117,6 +120,8 @@ impl Peer {
             link_heard_at: at,
             sent_at: at,
             clock_ahead: 0,
+            clocks_differ_since: None,
+            has_clock_skew: false,
             heartbeat_at: at,
             flaps: FlapDetector::default(),
             lossy_until: 0,

@@ -573,6 +573,22 @@ fn a_joiner_awaits_a_map_from_the_wipe_until_it_is_complete() {
 }
 
 #[test]
+fn only_a_lasting_difference_of_two_seconds_is_a_clock_skew() {
+    let mut harness = cluster(2, 36);
+    for (skew, ms, is_reported) in
+        [(1_500, 30_000, false), (2_500, 8_000, false), (0, 2_000, false), (2_500, 13_000, true), (0, 2_000, false)]
+    {
+        harness.hosts[1].skew = skew;
+        harness.run(ms);
+        assert_eq!(
+            [0, 1].map(|i| harness.node(i).peers_with_clock_skew().count() == 1),
+            [is_reported; 2],
+            "{skew} for {ms}"
+        );
+    }
+}
+
+#[test]
 fn one_wrong_clock_does_not_move_the_common_time_ahead() {
     const DAY: u64 = 86_400_000;
     for count in [2, 3] {

@@ -340,7 +340,7 @@ export const cluster = {
   "Find the program that uses the CPU. If it is FlockMQ, add a node or processors.":
     "请找出占用 CPU 的程序。如果是 FlockMQ，请增加节点或 CPU。",
   "The clocks differ": "时钟不一致",
-  "The clocks of two nodes are more than a minute apart.": "两个节点的时钟相差超过一分钟。",
+  "The clocks of two nodes are at least 2 s apart.": "两个节点的时钟相差至少 2 秒。",
   "Set both by NTP.": "请使用 NTP 同步两个节点的时钟。",
   "Clients read too slowly": "客户端接收过慢",
   "They get messages faster than they read them, so their queues fill.": "消息到达的速度超过客户端接收的速度，队列正在积压。",

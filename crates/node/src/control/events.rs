@@ -11,7 +11,7 @@ use crate::events::NodeEvent;
 /// Name of the alarm that is active while members are silent although nothing indicates that they have stopped.
 const PARTITION: &str = "partition";
 
-/// Name of the alarm that is active while the clock of a running member differs greatly from this node's clock.
+/// Name of the alarm that is active while the clock of a running member differs from this node's clock.
 const CLOCKS: &str = "clock_skew";
 
 impl Control {

@@ -389,7 +389,7 @@ function kinds() {
     },
     clock_skew: {
       title: t("The clocks differ"),
-      text: t("The clocks of two nodes are more than a minute apart."),
+      text: t("The clocks of two nodes are at least 2 s apart."),
       todo: t("Set both by NTP."),
     },
     conn_congestion: {
