@@ -3,6 +3,7 @@
 //! its second. A node that completes its stop removes the file, or leaves a warning or a failure in it.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -34,7 +35,7 @@ impl ProgressWriter {
             let write = |text: String| drop(fs::write(&path, format!("{}\n{text}\n", limit.as_secs())));
             let mut text = String::new();
             loop {
-                // An unchanged text is written too, as a reader that comes late removes the file.
+                // An unchanged text is written too, as a reader that comes late empties the file.
                 write(text);
                 match ended.recv_timeout(WRITE_EVERY) {
                     Err(RecvTimeoutError::Timeout) => text = next.lock().clone(),
@@ -72,10 +73,15 @@ pub struct ProgressReader {
 }
 
 impl ProgressReader {
-    /// Creates a reader, and removes the progress file of an earlier stop.
+    /// Creates a reader, and replaces the progress file of an earlier stop by an empty one. So the file stays if the node never begins
+    /// its stop.
     pub fn new(data_dir: &Path) -> ProgressReader {
         let path = data_dir.join(NAME);
         let _ = fs::remove_file(&path);
+        // The command may run as root, and the node has to write the file.
+        if let (Ok(file), Ok(dir)) = (fs::File::create_new(&path), fs::metadata(data_dir)) {
+            let _ = fchown(&file, Some(dir.uid()), None);
+        }
         ProgressReader { path, last_text: String::new(), limit_secs: 0 }
     }
 
@@ -120,6 +126,17 @@ mod tests {
             assert_eq!(reader.has_failed(), failure.is_some());
             assert!(!reader.was_cut_short());
         }
+        fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn a_stop_that_never_begins_is_cut_short() {
+        let dir = std::env::temp_dir().join(format!("stop-progress-never-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let mut reader = ProgressReader::new(&dir);
+        assert!(reader.read_changed_text().is_none() && reader.was_cut_short());
+        ProgressWriter::start(&dir, Duration::from_secs(30)).end(None, None);
+        assert!(!reader.was_cut_short());
         fs::remove_dir_all(dir).unwrap();
     }
 
