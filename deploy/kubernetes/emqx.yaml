@@ -333,4 +333,5 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
+            # WARNING: one queue of the shipped limit fills this volume. Ask for 8Gi before you first apply it.
             storage: 1Gi

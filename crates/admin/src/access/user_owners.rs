@@ -1,5 +1,7 @@
 //! The tenant of a built-in user. Login names are not qualified, so these checks keep them apart (ADR 0135).
 
+use std::sync::Once;
+
 use auth::{Kind, Lists, User};
 use node::Node;
 
@@ -63,8 +65,20 @@ impl UserStore {
         }
         // The names in a back end are unknown, and a built-in user would lock out the device that has its name there.
         let suffix = format!("@{tenant}");
-        if node.access_control().sources().has_external_logins() && !names.iter().all(|name| name.ends_with(&suffix)) {
-            return refuse(format!("the name must end with {suffix}, as this cluster also has users in a back end"));
+        if !names.iter().all(|name| name.ends_with(&suffix)) {
+            if node.access_control().sources().has_external_logins() {
+                return refuse(format!(
+                    "the name must end with {suffix}, as this cluster also has users in a back end"
+                ));
+            }
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| {
+                tracing::warn!(
+                    tenant,
+                    "a tenant adds a user whose name does not end with @TENANT. It can lock out a client that sends this name without a \
+                     password, or replace a user that another tenant adds at the same time"
+                );
+            });
         }
         let lists = node.access_control().lists();
         let count = |(group, kind): (&str, Kind)| {

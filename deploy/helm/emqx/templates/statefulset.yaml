@@ -182,6 +182,9 @@ spec:
         {{- end }}
         resources:
           requests:
+            {{- if eq (include "emqx.volumeSize" .) "1Gi" }}
+            # WARNING: one queue of the shipped limit fills this volume. Ask for 8Gi before you first apply it.
+            {{- end }}
             storage: {{ include "emqx.volumeSize" . }}
   {{- end }}
 ---
