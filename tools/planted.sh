@@ -83,11 +83,11 @@ catch() {
 	check=$(field "$1" Check) report=$(field "$1" Report) first=$(first_seed "$1")
 	for ((seed = first; seed < first + ${SEEDS:-100}; seed++)); do
 		outcome=$(simulate "$1" $seed) && continue
-		if [[ $outcome == *"SEED=$seed fails $check"* && $outcome == *"$report"* ]] && simulate "" $seed >/dev/null; then
+		if [[ $outcome == *" fails $check"* && $outcome == *"$report"* ]] && simulate "" $seed >/dev/null; then
 			echo "$1: caught by $check at try $((seed - first + 1)), seed $seed"
 			return
 		fi
-		others+=" $(sed -n 's/^make sim SEED=[0-9]* fails \([a-z-]*\).*/\1/p' <<<"$outcome")"
+		others+=" $(sed -n 's/^make sim SEED=[^ ]* fails \([a-z-]*\).*/\1/p' <<<"$outcome")"
 	done
 	echo "$1: NOT CAUGHT by $check in $((seed - first)) seeds from $first on${others:+; other failures:$others}"
 	return 1

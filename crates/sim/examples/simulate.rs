@@ -7,16 +7,15 @@ use std::sync::Mutex;
 use std::thread;
 
 use sim::excuses::{self, Quote};
-use sim::{Check, Counts};
+use sim::{Check, Counts, seed_name};
 
-const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N] [--groups LAYOUT] [--deny NAME]
-  --seed N       the first seed; without it, seeds of each kind of run. `small` is the first of those with one, two and three nodes,
-                 and `routine` of those without faults
+const USAGE: &str = "usage: simulate [--seed SEED] [--seeds COUNT] [--steps MS] [--failures N] [--groups LAYOUT] [--deny NAME]
+  --seed SEED    the first seed, such as pairs:17 or bursts+sink+twelve:3, or its number; without it, seeds of each kind of run
   --seeds COUNT  how many (1 with --seed, else 200)
   --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
   --failures N   a range of seeds ends after so many failures (10)
   --groups LAYOUT  only runs of the shipped mode on up to nine hosts in racks, with `1` session group, with `12`, or with a `division`
-  --deny NAME    a seed fails where it would use this excuse or known defect";
+  --deny NAME    a seed fails where it would use this excuse";
 
 struct Options {
     seed: Option<u64>,
@@ -30,7 +29,8 @@ struct Options {
 
 fn main() -> ExitCode {
     let Some(options) = parse(std::env::args().skip(1)) else {
-        eprintln!("{USAGE}");
+        let (kinds, additions) = (sim::KINDS.map(|it| it.0).join(" "), sim::ADDITIONS.map(|it| it.0).join(" +"));
+        eprintln!("{USAGE}\nkinds: {kinds}\nadditions, from quorum to small: +{additions}");
         return ExitCode::FAILURE;
     };
     let count = options.seeds.unwrap_or(if options.seed.is_some() { 1 } else { 200 });
@@ -56,12 +56,8 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
     while let Some(name) = args.next() {
         let value = args.next()?;
         match name.as_str() {
-            "--seed" if value == "small" => options.seed = Some(sim::QUORUM_SMALL),
-            "--seed" if value == "routine" => options.seed = Some(sim::QUORUM_ROUTINE),
-            "--seed" => options.seed = Some(value.parse().ok()?),
-            "--deny" => {
-                options.denied = Some(*excuses::ALL.iter().chain(excuses::defects::ALL).find(|it| it.name == value)?)
-            }
+            "--seed" => options.seed = Some(sim::parse_seed(&value)?),
+            "--deny" => options.denied = Some(*excuses::ALL.iter().find(|it| it.name == value)?),
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
             "--failures" => options.failures_max = value.parse().ok()?,
@@ -106,17 +102,15 @@ struct Totals {
 /// The results of all ranges.
 #[derive(Default)]
 struct Summary {
-    /// The uses of each excuse and known defect, and the seeds that have any.
+    /// The uses of each excuse, and the seeds that have any.
     explained: BTreeMap<Quote, (u64, Vec<u64>)>,
     failed: BTreeMap<Check, u64>,
 }
 
 impl Summary {
     fn print(&self) {
-        for (kind, quotes) in [("excuse", excuses::ALL), ("known defect", excuses::defects::ALL)] {
-            for (quote, (uses, seeds)) in quotes.iter().filter_map(|quote| self.explained.get_key_value(quote)) {
-                println!("{kind} {quote:?}: {uses} times in {} seeds, such as {}", seeds.len(), seeds[0]);
-            }
+        for (quote, (uses, seeds)) in &self.explained {
+            println!("excuse {quote:?}: {uses} times in {} seeds, such as {}", seeds.len(), seed_name(seeds[0]));
         }
         self.failed.iter().for_each(|(check, seeds)| println!("check {}: {seeds} seeds failed", check.name()));
     }
@@ -152,7 +146,8 @@ fn run_all(seeds: Range<u64>, options: &Options, summary: &mut Summary) {
             }
             if *seeds % 1_000 == 0 || first + *seeds == left.end {
                 println!(
-                    "{seeds} seeds from {first} on, {faults} faults, {acknowledged} acknowledged messages: {failed} failed"
+                    "{seeds} seeds from {} on, {faults} faults, {acknowledged} acknowledged messages: {failed} failed",
+                    seed_name(first)
                 );
             }
         }
@@ -167,13 +162,13 @@ fn run(seed: u64, Options { chaos, denied, .. }: &Options, is_single: bool) -> R
         let outcome = std::panic::catch_unwind(|| sim::delivery::run(seed, *chaos));
         return outcome
             .map(|_| Counts::default())
-            .map_err(|_| (Check::Sink, format!("make sim SEED={seed} fails sink")));
+            .map_err(|_| (Check::Sink, format!("make sim SEED={} fails sink", seed_name(seed))));
     }
     let report = |it: Box<sim::Failure>| (it.violation.check, it.to_string());
     let counts =
         sim::run_seed(seed, sim::Options { chaos: *chaos, denied: *denied, is_traced: is_single }).map_err(report)?;
     if is_single {
-        println!("seed {seed} holds: {counts:?}");
+        println!("seed {} holds: {counts:?}", seed_name(seed));
     }
     Ok(counts)
 }

@@ -1,5 +1,5 @@
-//! The only reasons for which a run goes on after a violation. An *excuse* quotes the sentence of the manual that allows the violation.
-//! A *known defect* quotes its line in `defects.md`, and goes with that line. A test finds each quote in its page.
+//! The only reasons for which a run goes on after a violation. An *excuse* quotes the rule or the limit of the manual that allows the
+//! violation. A test finds each quote in its page.
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quote {
@@ -30,6 +30,13 @@ macro_rules! quotes {
 }
 
 quotes! {
+    "guarantees.md" {
+        NO_ANSWER: "If a node fails, stalls or is cut off, a packet that it has not answered may take effect late or never.",
+        CLOCKS_DECIDE: "Nodes that have not yet heard from each other order connections, wills and retained messages by their clocks.",
+        UNSAFE_WILL: "Their will is safe after 0.1 s and one commit.",
+        UNKNOWN_SESSION: "A clean start ends only a session that its node knows.",
+        LATE_WILL: "After a fault, a will can follow the next announcement of its device. The broker then disconnects the device",
+    }
     "dev/guarantees.md" {
         NO_QUORUM: "A node without a quorum refuses the requests that need one",
         BROADCAST: "A publisher of messages to many sessions is slowed, or refused before the commit if they do not fit into the memory of each node.",
@@ -55,8 +62,6 @@ quotes! {
         SPLIT_SESSIONS: "When a cluster of two splits, each side keeps messages only for the sessions and subscriptions that it knows.",
         SILENT_NODE: "After that, only QoS 1 and 2 messages wait, for persistent sessions that may still need them",
         UNNOTICED_END: "So the will of a silent connection replaces the value that its device has meanwhile published with another client id.",
-        CLOCKS_DECIDE: "The times of two nodes are compared by their clocks.",
-        UNCOPIED_WILL: "The Raft log may miss the CONNECT or DISCONNECT of a clean session in the last 0.1 s before a failure, or while there is no quorum.",
         RETAINED_ALONE: "An isolated node acknowledges them alone, and they are lost if its disk is lost.",
         DELAYED_ALONE: "Without `quorum`, only one node stores a delayed message. The message is lost with that disk, and a power cut can lose the messages of the last second.",
     }
@@ -69,6 +74,10 @@ quotes! {
         MERGED_SESSION: "It has the later expiry, and the subscriptions and messages of both.",
         STOP: "The node disconnects 2,000 clients a second",
         NO_TAKER: "If no other node takes the sessions, those in `memory` end and `local` ones stay on the disk.",
+        ALONE_IN_TURN: "Two nodes that fail in turn each continue alone too, and can repeat and reorder messages, even with QoS 2.",
+        OVERTAKING: "A session in memory, and any subscription with QoS 0, gets a publisher's messages in order within each connection of that publisher.",
+        UNCOMMITTED_TWICE: "If a publisher repeats a QoS 2 message after a failure, subscriptions with QoS 0 and shared ones with a clean member may get it twice.",
+        QOS_0_TWICE: "After a split, a resumed session may get a QoS 0 message again.",
     }
     "dev/details/sessions.md" {
         MERGE_RECONNECTS: "Its persistent clients must reconnect, and so must clients whose will was published.",
@@ -76,11 +85,15 @@ quotes! {
     }
     "guide/session-recovery.md" {
         REFUSED_ARRIVES: "A refused message has already reached subscribers whose sessions are not replicated.",
+        START_WITHOUT_QUORUM: "A node that starts without a quorum may acknowledge messages that miss subscriptions made while it was down.",
         SHORT_WAIT: "A request that needs a quorum waits, and is then refused. `mqtt.session_quorum_wait` limits the wait.",
     }
     "guide/delivery.md" {
         FULL_BUFFER: "A full buffer refuses publishers",
         RECORDS_OF_TWO: "After one of two nodes has gone on alone, records may come twice and out of order.",
+    }
+    "guide/mqtt-features.md" {
+        EARLY_DELAYED: "A delayed message can come early if a clock is ahead while its node restarts or fails.",
     }
     "guide/cluster.md" {
         NEW_CLUSTER: "A joining node disconnects its clients and replaces its data with the cluster's data.",
@@ -90,23 +103,5 @@ quotes! {
     }
     "limits.md" {
         MEMORY_ADMISSION: "new clients are refused, unless they have queued messages",
-    }
-}
-
-pub mod defects {
-    quotes! {
-        "dev/defects.md" {
-            LATE_WILL: "After a split or a time without a leader, a persistent subscriber can get an old will behind the next announcement.",
-            OLD_CONNECT_WINS: "A CONNECT that has waited through a short split can win over a newer one whose claim is still held up.",
-            SKEWED_CONNECT: "A CONNECT is also refused if it has waited through an election, and its node's clock is behind that of its previous node",
-            EARLY_DELAYED: "A delayed message is early if a wall clock jumps ahead and its node restarts or dies",
-            UNCOMMITTED_TWICE: "A subscription with QoS 0 can get a QoS 2 message twice if its first commit has failed, and the publisher repeats it.",
-            QOS_0_TWICE: "A replicated session can get a message with QoS 0 again after a resume",
-            LOST_DISCONNECT: "A will is published despite a DISCONNECT if its node dies before the Raft log has that packet.",
-            SLOW_WILL_COPY: "With a slow disk or network, the Raft log gets the will of a clean session later than after 0.1 s.",
-            MISSED_CLEAN_START: "A node without a copy of the Raft log accepts a clean session, but does not end the replicated session of that client id.",
-            ALONE_IN_TURN: "Two nodes that fail in turn can each continue alone, without any split.",
-            OVERTAKING: "A publisher that changes its node can overtake its own acknowledged messages",
-        }
     }
 }

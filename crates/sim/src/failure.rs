@@ -21,7 +21,12 @@ impl Failure {
     /// One line with the command that repeats the run, the name of the check and the violation.
     pub fn summary(&self) -> String {
         let Failure { seed, violation: Violation { check, what, .. }, at, .. } = self;
-        format!("make sim SEED={seed} fails {}: {}, at {at}", check.name(), what.replace('\n', " "))
+        format!(
+            "make sim SEED={} fails {}: {}, at {at}",
+            crate::seed_name(*seed),
+            check.name(),
+            what.replace('\n', " ")
+        )
     }
 }
 

@@ -107,7 +107,7 @@ struct Run<'a> {
 pub struct Options {
     /// Longest time of the faults, in milliseconds.
     pub chaos: u64,
-    /// An excuse or a known defect that does not apply.
+    /// An excuse that does not apply.
     pub denied: Option<Quote>,
     /// A failure comes with a trace.
     pub is_traced: bool,

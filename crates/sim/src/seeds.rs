@@ -1,4 +1,4 @@
-//! The ranges of seeds. Each range selects another kind of run. Seeds from 0 on have their sessions in memory.
+//! The ranges of seeds, and their names. Each range selects another kind of run. Seeds from 0 on have their sessions in memory.
 
 /// Default length of the chaos phase, in milliseconds of simulated time.
 pub const CHAOS: u64 = 25_000;
@@ -37,3 +37,75 @@ pub const DIVIDED: u64 = 1 << 33;
 pub const DIVIDING: u64 = DIVIDED + WITH_RACKS;
 /// First seed of the runs of [`delivery`].
 pub const DELIVERY: u64 = 1 << 35;
+
+/// In ascending order.
+pub const KINDS: [(&str, u64); 14] = [
+    ("memory", 0),
+    ("exclusive", EXCLUSIVE),
+    ("evacuations", EVACUATIONS),
+    ("local", STORED),
+    ("dead-host", OPERATIONS),
+    ("quorum", QUORUM),
+    ("damage", QUORUM_DAMAGE),
+    ("bursts", QUORUM_BURSTS),
+    ("stories", QUORUM_STORIES),
+    ("routine", QUORUM_ROUTINE),
+    ("pairs", QUORUM_PAIRS),
+    ("crowds", QUORUM_CROWDS),
+    ("small", QUORUM_SMALL),
+    ("pipeline", DELIVERY),
+];
+/// Each has the mask of its bits.
+pub const ADDITIONS: [(&str, u64, u64); 4] = [
+    ("sink", WITH_SINK, WITH_SINK),
+    ("racks", WITH_RACKS, DIVIDING),
+    ("twelve", DIVIDED, DIVIDING),
+    ("division", DIVIDING, DIVIDING),
+];
+
+/// Returns a name such as `pairs+sink:17`: the kind, its additions, and the number within the kind.
+pub fn seed_name(seed: u64) -> String {
+    let is_added = |(_, bits, mask): &(&str, u64, u64)| (QUORUM..DELIVERY).contains(&seed) && seed & mask == *bits;
+    let added = ADDITIONS.into_iter().filter(is_added);
+    let plain = seed - added.clone().map(|(_, bits, _)| bits).sum::<u64>();
+    let (kind, first) = KINDS.into_iter().rfind(|(_, first)| *first <= plain).unwrap_or(KINDS[0]);
+    format!("{kind}{}:{}", String::from_iter(added.map(|(name, ..)| format!("+{name}"))), plain - first)
+}
+
+/// Reads a name or a number. A kind without a number is its first seed.
+pub fn parse_seed(text: &str) -> Option<u64> {
+    let (names, number) = text.split_once(':').unwrap_or((text, "0"));
+    let mut names = names.split('+');
+    let kind = names.next()?;
+    let Some((_, first)) = KINDS.into_iter().find(|(name, _)| *name == kind) else { return text.parse().ok() };
+    names.try_fold(first.checked_add(number.parse().ok()?)?, |seed, wanted| {
+        let (_, bits, mask) = ADDITIONS.into_iter().find(|(name, ..)| *name == wanted)?;
+        ((QUORUM..DELIVERY).contains(&seed) && seed & mask == 0).then_some(seed + bits)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_has_a_name_and_a_number() {
+        let named = [
+            ("memory:7", 7),
+            ("exclusive:31", 4_294_967_327),
+            ("pairs:17", QUORUM_PAIRS + 17),
+            ("small:421717", 18_254_032_725),
+            ("crowds+sink+twelve:2", 30_601_641_986),
+            ("quorum+division:1", QUORUM + DIVIDING + 1),
+            ("pipeline:4294967296", DELIVERY + WITH_SINK),
+        ];
+        for (name, seed) in named {
+            assert_eq!(
+                (parse_seed(name), parse_seed(&seed.to_string()), &*seed_name(seed)),
+                (Some(seed), Some(seed), name)
+            );
+        }
+        assert_eq!(parse_seed("small"), Some(QUORUM_SMALL));
+        assert_eq!(["pair:1", "pairs:", "memory+sink:1", "pairs+racks+twelve:1"].map(parse_seed), [None; 4]);
+    }
+}

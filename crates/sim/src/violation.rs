@@ -56,7 +56,7 @@ checks! {
 pub struct Violation {
     pub check: Check,
     pub what: String,
-    /// The excuse or the known defect that explains it. The run counts that, and goes on.
+    /// The excuse that explains it. The run counts that, and goes on.
     pub explanation: Option<Quote>,
 }
 

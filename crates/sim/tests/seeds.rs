@@ -33,8 +33,8 @@ macro_rules! assert_seen {
 }
 
 #[test]
-fn each_excuse_and_each_known_defect_quotes_its_page() {
-    for quote in excuses::ALL.iter().chain(excuses::defects::ALL) {
+fn each_excuse_quotes_its_page() {
+    for quote in excuses::ALL {
         assert!(text_of(quote.page).contains(quote.sentence), "{} lacks the sentence of {quote:?}", quote.page);
     }
     assert!(excuses::ALL.iter().all(|quote| quote.page != "dev/defects.md"), "a defect is no excuse");

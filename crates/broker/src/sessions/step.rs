@@ -24,6 +24,8 @@ pub(super) enum SessionStep {
     Overlap { slot: u32, serial: u64 },
     /// End the subscriptions of the stand-in with this slot.
     StandIn(u32),
+    /// Tell the node of a client that its will has come late, once the claims of all nodes are here.
+    LateWill(Arc<str>),
     /// Let the Raft log release sessions that are back in memory.
     Release(Vec<SwitchedSession>),
 }

@@ -43,6 +43,23 @@ impl Shard {
         Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
     }
 
+    /// Makes a client that is connected to a peer announce itself again, as its earlier will has come only now.
+    pub(super) fn report_will_to_owner(&self, client: &str, fx: &mut impl Effects) {
+        if let Some((peer, claim)) = self.sessions.registry.owner(client) {
+            HandoffMessage::WillPublished { claim, is_presumed: false }.send(peer, client, fx);
+        }
+    }
+
+    /// Like [`Shard::report_will_to_owner`]. A peer that is out of reach hears of the will at its return.
+    pub(super) fn report_late_will(&mut self, client: &str, fx: &mut impl Effects) {
+        self.report_will_to_owner(client, fx);
+        if self.sessions.registry.reunited_at().is_none() {
+            self.sessions
+                .published_wills
+                .record(client.as_bytes(), PublishedWill { at: fx.epoch(), is_presumed: false });
+        }
+    }
+
     /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
@@ -52,7 +69,10 @@ impl Shard {
             }
             return;
         }
-        if let Some(PublishedWill { is_presumed, .. }) = self.sessions.published_wills.take(client) {
+        // A will that is still on its way is reported when it has come.
+        if let Some(PublishedWill { is_presumed, .. }) = self.sessions.published_wills.take(client)
+            && !self.sessions.outbox.is_claimed_for_will(client)
+        {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.
@@ -212,7 +232,7 @@ impl Shard {
         let groups = self.sessions.outbox.groups_since(staged);
         if !groups.is_empty() {
             self.sessions.outbox.name_staged_will(client, stamp.time);
-            self.claim_until_applied(Arc::clone(client), groups, now);
+            self.claim_until_applied(Arc::clone(client), groups, now).has_will = true;
         }
     }
 
@@ -311,6 +331,19 @@ impl Shard {
             if group.candidates.iter().all(|candidate| !candidate.destination.is_log()) {
                 self.redispatch_to_group(&shared_key(&group.name, &group.filter), whole, HOPS_MAX, fx);
             }
+        }
+        if !is_from_split {
+            self.close_if_will_is_late(message.publisher, now, fx);
+        }
+    }
+
+    /// Makes a client announce itself again if it has done so here before the will of an earlier connection. The Raft log
+    /// knows of a clean session too late to prevent that.
+    fn close_if_will_is_late(&mut self, client: &[u8], now: Now, fx: &mut impl Effects) {
+        let slot = str::from_utf8(client).ok().and_then(|id| self.clients.find(id));
+        let has_spoken = |client: &Client| client.publisher.is_some() && !client.is_replicated();
+        if let Some(slot) = slot.filter(|slot| has_spoken(&self.clients[*slot])) {
+            self.will_was_published(slot, now, fx);
         }
     }
 }

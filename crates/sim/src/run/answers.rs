@@ -37,7 +37,10 @@ impl Run<'_> {
                     self.devices[n].session.subscriptions.insert(filter, Subscription::Until(now));
                 }
                 ClientEvent::Acknowledged { message } => self.acknowledged(n, message),
-                ClientEvent::Rejected { message } => self.refused(n, Refusal::Message(message)),
+                ClientEvent::Rejected { message } => {
+                    self.devices[n].owes_announcement = matches!(self.devices[n].role, Role::Presence { .. });
+                    self.refused(n, Refusal::Message(message))
+                }
                 ClientEvent::Message(delivery) => self.delivered(n, &delivery),
                 ClientEvent::Refused(_) | ClientEvent::Disconnected(_) => {}
             }
@@ -111,6 +114,9 @@ impl Run<'_> {
 
     fn delivered(&mut self, n: usize, delivery: &Delivery) {
         let Delivery { topic, payload, qos, packet_id, .. } = delivery;
+        if let Some(device) = topic.strip_prefix("p/").and_then(|it| it.parse().ok()) {
+            self.history.is_shown_offline.insert(device, will_of(payload).is_some());
+        }
         if let Some(attempt) = will_of(payload) {
             self.world.log(|| format!("c{n} gets the will of attempt {attempt} on {topic} as {packet_id}"));
             self.judge(matching::has_filter(self, n, topic));

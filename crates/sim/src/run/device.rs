@@ -53,6 +53,8 @@ pub(super) struct Device {
     pub sent_at: u64,
     /// Its "online" is acknowledged on this connection since then, and no check has missed it.
     pub announced_at: Option<u64>,
+    /// True if its announcement was refused, and has to be repeated.
+    pub owes_announcement: bool,
     /// By host: the times at which its connection, or its session in memory, was there.
     pub visits: Vec<Periods>,
     /// Two nodes that are out of touch may each have a session of it in memory.

@@ -74,6 +74,7 @@ impl Run<'_> {
             attempts: Vec::new(),
             sent_at: 0,
             announced_at: None,
+            owes_announcement: false,
             visits: vec![Periods::default(); self.plan.hosts],
             second_session: Periods::default(),
             stray_clean_start: Periods::default(),

@@ -9,7 +9,7 @@ use consensus::Event;
 use mqtt::QoS;
 
 use super::troubles::Troubles;
-use crate::excuses::{Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::violation::Verdict;
 
 /// A client, or the members of a shared group.
@@ -71,7 +71,7 @@ impl Audience {
 /// The things that have happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// The uses of each excuse and of each known defect.
+    /// The uses of each excuse.
     pub explained: BTreeMap<Quote, u64>,
     pub simulated_ms: u64,
     pub faults: u64,
@@ -100,6 +100,8 @@ pub struct Counts {
     pub wills: u64,
     pub clean_wills: u64,
     pub delayed_wills: u64,
+    /// Devices with a presence that are gone for good.
+    pub deaths: u64,
     pub delayed_messages: u64,
     pub expired_sessions: u64,
     pub refusals: u64,
@@ -234,12 +236,12 @@ impl Forks {
         self.all.iter().find(|fork| (fork.from..fork.to).contains(&time)).map_or(time, |fork| fork.to)
     }
 
-    /// Returns the excuse if both sides of a split had a used history in that time. The manual has none for a fork without a split.
+    /// Returns the excuse if both sides of a split had a used history in that time. A fork without a split has an excuse of its own.
     pub fn explain(&self, from: u64, to: u64, troubles: &Troubles, excuse: Quote) -> Option<Quote> {
         let forks = || self.all.iter().filter(|fork| fork.from <= to && from < fork.to);
         first_of([
             (forks().any(|it| (it.is_two_sided || it.is_merged) && troubles.split.affects(it.from, it.to)), excuse),
-            (forks().any(|it| it.is_two_sided), defects::ALONE_IN_TURN),
+            (forks().any(|it| it.is_two_sided), excuses::ALONE_IN_TURN),
         ])
     }
 }
@@ -253,6 +255,8 @@ pub(super) struct History {
     pub connections: BTreeMap<u64, Connection>,
     /// The stamp and the number of the last acknowledged retained message of each topic.
     pub retained: BTreeMap<String, (Stamp, u64)>,
+    /// For each device: whether the last message about it that [`Audience::States`] has got is a will.
+    pub is_shown_offline: BTreeMap<usize, bool>,
     /// The latest message of each client in the sink.
     pub latest_rows: BTreeMap<u64, u64>,
     /// The time at which [`Audience::Limited`] has first tried to return.

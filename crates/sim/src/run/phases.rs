@@ -93,11 +93,15 @@ impl Run<'_> {
             converged::nodes_agree(run.world)?;
             owner::is_single(run.world)?;
             exclusive::claims_match(run.world)?;
-            presence::all_are_online(run)?;
+            unexplained(presence::last_words(run))?;
             unexplained(run.arrivals())
         });
         self.run_until_it_holds(exclusive::has_one_client);
-        self.arrivals().collect::<Vec<_>>().into_iter().for_each(|verdict| self.judge(verdict));
+        self.arrivals()
+            .chain(presence::last_words(self))
+            .collect::<Vec<_>>()
+            .into_iter()
+            .for_each(|verdict| self.judge(verdict));
         self.judge(queue_limit::is_kept(self));
         self.judge(voters.map_or(Ok(()), |voters| placement::has_rested(self.world, &voters)));
     }

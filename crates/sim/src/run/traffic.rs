@@ -139,6 +139,13 @@ impl Run<'_> {
             }
             _ => [Disconnect, Close, Break, Linger, Linger, Silence][choice],
         };
+        // Without a keep-alive, no node would notice a silent end.
+        let device = &self.devices[n];
+        let may_die = device.role == (Role::Presence { keeps_id: true }) && matches!(ending, Close | Break | Linger);
+        if may_die && device.client.is_connected() && self.has_faults && self.world.rng.random_ratio(1, 3) {
+            self.devices[n].away_until = u64::MAX;
+            self.history.counts.deaths += 1;
+        }
         self.end_connection(n, ending);
     }
 
@@ -174,7 +181,7 @@ impl Run<'_> {
         }
     }
 
-    /// Sends the packets that keep the connection and the subscription of a device.
+    /// Sends the packets that keep the connection, the subscription and the announcement of a device.
     pub(super) fn keep_up(&mut self, n: usize) {
         let (device, now) = (&mut self.devices[n], self.world.now);
         if device.client.keep_alive_secs > 0 && now >= device.sent_at + u64::from(device.client.keep_alive_secs) * 250 {
@@ -183,6 +190,9 @@ impl Run<'_> {
         }
         if let Some(audience) = self.devices[n].audience().filter(|it| self.may_lack(n, it.filter())) {
             self.subscribe(n, audience.filter(), QoS::ExactlyOnce);
+        }
+        if std::mem::take(&mut self.devices[n].owes_announcement) {
+            self.publish_many(n, 1);
         }
     }
 

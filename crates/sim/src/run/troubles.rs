@@ -81,6 +81,8 @@ pub(super) struct Troubles {
     /// A node is short of memory or disk, or has run out of one.
     pub shortage: Periods,
     pub no_room: Periods,
+    /// Also if half of a memory is in use. Broadcasts in flight may have the other half.
+    pub half_full: Periods,
     pub full_buffer: Periods,
     pub clocks_differ: Periods,
     /// An operator has removed a running node.
@@ -184,6 +186,9 @@ impl Troubles {
         let was_short = host.process.as_ref().is_some_and(|it| it.memory.was_short.take());
         self.shortage.note_if(is_full || was_short || has_less_than(3), now);
         self.no_room.note_if(is_full, now);
+        let is_half_full =
+            host.memory.limit.zip(host.process.as_ref()).is_some_and(|(limit, it)| 2 * it.memory.used.get() >= limit);
+        self.half_full.note_if(is_half_full || self.shortage.since(now), now);
     }
 
     /// The faults decide whom a node reaches. The nodes only tell which of them vote and lead.

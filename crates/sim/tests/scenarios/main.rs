@@ -4,9 +4,9 @@
 
 mod back_ends;
 mod changed_rights;
-mod defects;
 mod harness;
 mod moves;
 mod ownership;
 mod quorum;
 mod read_check;
+mod stated_limits;

@@ -20,6 +20,7 @@ impl Shard {
             SessionStep::Adopt { slot, serial } => self.on_adoption_routes_synced(slot, serial, now),
             SessionStep::Overlap { slot, serial } => self.advance_overlap(slot, serial, now, fx),
             SessionStep::StandIn(slot) => self.close_stand_in(slot, now, fx),
+            SessionStep::LateWill(client) => self.report_late_will(&client, fx),
             SessionStep::LiveCopies => self.sessions.outbox.on_direct_messages_arrived(now),
             SessionStep::Release(switched) => self.sessions.outbox.release_switched_sessions(switched),
         }

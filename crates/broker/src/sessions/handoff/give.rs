@@ -113,6 +113,8 @@ impl Shard {
                 self.clients[slot].state = Transit::Leaving(leaving).into_state();
                 self.stats.session_takeovered += 1;
                 self.report_session(slot, SessionChange::TakenOver, fx);
+                // A session in memory moves without waiting for the Raft log, so its will is not late.
+                self.sessions.outbox.releasing.get_mut(client).into_iter().for_each(|it| it.has_will = false);
                 self.send_session_snapshot(slot, request, fx);
                 self.clients.arm_timer(slot);
             }

@@ -87,7 +87,16 @@ impl Shard {
         match then {
             AfterCommit::Suback { id, codes } => self.suback_when_routes_known(slot, serial, id, codes, now, fx),
             AfterCommit::Unsuback { id, codes } => self.send_held_unsuback(slot, serial, id, &codes, now, fx),
-            AfterCommit::ReleaseApplied(id) => self.release_claim(group, &id, serial, fx),
+            AfterCommit::ReleaseApplied(id) => {
+                // A connection that has waited for the release is not open yet, and ignores the report.
+                if self.sessions.outbox.is_claimed_for_will(&id) {
+                    self.report_will_to_owner(&id, fx);
+                }
+                self.release_claim(group, &id, serial, fx)
+            }
+            AfterCommit::LateWill(id) => {
+                self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::LateWill(id), now, fx)
+            }
             AfterCommit::Read(of_client) => {
                 self.sessions.outbox.resume(of_client, group, serial);
                 self.resume_if_connected(slot, of_client, now, fx);
@@ -177,9 +186,12 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         match &then {
-            AfterCommit::Release(id) | AfterCommit::ReleaseApplied(id) => {
+            AfterCommit::Release(id) => return self.release_claim(group, id, serial, fx),
+            AfterCommit::ReleaseApplied(id) => {
+                self.await_late_will(group, id, now);
                 return self.release_claim(group, id, serial, fx);
             }
+            AfterCommit::LateWill(id) => return self.report_late_will(id, fx),
             &AfterCommit::Read(of_client) => {
                 self.sessions.outbox.resume(of_client, group, serial);
                 return self.resume_if_connected(slot, of_client, now, fx);

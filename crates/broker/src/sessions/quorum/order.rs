@@ -117,6 +117,17 @@ impl Shard {
         self.sessions.outbox.releasing.entry(id).or_default()
     }
 
+    /// To be called when a claim ends before a group has applied the client's will. That may then come behind the next announcement, so
+    /// the client is told when it has come (ADR 0149).
+    pub(super) fn await_late_will(&mut self, group: SessionGroup, id: &Arc<str>, now: Now) {
+        if self.sessions.outbox.is_claimed_for_will(id) && self.has_raft_log() {
+            // One report is enough.
+            self.sessions.published_wills.take(id);
+            let endless = WaitLimit { ms: u32::MAX.into(), is_patient: false };
+            self.run_when_applied_by_all(group, 0, AfterCommit::LateWill(Arc::clone(id)), endless, now);
+        }
+    }
+
     /// Runs `then` when all nodes have applied this shard's requests to a group so far. The wait gets its own serial number,
     /// which is returned, so that its timeout refuses no connection.
     pub(super) fn run_when_applied_by_all(
@@ -145,6 +156,10 @@ impl Shard {
 }
 
 impl RaftOutbox {
+    pub(in crate::sessions) fn is_claimed_for_will(&self, id: &str) -> bool {
+        self.releasing.get(id).is_some_and(|release| release.has_will)
+    }
+
     /// Tracks a message for replicated sessions. Returns true if it has QoS 0 and must go through the Raft log to stay in
     /// order.
     #[inline(never)]

@@ -77,6 +77,7 @@ impl Shard {
                 wait.then,
                 AfterCommit::Release(_)
                     | AfterCommit::ReleaseApplied(_)
+                    | AfterCommit::LateWill(_)
                     | AfterCommit::Read(_)
                     | AfterCommit::Adopt
                     | AfterCommit::Retained

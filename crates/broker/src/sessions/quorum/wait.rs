@@ -56,6 +56,8 @@ pub(crate) enum AfterCommit {
     Release(Arc<str>),
     /// Release the claim of a client id that has left a will, once all nodes have applied that will.
     ReleaseApplied(Arc<str>),
+    /// Let a client announce itself again if it has connected to another node, once all nodes have applied its late will.
+    LateWill(Arc<str>),
     /// Read from the connection with this serial number again, when all nodes have applied the batch.
     Read(u64),
     /// Give a message to the shared groups that it has missed, when all nodes have applied the batch.
@@ -80,6 +82,7 @@ impl AfterCommit {
             | AfterCommit::Adopt
             | AfterCommit::StandIn
             | AfterCommit::ReleaseApplied(_)
+            | AfterCommit::LateWill(_)
             | AfterCommit::Read(_)
             | AfterCommit::Dispatch(_)
             | AfterCommit::MissedGroups(_) => true,
@@ -98,6 +101,8 @@ pub(crate) struct PendingClaimRelease {
     awaited: SmallVec<[(SessionGroup, u64); 1]>,
     /// True if the batch leaves a session or a will in the Raft log, so that the client's next CONNECT must consult the log.
     pub asks_log: bool,
+    /// True if the batch has a will of the client, which its next connection should wait for.
+    pub has_will: bool,
     /// The nodes that have asked for the client id.
     pub(in crate::sessions) requests: Vec<SessionRequest>,
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 
 use broker::routing::routes::{Destination, GroupCount};
 use cluster::Records;
+use mqtt::{Epoch, MessageRef};
 
 use crate::process::Process;
+use crate::run::history::will_of;
 use crate::violation::{Check, Verdict, violated};
 use crate::world::World;
 use control::wire_ids::{GROUPS, ROUTES};
@@ -47,8 +49,13 @@ fn different_state(world: &World, n: usize, process: &Process, members: &[(usize
     if digest(process) != digest(first) {
         return Some(format!("n{n} and n{m} have different maps"));
     }
+    // A will that has come twice has one stamp, and each node keeps the time of the publication that it has got first.
+    let undated = |it: MessageRef<'_>| match will_of(it.payload) {
+        Some(_) => MessageRef { created: Epoch(0), ..it }.to_message(),
+        None => it.to_message(),
+    };
     let retained = |p: &Process| -> Vec<_> {
-        p.control.driver().store.retained.iter().map(|(m, s)| (m.as_bytes().to_vec(), s)).collect()
+        p.control.driver().store.retained.iter().map(|(m, s)| (undated(m.view()).as_bytes().to_vec(), s)).collect()
     };
     if retained(process) != retained(first) {
         return Some(format!("n{n} and n{m} retain different messages"));

@@ -1,7 +1,7 @@
 //! An acknowledged delayed message arrives, and not before its time.
 
 use super::acked;
-use crate::excuses::{self, defects};
+use crate::excuses;
 use crate::run::Run;
 use crate::run::troubles::SKEW_MS;
 use crate::violation::{Check, Verdict, violated};
@@ -15,7 +15,7 @@ pub fn is_due(run: &Run<'_>, number: u64) -> Verdict {
     let has_jumped = early <= run.troubles.clock_spread(run.world, 0..run.plan.hosts, message.sent_at);
     violated(
         Check::Delayed,
-        has_jumped.then_some(defects::EARLY_DELAYED),
+        has_jumped.then_some(excuses::EARLY_DELAYED),
         format!("m{number} has come {early} ms early"),
     )
 }

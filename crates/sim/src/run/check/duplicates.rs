@@ -8,7 +8,7 @@ use broker::SessionDurability;
 use mqtt::QoS;
 
 use crate::client::Delivery;
-use crate::excuses::{self, Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Device;
 use crate::run::history::{Connection, Published};
@@ -85,8 +85,8 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
         (!run.is_replicated(n) && is_refused, excuses::REFUSED_ARRIVES),
     ])
     .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
-    .or((is_repeated && run.is_replicated(n) && is_direct).then_some(defects::UNCOMMITTED_TWICE))
-    .or((qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from)).then_some(defects::QOS_0_TWICE))
+    .or((is_repeated && run.is_replicated(n) && is_direct).then_some(excuses::UNCOMMITTED_TWICE))
+    .or((qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from)).then_some(excuses::QOS_0_TWICE))
     .or(super::matching::explain_old_filters(run, n).filter(|_| {
         let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
         filters.into_iter().any(|filter| !device.session.subscriptions.contains_key(filter))

@@ -2,7 +2,7 @@
 //! published, and the QoS is at most that of the message and of the subscription.
 
 use crate::client::Delivery;
-use crate::excuses::{self, Quote, defects};
+use crate::excuses::{self, Quote};
 use crate::run::Run;
 use crate::run::session::{Subscription, matches};
 use crate::violation::{Check, Verdict, require, violated};
@@ -39,5 +39,5 @@ pub fn explain_old_filters(run: &Run<'_>, n: usize) -> Option<Quote> {
     let merged = run.history.forks.explain(0, run.world.now, &run.troubles, excuses::MERGED_SESSION);
     merged
         .or(device.second_session.since(0).then_some(excuses::SECOND_SESSION))
-        .or((is_missed && run.is_replicated(n)).then_some(defects::MISSED_CLEAN_START))
+        .or((is_missed && run.is_replicated(n)).then_some(excuses::UNKNOWN_SESSION))
 }

@@ -5,7 +5,7 @@ use mqtt::QoS;
 
 use super::acked;
 use crate::client::Delivery;
-use crate::excuses::{self, Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::rule::Row;
 use crate::run::Run;
 use crate::run::history::Audience;
@@ -36,7 +36,7 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
     .or(run.history.forks.explain(message.sent_at, now, &run.troubles, excuses::MERGE_REPEATS))
     .or_else(|| acked::explain_loss(run, n, number, debt).filter(|_| is_repeated))
     .or((has_moved && is_delayed && (!run.is_replicated(n) || delivery.qos == QoS::AtMostOnce))
-        .then_some(defects::OVERTAKING));
+        .then_some(excuses::OVERTAKING));
     note_late(run, number, explanation, format!("c{n} after m{latest}"));
 }
 

@@ -1,13 +1,18 @@
 //! The retained state of a connected device is its own last word. A device has a retained will, and publishes a retained "online" after
-//! each connect. The will of an earlier connection never replaces that, and reaches a subscriber before it.
+//! each connect. The will of an earlier connection never replaces that, and reaches a subscriber before it. If a fault has changed that
+//! order, the last word has to be right all the same.
 
 use super::retained::stored;
-use crate::excuses::{self, Quote, defects, first_of};
+use super::wills;
+use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
-use crate::run::history::will_of;
+use crate::run::history::{Connection, will_of};
+use crate::run::periods::AGREE_MS;
 use crate::run::troubles::SKEW_MS;
-use crate::violation::{Check, Verdict, require, violated};
+use crate::violation::{Check, Verdict, violated};
+
+const SUBSCRIBER: &str = "the subscriber";
 
 /// Looks at the node of each device that has announced itself.
 pub fn watch(run: &mut Run<'_>) {
@@ -23,14 +28,55 @@ pub fn watch(run: &mut Run<'_>) {
     }
 }
 
-/// The will of the present connection may be false, but then that connection has to end.
-pub fn all_are_online(run: &Run<'_>) -> Verdict {
-    let online = (0..run.devices.len()).filter(|n| run.devices[*n].announced_at.is_some());
-    online.flat_map(|n| (0..run.plan.hosts).map(move |host| (n, host))).try_for_each(|(n, host)| {
-        let is_online =
-            stored(run.world, host, &format!("p/{n}")).is_some_and(|(payload, _)| will_of(payload).is_none());
-        require(is_online, Check::Presence, || format!("n{host} shows the connected c{n} as offline"))
+/// In the end each node and the persistent subscriber show the true state of each device. Only a wrong clock, an unsafe will or
+/// the merge of two nodes excuses another one.
+pub fn last_words(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
+    let devices = run.devices.iter().enumerate().filter(|(_, it)| matches!(it.role, Role::Presence { .. }));
+    devices.filter(|(_, device)| !device.attempts.is_empty()).flat_map(move |(n, device)| {
+        let (last, is_dead) = (run.connection_of(n), device.away_until == u64::MAX);
+        let retained = (0..run.plan.hosts).map(move |host| {
+            (format!("n{host}"), stored(run.world, host, &format!("p/{n}")).map(|(it, _)| will_of(it).is_some()))
+        });
+        // The broker cannot know that two client ids are one device.
+        let keeps_id = device.role == Role::Presence { keeps_id: true };
+        let queued = keeps_id.then(|| (SUBSCRIBER.to_owned(), run.history.is_shown_offline.get(&n).copied()));
+        retained.chain(queued).filter(move |(_, is_offline)| *is_offline != Some(is_dead)).map(move |(place, _)| {
+            let explanation = first_of([
+                (run.troubles.clocks_differ.affects(last.sent_at, run.world.now), excuses::CLOCKS_DECIDE),
+                (!keeps_id && has_later_end(run, n), excuses::UNNOTICED_END),
+            ]);
+            let what = if is_dead { "the dead" } else { "the connected" };
+            let merge = run.history.forks.explain(last.sent_at, run.world.now, &run.troubles, excuses::MERGE_REPEATS);
+            let explanation = explanation
+                .or(wills::explain_unsafe(run, last).filter(|_| is_dead))
+                .or(merge.filter(|_| place == SUBSCRIBER));
+            violated(Check::Presence, explanation, format!("{place} has a wrong last word of {what} c{n}"))
+        })
     })
+}
+
+fn earlier_connections<'a>(run: &'a Run<'_>, n: usize) -> impl Iterator<Item = &'a Connection> {
+    run.devices[n].attempts.iter().rev().skip(1).map(|attempt| &run.history.connections[attempt])
+}
+
+fn has_later_end(run: &Run<'_>, n: usize) -> bool {
+    earlier_connections(run, n).any(|old| old.ended_at >= Some(run.connection_of(n).sent_at))
+}
+
+/// True if a fault may have held up the will of an earlier connection until the present one.
+pub fn may_have_late_will(run: &Run<'_>, n: usize) -> bool {
+    let since = run.connection_of(n).sent_at;
+    earlier_connections(run, n).any(|old| is_held_up(run, old, since))
+}
+
+/// True if the node of a connection has been cut off or unable to commit, from the end of that connection until `time` or later.
+fn is_held_up(run: &Run<'_>, old: &Connection, time: u64) -> bool {
+    let (own, troubles) = (&run.troubles.hosts[old.host], &run.troubles);
+    let has_trouble = own.is_apart(time, run.world.now) || own.no_leader.affects(time, run.world.now);
+    let ended_at = old.ended_at.or(old.left_at).unwrap_or(time);
+    old.read_at.is_some()
+        && (has_trouble || troubles.slow_commits.affects(time, time))
+        && troubles.slow.over_at(ended_at + AGREE_MS, AGREE_MS) + AGREE_MS >= time
 }
 
 /// To be called when subscriber `n` first gets the will of a connection.
@@ -41,11 +87,9 @@ pub fn is_will_in_order(run: &Run<'_>, n: usize, old: u64) -> Verdict {
     if next <= old || run.devices[connection.device].role != (Role::Presence { keeps_id: true }) {
         return Ok(());
     }
-    let (since, own) = (run.history.connections[&next].sent_at, &run.troubles.hosts[connection.host]);
     let explanation = explain(run, old, next)
         .or(run.history.forks.explain(connection.sent_at, now, &run.troubles, excuses::MERGE_REPEATS))
-        .or((own.is_apart(since, now) || (connection.is_clean && own.no_leader.is_recent(since)))
-            .then_some(defects::LATE_WILL));
+        .or(is_held_up(run, connection, run.history.connections[&next].sent_at).then_some(excuses::LATE_WILL));
     violated(
         Check::Order,
         explanation,

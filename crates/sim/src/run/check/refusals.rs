@@ -5,8 +5,8 @@ use broker::replica::SessionGroup;
 use config::OverflowPolicy;
 use mqtt::Reason;
 
-use crate::excuses::{self, Quote, defects, first_of};
-use crate::process::Host;
+use super::presence;
+use crate::excuses::{self, Quote, first_of};
 use crate::rule::Rule;
 use crate::run::Run;
 use crate::run::device::{Device, Role};
@@ -54,6 +54,7 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
             let group = SessionGroup::for_key(run.devices[n].client.id.as_bytes(), run.is_divided());
             first_of([
                 (has_will && own.is_apart(since, now), excuses::FALSE_WILL),
+                (has_will && presence::may_have_late_will(run, n), excuses::LATE_WILL),
                 (own.is_apart(since, now) && own.no_quorum[group.index()].since(since), excuses::NO_QUORUM),
             ])
         }),
@@ -73,20 +74,20 @@ fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
     let mut rivals = device.attempts.iter().rev().skip(1).map(|attempt| &run.history.connections[attempt]);
     rivals.find_map(|rival| {
         let read_at = rival.read_at?;
-        let has_waited = rival.accepted_at.is_none()
-            && troubles.slow.over_at(read_at, 500) >= own.sent_at
-            && troubles.split.affects(read_at, own.sent_at);
         // A CONNECT that waits for the Raft log meets its rival only with the answer.
-        let waits = run.is_replicated(n) && own.accepted_at.is_none() && rival.accepted_at.is_none();
+        let waits = run.is_replicated(n) && own.accepted_at.is_none();
         let judged_at = if waits { run.world.now } else { own.read_at.unwrap_or(own.sent_at) };
-        let is_split = troubles.split.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
-        let has_election = troubles.hosts[own.host].no_leader.since(own.sent_at);
-        let is_skewed = rival.host != own.host && troubles.clocks_differ.during(read_at, judged_at);
+        let is_held_up = troubles.slow.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
         first_of([
             (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),
-            (is_split && troubles.clocks_differ.during(read_at, judged_at), excuses::CLOCKS_DECIDE),
-            (has_waited, defects::OLD_CONNECT_WINS),
-            (waits && has_election && is_skewed, defects::SKEWED_CONNECT),
+            (
+                is_held_up && rival.accepted_at.is_none() && troubles.slow.over_at(read_at, 500) >= own.sent_at,
+                excuses::NO_ANSWER,
+            ),
+            (
+                is_held_up && rival.host != own.host && troubles.clocks_differ.during(read_at, judged_at),
+                excuses::CLOCKS_DECIDE,
+            ),
         ])
     })
 }
@@ -133,12 +134,8 @@ fn for_room(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let fed: usize = run.history.messages.iter().filter(|it| Audience::Limited.wants(&it.topic)).map(copies).sum();
     let has_record = messages.iter().any(|number| Rule::selects(&run.history.message(*number).topic));
     let is_unread = run.history.limited_returns_at.is_none_or(|at| since <= at + AGREE_MS);
-    // The broadcasts in flight take less than half of the memory.
-    let is_half_full = |host: &Host| {
-        host.memory.limit.zip(host.process.as_ref()).is_some_and(|(limit, it)| 2 * it.memory.used.get() >= limit)
-    };
-    // Freed memory counts from the next measurement and status on.
-    let was_half_full = run.world.hosts.iter().any(is_half_full) || troubles.shortage.since(now.saturating_sub(500));
+    // Freed memory counts in a group from the next measurement and status on.
+    let was_half_full = troubles.half_full.since(now.saturating_sub(1_000));
     first_of([
         (
             is_unread && role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed > limit.len,

@@ -6,16 +6,14 @@ use broker::ConnectionEndCause;
 use broker::replica::SessionGroup;
 
 use super::{expiry, presence};
-use crate::excuses::{self, Quote, defects, first_of};
+use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::{Audience, Connection};
 use crate::violation::{Check, Verdict, violated};
 
-/// The time in [`excuses::UNCOPIED_WILL`].
+/// The time in [`excuses::UNSAFE_WILL`].
 const COPY_MS: u64 = 100;
-/// Three syncs of the slowest disk.
-const SLOW_COPY_MS: u64 = 4_500;
 /// Milliseconds after which the other nodes have published the will for a node that is lost or stopped.
 const ORPHAN_MS: u64 = 11_000;
 
@@ -59,69 +57,41 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     let Some(ended_at) = connection.ended_at.filter(|_| connection.cause == Some(ConnectionEndCause::Normal)) else {
         return Ok(());
     };
-    // A DISCONNECT has no acknowledgement, so it is lost with a node that has not committed it.
-    let (own, until) = (&run.troubles.hosts[connection.host], run.troubles.slow.over_at(ended_at + COPY_MS, COPY_MS));
-    let until = run.troubles.slow_commits.over_at(until, 0);
-    let stalled_until = run.troubles.slow_commits.over_at(own.no_leader.over_at(ended_at, 0), 0);
-    let is_elsewhere = |next: &Connection| {
-        next.device == connection.device
-            && next.host != connection.host
-            && (connection.sent_at..=stalled_until).contains(&next.sent_at)
-    };
-    let is_overtaken = run.plan.quorum_wait.is_some_and(|wait| stalled_until >= ended_at + wait.as_millis() as u64)
-        && run.history.connections.values().any(is_elsewhere);
-    let is_lost = own.lost.during(ended_at, until)
-        || (own.lost.during(ended_at, ended_at + SLOW_COPY_MS)
-            && has_lost_batch(run, connection, ended_at + COPY_MS, ended_at..=ended_at + SLOW_COPY_MS));
-    let explanation = first_of([
-        (own.is_apart(ended_at, until), excuses::FALSE_WILL),
-        (connection.is_clean && is_uncopied(run, connection, ended_at), excuses::UNCOPIED_WILL),
-        (run.plan.is_quorum() && (is_lost || is_overtaken), defects::LOST_DISCONNECT),
-    ]);
+    let (own, due_at) = (&run.troubles.hosts[connection.host], ended_at + COPY_MS);
+    let is_stalled = own.no_leader.during(ended_at, due_at) || run.troubles.slow_commits.during(ended_at, due_at);
+    let is_unanswered = run.plan.is_quorum() && (is_stalled || fails_before_commit(run, connection, ended_at));
+    let explanation = (is_unanswered || own.is_apart(ended_at, run.troubles.slow.over_at(due_at, COPY_MS)))
+        .then_some(excuses::NO_ANSWER);
     violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
 }
 
-/// True if the node of a connection had no 0.1 s with a quorum between that time and its failure.
-fn is_uncopied(run: &Run<'_>, connection: &Connection, time: u64) -> bool {
-    let own = &run.troubles.hosts[connection.host];
-    own.down.during(time, own.no_leader.over_at(time + COPY_MS, 2 * COPY_MS))
-}
-
-/// True if a trouble has held up the copy of a will until its node has ended. Either a pause or a missing leader has kept the copy in
-/// the shard, or the node has ended with an unconfirmed batch from before the copy was due.
-fn has_slow_copy(run: &Run<'_>, connection: &Connection, accepted_at: u64) -> bool {
+/// True if the node of a connection has ended before it had 0.1 s and one commit from that time on. Those 0.1 s need a running process
+/// and a leader, and a group commits its batches in their order.
+fn fails_before_commit(run: &Run<'_>, connection: &Connection, time: u64) -> bool {
     let own = &run.troubles.hosts[connection.host];
     let later = |at: &u64| {
         let next = own.no_leader.over_at(own.paused.over_at(*at, COPY_MS), 2 * COPY_MS);
         (next > *at).then_some(next)
     };
-    let due_at = std::iter::successors(Some(accepted_at + COPY_MS), later).last().unwrap_or(accepted_at);
-    let latest = own.no_leader.over_at(accepted_at + SLOW_COPY_MS, SLOW_COPY_MS);
-    has_lost_batch(run, connection, due_at, accepted_at..=latest) || own.down.during(accepted_at, due_at.min(latest))
+    let due_at = std::iter::successors(Some(time + COPY_MS), later).last().unwrap_or(time);
+    let is_ahead = |(group, lost): &(SessionGroup, RangeInclusive<u64>)| {
+        [SessionGroup::UNDIVIDED, connection.group].contains(group) && *lost.start() <= due_at && time <= *lost.end()
+    };
+    own.down.during(time, due_at) || run.world.hosts[connection.host].lost_batches.iter().any(is_ahead)
 }
 
-/// True if the node of a connection has ended in `period` with an unconfirmed batch for its group, which was sent by `due_at` and
-/// has met a trouble. A group keeps the order of its batches.
-fn has_lost_batch(run: &Run<'_>, connection: &Connection, due_at: u64, period: RangeInclusive<u64>) -> bool {
-    let groups = [SessionGroup::UNDIVIDED, connection.group];
-    let is_ahead = |(group, lost): &(SessionGroup, RangeInclusive<u64>)| {
-        groups.contains(group) && *lost.start() <= due_at && period.contains(lost.end())
-    };
-    let troubles = [&run.troubles.slow, &run.troubles.slow_commits];
-    troubles.iter().any(|it| it.during(*period.start(), due_at))
-        && run.world.hosts[connection.host].lost_batches.iter().any(is_ahead)
+/// Returns the excuse for a missing will of a connection that was accepted with `quorum`.
+pub fn explain_unsafe(run: &Run<'_>, connection: &Connection) -> Option<Quote> {
+    (connection.is_clean && fails_before_commit(run, connection, connection.accepted_at?))
+        .then_some(excuses::UNSAFE_WILL)
 }
 
 pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
     run.history.connections.iter().filter_map(|(attempt, connection)| {
         let is_owed = run.devices[connection.device].role == Role::Mortal && !connection.has_disconnected;
-        let accepted_at = connection.accepted_at.filter(|_| is_owed && connection.will_packet_id.is_none())?;
+        connection.accepted_at.filter(|_| is_owed && connection.will_packet_id.is_none())?;
         let explanation = match run.plan.is_quorum() {
-            true => first_of([
-                (is_uncopied(run, connection, accepted_at), excuses::UNCOPIED_WILL),
-                (has_slow_copy(run, connection, accepted_at), defects::SLOW_WILL_COPY),
-            ])
-            .filter(|_| connection.is_clean),
+            true => explain_unsafe(run, connection),
             false => explain_loss_in_memory(run, connection),
         };
         Some(violated(Check::Wills, explanation, format!("the will of attempt {attempt} never came")))

@@ -573,3 +573,44 @@ fn a_device_that_stays_away_after_a_skipped_will_ends_offline() {
         assert_eq!(texts, ["online", "online", if returns { "online" } else { "offline" }], "expiry {expiry}");
     }
 }
+
+#[test]
+fn a_device_announces_itself_again_behind_a_late_will() {
+    type Fault = fn(&Cluster);
+    let faults: [(&str, Fault); 3] = [
+        ("split", |nodes| nodes.cut(&[2])),
+        ("lost frames", |nodes| nodes.lose_frames_to(2, true)),
+        ("stall", |nodes| nodes.delay_frames(2, 0)),
+    ];
+    for ((name, fault), (has_will, ms)) in
+        faults.into_iter().flat_map(|it| [(false, 3_000), (false, 14_000), (true, 14_000)].map(|case| (it, case)))
+    {
+        let nodes = quorum_with(3, Config::undivided);
+        absent(&nodes[0], "monitor", "state", 1);
+        let old = nodes[2].connect("device").will("state", "offline").open();
+        fault(&nodes);
+        drop(old);
+        nodes.wait(ms);
+        let announce = || {
+            let connect = nodes[1].connect("device");
+            let mut device = if has_will { connect.will("state", "offline") } else { connect }.open();
+            device.send_publish("state", "online", 1);
+            nodes.wait(100);
+            device
+        };
+        let (mut device, mut connections) = (announce(), 1);
+        nodes.heal();
+        nodes.release_frames();
+        nodes.lose_frames_to(2, false);
+        for _ in 0..2 * SETTLE_MS / 100 {
+            nodes.wait(100);
+            if nodes[1].show("device").is_none() {
+                (device, connections) = (announce(), connections + 1);
+            }
+        }
+        let mut monitor = resumed(&nodes[0], "monitor");
+        let texts = Vec::from_iter(std::iter::from_fn(|| Some(monitor.message_within(1_000)?.text)));
+        assert!(texts.last().is_some_and(|last| last == "online") && connections <= 3, "{name} of {ms} ms: {texts:?}");
+        device.ping();
+    }
+}

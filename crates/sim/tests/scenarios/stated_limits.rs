@@ -1,33 +1,32 @@
-//! Scenarios that are expected to fail. Each one asserts the promised behaviour, and names its entry of `docs/dev/defects.md`.
-//! When a fault is mended, its story moves to the file of its topic, and its entry goes.
+//! Scenarios that show the rules and limits of the manual. Each one asserts more than the manual promises, and so has to fail.
+//! If one passes, its limit can go.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sim::excuses::defects;
+use sim::excuses::{self, Quote};
 
 use crate::harness::{Client, Cluster, Config, Node};
 use crate::quorum::{absent, device, publish, resumed, watcher};
 
-const DEFECTS: &str = include_str!("../../../../docs/dev/defects.md");
-
-/// Plays a story that has to fail with a text that contains `failure`. `entry` is a part of its line in the list of defects.
+/// Plays a story that has to fail with a text that contains `failure`.
 #[track_caller]
-fn fails(entry: &str, failure: &str, story: impl FnOnce()) {
-    assert!(DEFECTS.contains(entry), "docs/dev/defects.md has no entry with \"{entry}\"");
+fn fails(limit: Quote, failure: &str, story: impl FnOnce()) {
     let Err(panic) = catch_unwind(AssertUnwindSafe(story)) else {
-        panic!("the story passes now: make it an ordinary scenario, and remove the defect \"{entry}\"")
+        panic!(
+            "the story passes now: make it an ordinary scenario, and see whether {} needs \"{}\"",
+            limit.page, limit.sentence
+        )
     };
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
     assert!(text.is_some_and(|text| text.contains(failure)), "the story fails with {text:?} instead of {failure:?}");
 }
 
 #[test]
-fn an_expected_failure_needs_its_entry_and_its_text() {
-    let accepts = |entry, story: fn()| catch_unwind(|| fails(entry, "lost", story)).is_ok();
-    assert!(accepts("# Defects", || panic!("a message is lost")));
-    assert!(!accepts("# Defects", || panic!("a message is late")));
-    assert!(!accepts("# Defects", || {}));
-    assert!(!accepts("no such entry", || panic!("a message is lost")));
+fn an_expected_failure_needs_its_text() {
+    let accepts = |story: fn()| catch_unwind(|| fails(excuses::NO_ANSWER, "lost", story)).is_ok();
+    assert!(accepts(|| panic!("a message is lost")));
+    assert!(!accepts(|| panic!("a message is late")));
+    assert!(!accepts(|| {}));
 }
 
 fn in_memory(count: usize) -> Cluster {
@@ -45,7 +44,7 @@ fn all_texts(client: &mut Client) -> Vec<String> {
 
 #[test]
 fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
-    fails(defects::SLOW_WILL_COPY.sentence, "the will comes", || {
+    fails(excuses::UNSAFE_WILL, "the will comes", || {
         let nodes = undivided(1);
         absent(&nodes[0], "monitor", "wills", 1);
         nodes[0].slow_syncs(1_500);
@@ -59,7 +58,7 @@ fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
 
 #[test]
 fn a_node_that_starts_without_a_quorum_loses_no_message_for_the_first_session_of_its_cluster() {
-    fails("if its copy has no session at all", "the message comes", || {
+    fails(excuses::START_WITHOUT_QUORUM, "the message comes", || {
         let nodes = undivided(3);
         nodes[1].kill();
         absent(&nodes[0], "device", "t", 1);
@@ -73,7 +72,7 @@ fn a_node_that_starts_without_a_quorum_loses_no_message_for_the_first_session_of
 
 #[test]
 fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
-    fails(defects::LOST_DISCONNECT.sentence, "no will comes", || {
+    fails(excuses::NO_ANSWER, "no will comes", || {
         let nodes = undivided(3);
         let mut monitor = watcher(&nodes[0], "wills");
         let client = nodes[1].connect("device").expiry(600).will("wills", "gone").open();
@@ -86,7 +85,7 @@ fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
 
 #[test]
 fn a_will_precedes_the_next_announcement_although_its_node_is_cut_off() {
-    fails(defects::LATE_WILL.sentence, "the will comes first", || {
+    fails(excuses::LATE_WILL, "the will comes first", || {
         let nodes = undivided(3);
         absent(&nodes[0], "monitor", "state", 1);
         let old = nodes[2].connect("device").will("state", "offline").open();
@@ -102,7 +101,7 @@ fn a_will_precedes_the_next_announcement_although_its_node_is_cut_off() {
 
 #[test]
 fn a_subscription_with_qos_0_gets_a_repeated_qos_2_message_once() {
-    fails(defects::UNCOMMITTED_TWICE.sentence, "the message comes once", || {
+    fails(excuses::UNCOMMITTED_TWICE, "the message comes once", || {
         let nodes = undivided(3);
         let mut subscriber = device(&nodes[0], "device");
         subscriber.subscribe("t", 0);
@@ -118,7 +117,7 @@ fn a_subscription_with_qos_0_gets_a_repeated_qos_2_message_once() {
 
 #[test]
 fn two_nodes_that_fail_in_turn_repeat_no_message() {
-    fails(defects::ALONE_IN_TURN.sentence, "the message comes once", || {
+    fails(excuses::ALONE_IN_TURN, "the message comes once", || {
         let nodes = undivided(2);
         absent(&nodes[0], "device", "t", 2);
         nodes[0].client("publisher").publish("t", "1", 2);
@@ -135,7 +134,7 @@ fn two_nodes_that_fail_in_turn_repeat_no_message() {
 
 #[test]
 fn a_publisher_that_changes_its_node_keeps_its_order() {
-    fails(defects::OVERTAKING.sentence, "the order holds", || {
+    fails(excuses::OVERTAKING, "the order holds", || {
         let nodes = in_memory(2);
         let mut subscriber = watcher(&nodes[0], "t");
         nodes.cut(&[1]);
@@ -148,7 +147,7 @@ fn a_publisher_that_changes_its_node_keeps_its_order() {
 
 #[test]
 fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
-    fails(defects::MISSED_CLEAN_START.sentence, "the session has ended", || {
+    fails(excuses::UNKNOWN_SESSION, "the session has ended", || {
         let nodes = undivided(3);
         absent(&nodes[0], "device", "t", 1);
         nodes.iter().for_each(Node::kill);
@@ -164,7 +163,7 @@ fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
 
 #[test]
 fn a_node_that_is_cut_off_from_the_leader_delivers_no_queued_message() {
-    fails(defects::QOS_0_TWICE.sentence, "each message comes once", || {
+    fails(excuses::QOS_0_TWICE, "each message comes once", || {
         let nodes = undivided(3);
         let (mut client, mut publisher) = (device(&nodes[2], "device"), nodes[1].client("publisher"));
         client.subscribe("t", 0);
