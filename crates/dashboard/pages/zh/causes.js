@@ -620,6 +620,9 @@ export const causes = {
   "The file is not UTF-8, and was read as {name}.": "文件不是 UTF-8，已按 {name} 读取。",
   "{+why} (the file was read as {encoding})": "{+why}（文件按 {encoding} 读取）",
   "a PBKDF2 hash has too many iterations": "PBKDF2 哈希的迭代次数过多",
+  "These columns are ignored: {names}.": "已忽略以下列：{names}。",
+  "tenant is not the name of a tenant, which has only lower-case letters, digits, -, _ and .":
+    "tenant 不是租户名；租户名只能包含小写字母、数字、-、_ 和 .",
   "there are two columns {name}": "有两个 {name} 列",
   "a file may have {n} cells; split it": "一个文件最多 {n} 个单元格，请拆分",
   "a file may have {n} rows; split it": "一个文件最多 {n} 行，请拆分",

@@ -1143,8 +1143,8 @@ export const descriptions = {
   "Deletes a file of this node.": "删除本节点的文件。",
   "Lists the ways in which strangers would get in if the node loaded this plugin now.":
     "列出节点此刻加载该插件后，未经授权者可借以接入的途径。",
-  "Imports a file. Fields: filename, node. Without them the body is the export. The answer names what was skipped.":
-    "导入文件。字段：filename、node。没有这些字段时请求体即导出内容。响应列出被跳过的条目。",
+  "Imports a file. Fields: filename, node, and restore_deleted for the tenants that this cluster has deleted. Without them the body is the export. The answer names what was skipped.":
+    "导入文件。字段：filename、node，以及用于恢复本集群已删除租户的 restore_deleted。没有这些字段时请求体即导出内容。响应列出被跳过的条目。",
   "Returns how far the running export or import is.": "返回当前导出或导入的进度。",
   "Lists the latest changes by operators on all running nodes, the newest first.":
     "列出所有运行中节点上最近的操作记录，最新的在前。",
@@ -1190,9 +1190,16 @@ export const descriptions = {
   "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
   "`true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant.":
     "为 `true` 时，拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许与 `tenants.attribute` 同名的普通声明或字段指明租户。",
-  "Maximum number of tenants with their own label in the metrics of a node.": "在节点指标中拥有独立标签的租户数量上限。",
-  "Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes.":
-    "在发送 PUBACK 之前将保留消息同步到本节点的磁盘，使其在所有节点断电后仍然保留。",
+  "Maximum number of tenants with their own label in the metrics of a node. Each has eight series.":
+    "在节点指标中拥有独立标签的租户数量上限。每个租户有八个序列。",
+  "Syncs a retained message to this node's disk before its PUBACK, so that it survives a power cut of all nodes. Each acknowledgement then waits for the disk.":
+    "在发送 PUBACK 之前将保留消息同步到本节点的磁盘，使其在所有节点断电后仍然保留。每次确认都会等待磁盘。",
+  "`true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or field with the name of `tenants.attribute` name the tenant. Unset, such logins get in and raise an alarm, and with `false` they raise none.":
+    "`true` 拒绝既未指明租户也未指明平台的后端、令牌或证书登录，并允许名为 `tenants.attribute` 的普通声明或字段指明租户。未设置时此类登录可以进入并触发告警；设为 `false` 时不告警。",
+  "Writes the users, ACL rules, bans, accounts and retained messages of one tenant to a file in data/backup.":
+    "将一个租户的用户、ACL 规则、封禁、账户和保留消息写入 data/backup 中的文件。",
+  "Imports only this tenant from a file of this node. The fields are those of data/import.":
+    "仅从本节点的文件中导入该租户。字段与 data/import 相同。",
   "The client attribute that names the tenant of a client. It counts only if the client cannot choose its value.":
     "指明客户端所属租户的客户端属性。仅当客户端无法自行选择其值时才生效。",
   "A delayed message needs the right to its `$delayed/` topic too, and not only to its final topic.":

@@ -454,8 +454,8 @@ export const reports = {
   "not joined: {+why}": "未加入：{+why}",
   "its cluster is younger, so it joins this one": "它的集群较新，将由它加入本集群",
   "it does not join by itself, see the alarm discovery_needs_join": "它不会自行加入，见告警 discovery_needs_join",
-  "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {name}` on {node}, which deletes the data there. If they should stay apart, change the discovery source":
-    "自动发现无法合并 {joiner} 和数据较早的 {target}。请在 {node} 上执行 `emqx_ctl cluster join {name}`，这会删除它的数据。若它们应保持分开，请修改发现来源",
+  "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {target}` on {joiner}, which sets the data there aside. If they should stay apart, change the discovery source":
+    "自动发现无法合并 {joiner} 和数据较早的 {target}。请在 {joiner} 上执行 `emqx_ctl cluster join {target}`，它的数据会被另行保存。若它们应保持分开，请修改发现来源",
   "its discovery is off, or it waits to join its own cluster": "它关闭了自动发现，或在等待加入自己的集群",
   "another cluster misses a member with the name of this node": "另一集群缺少与本节点同名的成员",
   "being joined: its cluster is the oldest": "正在加入：它的集群最早建立",
@@ -667,6 +667,9 @@ export const reports = {
     "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
   "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
     "请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从文件中一并删除",
+  "Logins such as that of {client} name no tenant, so the devices of different customers can read each other":
+    "{client} 等登录未指明租户，因此不同客户的设备可以互相读取消息",
+  "set tenants.required = true, or false if that is meant": "请设置 tenants.required = true；若确属有意，请设为 false",
   "a tenant's device whose user is deleted or mistyped gets in without a tenant, and meets others there":
     "租户的设备若用户已被删除或用户名有误，会以无租户身份接入，并与其他此类设备互通",
   "Each client can take the session of another user by its client id": "任何客户端都能凭客户端 ID 接管其他用户的会话",

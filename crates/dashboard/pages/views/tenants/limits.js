@@ -4,18 +4,24 @@ import { bytes, number } from "../../format.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {"connections" | "sessions" | "publish_rate" | "byte_rate" | "retained_bytes"} Measure
+ * @typedef {"connections" | "sessions" | "publish_rate" | "byte_rate" | "retained_bytes"} SampledMeasure
+ * @typedef {SampledMeasure | "stored_bytes" | "subscriptions"} Measure
  * @typedef {Record<string, number | null | undefined>} Limits
  * @typedef {{ name: string, title: string, format: typeof number }} Limit
  */
 
-/** The limits whose usage the nodes measure. @returns {(Limit & { measure: Measure })[]} */
-export const measuredLimits = () => [
+/** The limits whose usage has a history. @returns {(Limit & { measure: SampledMeasure })[]} */
+export const sampledLimits = () => [
   { name: "max_connections", measure: "connections", title: t("Connected clients"), format: number },
   { name: "max_sessions", measure: "sessions", title: t("Sessions"), format: number },
   { name: "max_publish_rate", measure: "publish_rate", title: t("Messages per second"), format: number },
   { name: "max_byte_rate", measure: "byte_rate", title: t("Bytes per second"), format: bytes },
   { name: "max_retained_bytes", measure: "retained_bytes", title: t("Retained bytes"), format: bytes },
+];
+
+/** The limits whose usage the nodes measure. @returns {(Limit & { measure: Measure })[]} */
+export const measuredLimits = () => [
+  ...sampledLimits(),
   { name: "max_stored_bytes", measure: "stored_bytes", title: t("Stored bytes"), format: bytes },
   { name: "max_subscriptions", measure: "subscriptions", title: t("Subscriptions"), format: number },
 ];

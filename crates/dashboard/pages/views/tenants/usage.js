@@ -9,14 +9,14 @@ import { numberColumn, timeColumn } from "../../parts/columns.js";
 import { saveRows } from "../../parts/download.js";
 import { Card, Facts, Meter, Metric, Page, Silent, State } from "../../parts/page.js";
 import { t } from "../../words.js";
-import { limitTitles, measuredLimits, queueLimits } from "./limits.js";
+import { limitTitles, measuredLimits, queueLimits, sampledLimits } from "./limits.js";
 
 /**
  * @import { Live } from "../../answer.js"
  * @import { Limits, Measure } from "./limits.js"
- * @typedef {Record<Measure | "subscriptions" | "retained_messages" | "messages_in" | "messages_out" | "bytes_in" | "bytes_out", number>
+ * @typedef {Record<Measure | "retained_messages" | "messages_in" | "messages_out" | "bytes_in" | "bytes_out", number>
  *   & { at_limit: string[] }} Usage
- * @typedef {Record<Measure | "time", number>} Sample `time` is in seconds since 1970.
+ * @typedef {Record<import("./limits.js").SampledMeasure | "time", number>} Sample `time` is in seconds since 1970.
  * @typedef {{ name: string, description: string, state: "active" | "suspended" | "deleting", created_at: number, limits: Limits,
  *   usage: Usage }} Tenant
  */
@@ -89,7 +89,7 @@ function History({ tenant: { name, limits } }) {
   const found = useAnswer(`tenants/${segment(name)}/usage`);
   const samples = found.data?.history ?? [];
   const times = samples.map((one) => one.time * 1000);
-  const charts = measuredLimits().map(({ name, measure, title, format }) => {
+  const charts = sampledLimits().map(({ name, measure, title, format }) => {
     const [values, limit] = [samples.map((one) => one[measure]), limits[name]];
     /** @type {import("../../parts/chart.js").Line[]} */
     const lines = [{ label: t("in use"), values, color: "--one" }];
@@ -100,7 +100,7 @@ function History({ tenant: { name, limits } }) {
   });
   const columns = [
     timeColumn(t("Time"), (/** @type {Sample} */ one) => one.time * 1000),
-    ...measuredLimits().map(({ title, measure }) => numberColumn(title, (/** @type {Sample} */ one) => one[measure])),
+    ...sampledLimits().map(({ title, measure }) => numberColumn(title, (/** @type {Sample} */ one) => one[measure])),
   ];
   const save = () => saveRows(`usage-${name}`, columns, { rows: samples });
   const download = html`<button disabled=${!found.data} onClick=${save}>${t("Download CSV")}</button>`;
