@@ -332,18 +332,5 @@ impl Shard {
                 self.redispatch_to_group(&shared_key(&group.name, &group.filter), whole, HOPS_MAX, fx);
             }
         }
-        if !is_from_split {
-            self.close_if_will_is_late(message.publisher, now, fx);
-        }
-    }
-
-    /// Makes a client announce itself again if it has done so here before the will of an earlier connection. The Raft log
-    /// knows of a clean session too late to prevent that.
-    fn close_if_will_is_late(&mut self, client: &[u8], now: Now, fx: &mut impl Effects) {
-        let slot = str::from_utf8(client).ok().and_then(|id| self.clients.find(id));
-        let has_spoken = |client: &Client| client.publisher.is_some() && !client.is_replicated();
-        if let Some(slot) = slot.filter(|slot| has_spoken(&self.clients[*slot])) {
-            self.will_was_published(slot, now, fx);
-        }
     }
 }

@@ -86,7 +86,7 @@ pub struct Verifier {
     /// Checks chains: signatures, dates, depth, revocation.
     pub store: X509Store,
     pub rules: ClientAuth,
-    /// Those of the file come first.
+    /// The lists of the file come first.
     lists: Vec<X509Crl>,
     lists_of_file: usize,
 }

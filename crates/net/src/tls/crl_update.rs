@@ -17,7 +17,7 @@ pub fn check_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X509]) 
     check_each(new.iter(), present.iter(), authorities)
 }
 
-/// The same for the lists of a file. Those of new issuers may come at any time, and those that have not changed may have expired.
+/// The same for the lists of a file. The lists of new issuers may come at any time, and lists that have not changed may have expired.
 ///
 /// # Errors
 /// The reason why the present lists stay.

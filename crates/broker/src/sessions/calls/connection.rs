@@ -8,9 +8,11 @@ use mqtt::{Now, Reason};
 use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::base::info::ConnId;
 use crate::base::will_time::ConnectionEnd;
+use crate::base::will_time::writer_node;
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
+use crate::replica::notice::LoggedWill;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::calls::tracing::trace_ended_session;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
@@ -232,6 +234,17 @@ impl Shard {
         let State::Disconnected(kept) = &self.clients[slot].state else { return };
         if kept.ends_at.is_some_and(|at| at <= now) {
             self.end_session(slot, end, now, fx);
+        }
+    }
+
+    /// Makes a client announce itself again if it has done so before the will of an earlier connection. The Raft log knows of a
+    /// clean session too late to prevent that. It reports the will of a present connection by itself.
+    pub(in crate::sessions) fn close_if_will_is_late(&mut self, will: &LoggedWill, now: Now, fx: &mut impl Effects) {
+        let may_be_present = will.is_presumed && will.node == writer_node(self.sessions.outbox.wills.started);
+        let slot = str::from_utf8(will.message.view().publisher).ok().and_then(|id| self.clients.find(id));
+        let has_spoken = |client: &Client| client.publisher.is_some() && !client.is_replicated();
+        if let Some(slot) = slot.filter(|slot| !may_be_present && has_spoken(&self.clients[*slot])) {
+            self.will_was_published(slot, now, fx);
         }
     }
 

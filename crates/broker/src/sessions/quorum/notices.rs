@@ -80,6 +80,7 @@ impl Shard {
                 if will.is_in_charge && group.is_subgroup() {
                     self.sessions.outbox.paths.record_relays(group, SessionGroups::SUBGROUPS);
                 }
+                self.close_if_will_is_late(&will, now, fx);
                 self.source.will_of = will.owner.take().map(|client| (*client).into());
                 self.deliver_will(*will, now, fx);
                 self.source.will_of = None;

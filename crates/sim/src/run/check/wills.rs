@@ -65,7 +65,7 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
 }
 
-/// True if the node of a connection has ended before it had 0.1 s and one commit from that time on. Those 0.1 s need a running process
+/// True if the node of a connection has ended before it had 0.1 s and one commit from that time on. The 0.1 s need a running process
 /// and a leader, and a group commits its batches in their order.
 fn fails_before_commit(run: &Run<'_>, connection: &Connection, time: u64) -> bool {
     let own = &run.troubles.hosts[connection.host];
