@@ -201,7 +201,7 @@ fn a_node_that_hangs_during_its_start_stops_in_time() {
     until("its process is known", || node.emqx(&["pid"]).out.trim() == pid);
     // If the signal arrives before the node handles signals, the node ends at once.
     let began = Instant::now();
-    node.emqx(&["stop"]).ok();
+    node.emqx(&["stop"]).has("before its stop was complete").fails();
     on_a_quiet_machine(began.elapsed(), Duration::from_secs(10));
     child.wait().expect("it has ended");
 }

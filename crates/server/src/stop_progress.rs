@@ -64,6 +64,14 @@ impl ProgressWriter {
     }
 }
 
+/// To be called when a node has ended in good order. Removes the file of a reader unless it has a last text.
+pub fn confirm_end(data_dir: &Path) {
+    let path = data_dir.join(NAME);
+    if fs::metadata(&path).is_ok_and(|file| file.len() == 0) {
+        let _ = fs::remove_file(path);
+    }
+}
+
 /// Reads the progress file of a stop, and removes the file when dropped.
 pub struct ProgressReader {
     path: PathBuf,

@@ -14,7 +14,7 @@ use super::lock::{self, LockError};
 use super::{
     Installation, NOT_RUNNING_YET, PRODUCT, RunNodeFn, StartError, StartupReporter, VERSION, full_disk, texts,
 };
-use crate::stop_progress::ProgressReader;
+use crate::stop_progress::{self, ProgressReader};
 use config::{SHIPPED_COOKIE, Settings, shipped};
 
 /// The hidden command that starts the background process of the node.
@@ -262,11 +262,15 @@ fn prepare_and_run(
         tracing::info!("{line}");
     }
     make_certificates(&mut settings);
+    let data_dir = settings.node.data_dir.clone();
     let ended = node(settings, ready.clone());
     if let Err(StartError(why)) = &ended {
         tracing::error!(reason = %why, "the node ends");
     }
     drop(log);
+    if ended.is_ok() {
+        stop_progress::confirm_end(&data_dir);
+    }
     ended
 }
 
