@@ -6,7 +6,7 @@ use super::resident_kib;
 use crate::client::Client;
 use crate::node::{Node, cluster_with, until_within};
 
-const CLIENTS: usize = 200;
+const CLIENTS: usize = 400;
 const FILTERS_EACH: usize = 400;
 
 fn subscriber(node: &Node, number: usize) -> Client {
@@ -26,10 +26,10 @@ fn memory_returns_on_all_nodes_while_a_late_subscriber_stays() {
     let mut late = subscriber(&nodes[0], CLIENTS);
     let limit = Duration::from_secs(120);
     let growth = || sizes().into_iter().zip(before).map(|(now, before)| now.saturating_sub(before) >> 10);
-    until_within(limit, "both nodes have the routes", || growth().all(|mib| mib >= 24));
+    until_within(limit, "both nodes have the routes", || growth().all(|mib| mib >= 48));
     drop(crowd);
-    // Partly used pages of the allocator stay. They take some MiB, whatever the size of the peak.
-    until_within(limit, "both nodes have returned the memory", || growth().all(|mib| mib < 14));
+    // Partly used pages of the allocator stay. Each has up to 4 MiB, and their number depends on timing, not on the size of the peak.
+    until_within(limit, "both nodes have returned the memory", || growth().all(|mib| mib < 24));
     let (topic, mut publisher) = (format!("site/{CLIENTS}-7/door/state"), nodes[1].client("publisher"));
     nodes[1].routes(&format!("site/{CLIENTS}-7/+/state"), &nodes[0]);
     publisher.publish(&topic, "open", 1);
