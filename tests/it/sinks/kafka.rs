@@ -135,7 +135,10 @@ fn a_missing_topic_makes_a_dead_letter_only_if_the_record_has_chosen_it() {
     device.publish("constant", "reading", 1);
     device.publish("chosen", "known", 1);
     becomes(json!(1), || metric(&node, "chosen", "success"));
-    ["missing", "known"].into_iter().for_each(|kind| device.publish("chosen", kind, 1));
+    device.publish("chosen", "missing", 1);
+    // Only a record that passes after the failure shows that the receiver works.
+    until("the record has failed", || metric(&node, "chosen", "retried") != 0);
+    device.publish("chosen", "known", 1);
     gives_up_a_record(&node, "chosen");
     keeps_its_records(&node, "constant");
 }
