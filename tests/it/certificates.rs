@@ -395,9 +395,11 @@ fn clients_with_revoked_certificates_are_refused() {
     assert_eq!(node.ctl(&["pem_cache", "clean", "all"]).ok(), "PEM cache clean OK");
     assert_eq!(come(&node, 2), [false, false]);
     early.alive();
-    // If the issuer of a certificate has no list, the certificate is refused.
+    // The list of a stranger replaces no list. If it is the first one, the issuer has none, and its certificates are refused.
     std::fs::write(&list, Authority::new(&node.root, "stranger").revoke(&[1])).unwrap();
-    node.ctl(&["pem_cache", "clean", "all"]).ok();
+    node.ctl(&["pem_cache", "clean", "all"]).has("it has no list of a CA in cacertfile").fails();
+    node.stop();
+    node.start();
     assert_eq!(come(&node, 2), [false, false]);
     std::fs::write(&list, "").unwrap();
     node.ctl(&["pem_cache", "clean", "all"]).has("it holds no revocation list").fails();
