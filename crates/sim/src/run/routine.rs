@@ -17,6 +17,8 @@ use crate::world::World;
 const BACKLOG: usize = 60;
 /// Longest time of the peak of a start, in milliseconds.
 const PEAK_MS: u64 = 5_000;
+/// The free space that a node wants beside a snapshot. Only a simulated disk is so small that this matters.
+const SNAPSHOT_SLACK_BYTES: u64 = 2 << 20;
 
 impl Run<'_> {
     pub(super) fn routine(&mut self) {
@@ -73,11 +75,22 @@ impl Run<'_> {
         }
         let is_past_peak = |host: &Host| host.process.as_ref().is_some_and(|it| it.memory.peak_ends_at.get().is_none());
         self.run_until("the peaks of the starts pass", |run| {
-            run.is_whole() && run.world.hosts.iter().all(is_past_peak)
+            (run.is_whole() || (0..run.plan.hosts).any(|host| run.lacks_slack_for_snapshot(host)))
+                && run.world.hosts.iter().all(is_past_peak)
         });
         self.history.counts.tight_restarts += 1;
         self.world.hosts.iter_mut().for_each(|host| (host.memory, host.disk_space) = Default::default());
-        self.run_until("the shortage is over", |run| !run.troubles.shortage.since(run.world.now - 500));
+        self.run_until("the shortage is over", |run| {
+            run.is_whole() && !run.troubles.shortage.since(run.world.now - 500)
+        });
+    }
+
+    /// True if a replica has missed the last entries before a stop, and its disk is too small for any snapshot.
+    fn lacks_slack_for_snapshot(&self, host: usize) -> bool {
+        let (journals, space) = (&self.world.hosts[host].disk.journals, &self.world.hosts[host].disk_space);
+        let is_unfit = |group| self.metrics(host, group).is_some_and(|it| it.group.unfit_snapshot.is_some());
+        space.size.is_some_and(|size| size < space.foreign_bytes + journals.bytes() + SNAPSHOT_SLACK_BYTES)
+            && journals.groups().iter().any(is_unfit)
     }
 
     /// Sends all clients away, and waits for their wills and delayed messages. No message is new from then on.
