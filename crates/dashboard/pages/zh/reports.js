@@ -454,8 +454,8 @@ export const reports = {
   "not joined: {+why}": "未加入：{+why}",
   "its cluster is younger, so it joins this one": "它的集群较新，将由它加入本集群",
   "it does not join by itself, see the alarm discovery_needs_join": "它不会自行加入，见告警 discovery_needs_join",
-  "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {target}` on {joiner}, which sets the data there aside. If they should stay apart, change the discovery source":
-    "自动发现无法合并 {joiner} 和数据较早的 {target}。请在 {joiner} 上执行 `emqx_ctl cluster join {target}`，它的数据会被另行保存。若它们应保持分开，请修改发现来源",
+  "Discovery cannot join {joiner} and {target}, which has the older data. Run `emqx_ctl cluster join {name}` on {node}, which sets the data there aside. If they should stay apart, change the discovery source":
+    "自动发现无法合并 {joiner} 和数据较早的 {target}。请在 {node} 上执行 `emqx_ctl cluster join {name}`，它的数据会被另行保存。若它们应保持分开，请修改发现来源",
   "its discovery is off, or it waits to join its own cluster": "它关闭了自动发现，或在等待加入自己的集群",
   "another cluster misses a member with the name of this node": "另一集群缺少与本节点同名的成员",
   "being joined: its cluster is the oldest": "正在加入：它的集群最早建立",
