@@ -52,8 +52,8 @@ start() {
 	mqtt_subscribe "$fd_sub" 'hello/#' || die "node 1 did not confirm the subscription"
 	until_ok 10 route_on_3
 	mqtt_publish "$fd_pub" hello/world "from node 3"
-	got=$(mqtt_receive "$fd_sub") || die "the message did not arrive"
-	[[ $got == "hello/world from node 3" ]] || die "something else arrived: $got"
+	# Retained messages of an earlier run come first.
+	until [[ ${got:-} == "hello/world from node 3" ]]; do got=$(mqtt_receive "$fd_sub") || die "the message did not arrive"; done
 	exec {fd_sub}>&- {fd_pub}>&-
 	echo "published on node 3, arrived on node 1: $got"
 	cat <<-T

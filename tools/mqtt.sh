@@ -1,5 +1,5 @@
 # A minimal MQTT 3.1.1 client in bash, for hosts without an MQTT client. Sourced.
-# Client ids, topics and payloads have up to 50 bytes.
+# The client ids, topics and payloads that it sends have up to 50 bytes.
 
 mqtt_str() { printf '\\x00\\x%02x%s' "${#1}" "$1"; }
 
@@ -26,11 +26,12 @@ mqtt_publish() {
 
 # mqtt_receive FD : prints "TOPIC PAYLOAD" of the next message, which must have QoS 0.
 mqtt_receive() {
-	local length topic
-	length=$(mqtt_read 2 "$1")
-	[[ $length == 30* ]] || return 1
-	mqtt_read 1 "$1" >/dev/null
-	topic=$((16#$(mqtt_read 1 "$1")))
-	length=$((16#${length:2} - 2 - topic))
-	printf '%s %s\n' "$(timeout 10 head -c "$topic" <&"$1")" "$(timeout 10 head -c "$length" <&"$1")"
+	local byte=128 length=0 shift=0 topic
+	[[ $(mqtt_read 1 "$1") == 3[01] ]] || return 1
+	while ((byte > 127)); do
+		byte=$((16#$(mqtt_read 1 "$1")))
+		length=$((length + ((byte & 127) << shift))) shift=$((shift + 7))
+	done
+	topic=$((16#$(mqtt_read 2 "$1")))
+	printf '%s %s\n' "$(timeout 10 head -c "$topic" <&"$1")" "$(timeout 10 head -c $((length - 2 - topic)) <&"$1" | tr -d '\0')"
 }

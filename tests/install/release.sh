@@ -40,6 +40,7 @@ for i in 1 2; do
 	make cluster >"$dir/said" 2>&1 || { cat "$dir/said"; fail "make cluster"; }
 	grep -qxF "Cluster status: [{running_nodes,['emqx1@127.0.0.1','emqx2@127.0.0.1','emqx3@127.0.0.1']}]" "$dir/said" || { cat "$dir/said"; fail "no status"; }
 	grep -q "arrived on node 1: hello/world from node 3" "$dir/said" || { cat "$dir/said"; fail "no message"; }
+	mosquitto_pub -p 18831 -t hello/world -m "$(seq 100)" -q 1 -r
 done
 pids=()
 for n in 1 2 3; do

@@ -72,6 +72,8 @@ collect_rust() {
 	if ((rc == 0)); then
 		$has_nextest || record PASS "" "$rust_name"
 		echo "PASS $rust_name ($((SECONDS - rust_began)) s)"
+	elif grep -q '^error: no tests to run' "$log"; then
+		die "no test of this tier has such a name; \`make test-all\` has the others"
 	else
 		grep -q ^FAIL <<<"$results" || record FAIL "" "$rust_name"
 		explain "$rust_name; the log is $log" "$(sed -nE '/^ +Summary \[/,$p; /^failures:$/,/^test result: /p' "$log" | grep . || tail -n 60 "$log")"
