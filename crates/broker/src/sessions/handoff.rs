@@ -377,6 +377,8 @@ impl Shard {
         let is_new = |l: &QueuedMessage| l.group != 0 || seen.binary_search(&l.publication).is_err();
         let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_for_older_session(slot, l));
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
+        // An older session that is merged later may have these messages too.
+        self.sessions.dedup.track_publications(slot, seen.iter().copied());
         self.sessions.dedup.finish_handoff(slot, seen, now);
         let (mut all, client) = (merge_late_and_held(late, held), &self.clients[slot]);
         let barred =

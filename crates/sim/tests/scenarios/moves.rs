@@ -41,6 +41,25 @@ fn a_merge_asks_again_when_the_node_returns_to_which_its_request_was_passed_on()
     assert_eq!(new.message_within(5_000).map(|it| it.text).as_deref(), Some("1"));
 }
 
+#[test]
+fn a_merge_after_a_move_does_not_repeat_a_message_that_reached_the_old_node_late() {
+    let nodes = Cluster::with(4, Config::in_memory);
+    absent(&nodes[0], "device", "t", 2);
+    nodes.cut_link(0, 1);
+    nodes.cut_link(0, 2);
+    nodes.wait(SILENT_MS);
+    absent(&nodes[1], "device", "t", 2);
+    nodes[3].delay_lanes(8_000);
+    nodes.break_lanes();
+    let mut publisher = nodes[3].client("publisher");
+    publisher.publish("t", "1", 2);
+    let mut client = resumed(&nodes[2], "device");
+    nodes.heal();
+    nodes.wait(10_000);
+    publisher.publish("t", "2", 2);
+    assert_eq!(client.texts(2), ["1", "2"]);
+}
+
 fn local(count: usize) -> Cluster {
     Cluster::with(count, |config| config.zone.session_durability = broker::SessionDurability::Local)
 }
