@@ -56,7 +56,7 @@ impl ShardInput {
             Self::Owners(peer, ref owners) => shard.keep_peer_owners(peer, Arc::clone(owners)),
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),
             Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, now, fx),
-            Self::Unmasked(peer, _) => shard.handle_peer_back(peer, now, fx),
+            Self::Unmasked(peer, incarnation) => shard.handle_peer_back(peer, incarnation, now, fx),
             Self::ClaimsKnown(peer) => shard.handle_peer_claims_known(peer, fx),
             Self::Forgotten(peer) => shard.handle_peer_left(peer, now, fx),
             Self::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),

@@ -86,6 +86,7 @@ quotes! {
     "guide/session-recovery.md" {
         REFUSED_ARRIVES: "A refused message has already reached subscribers whose sessions are not replicated.",
         START_WITHOUT_QUORUM: "A node that starts without a quorum may acknowledge messages that miss subscriptions made while it was down.",
+        NOT_CAUGHT_UP: "a node refuses all QoS 1 and 2 messages if its copy is missing, damaged, restored or known to lack a subscription. So may one that starts with replicated sessions, until it has caught up.",
         SHORT_WAIT: "A request that needs a quorum waits, and is then refused. `mqtt.session_quorum_wait` limits the wait.",
     }
     "guide/delivery.md" {

@@ -154,6 +154,23 @@ fn a_replicated_queue_is_read_without_the_raft_log() {
 }
 
 #[test]
+fn messages_with_qos_0_behind_a_backlog_are_counted_and_listed() {
+    let node = &quorum_with(1, |node| node.set("zone.external.max_mqueue_len", "0"))[0];
+    absent(node, "device", "t", 1);
+    let mut publisher = node.client("publisher");
+    fill(node, 1..=1_500);
+    publisher.publish("t", "1501", 0);
+    has_count(node, QUEUED, 1_501);
+    let _client = slow(node);
+    has_count(node, QUEUED, 1_499);
+    (1_502..=1_600).for_each(|number| publisher.publish("t", &number.to_string(), 0));
+    has_count(node, QUEUED, 1_598);
+    let mut listed = rest(std::slice::from_ref(node), QUEUED, &Value::Null, 70);
+    listed.sort_unstable();
+    assert_eq!(listed, Vec::from_iter(3..=1_600));
+}
+
+#[test]
 fn a_save_keeps_the_messages_that_are_sent_meanwhile_and_not_acknowledged() {
     for durability in ["memory", "quorum"] {
         let node = &cluster_with(1, |node| node.set("mqtt.session_durability", durability))[0];

@@ -125,6 +125,8 @@ pub(crate) enum Notice {
     /// The connection has lost its session.
     Displaced(ConnAddress, ConnectionEndCause),
     Will(Box<LoggedWill>),
+    /// A retained will in an entry that is older than this process. All nodes may have crashed before they applied that entry.
+    ReplayedWill(Box<LoggedWill>),
     /// The connection's queue has a will before the given position. The other number is the hash of the will's client id.
     QueuedWill(ConnAddress, u64, u64),
     Errand(Box<(FetchPurpose, Delivery)>),

@@ -21,6 +21,8 @@ use crate::shard::Shard;
 const CHUNK: usize = 64;
 /// Number of messages in a mailbox among which those from the Raft log are looked for. A usual window is smaller.
 const PREFETCHED_MAX: usize = 8_192;
+/// The rank of the QoS 0 messages behind a backlog. It follows those of all priorities.
+const HELD_RANK: u64 = 1 << 33;
 
 impl Shard {
     /// Returns the size of a queue; `None` if its session is not here.
@@ -54,7 +56,10 @@ impl Shard {
     /// Returns the next messages of a queue; `None` if its session is not here.
     pub fn read_queue(&self, range: &QueueRange) -> Option<Step> {
         let step = match &range.queue {
-            QueueName::Queued(id) => read_mailbox(&self.clients[self.resident_slot(id)?], range),
+            QueueName::Queued(id) => {
+                let slot = self.resident_slot(id)?;
+                read_mailbox(&self.clients[slot], self.held_qos0(slot), range)
+            }
             QueueName::Inflight(id) => {
                 let all: VecDeque<_> = inflight(&self.clients[self.resident_slot(id)?]).collect();
                 read_list(&all, range, |(sent, message)| (message, sent.options().qos as u8, sent.options().retain))
@@ -91,6 +96,12 @@ impl Shard {
         self.clients.find(id).filter(|slot| self.clients[*slot].is_here())
     }
 
+    /// The direct QoS 0 messages that wait behind the backlog of a replicated session.
+    fn held_qos0(&self, slot: u32) -> &VecDeque<(u64, QueuedMessage)> {
+        const NONE: &VecDeque<(u64, QueuedMessage)> = &VecDeque::new();
+        self.sessions.outbox.attachment(slot).and_then(|it| it.feed.as_ref()).map_or(NONE, |feed| &feed.late)
+    }
+
     /// The replicas list the messages from the Raft log, so these are left out.
     fn mailbox_summary(&self, slot: u32) -> QueueSummary {
         let client = &self.clients[slot];
@@ -110,6 +121,10 @@ impl Shard {
             from = from.min(logged.publication.0);
             summary.count -= 1;
             summary.bytes -= logged.message.as_bytes().len() as u64;
+        }
+        for (_, held) in self.held_qos0(slot) {
+            summary.count += 1;
+            summary.bytes += held.message.as_bytes().len() as u64;
         }
         let sent = inflight(client).map(|(entry, _)| position_of(entry.packet_id(), from));
         let mut except: Vec<u64> = sent.filter(|position| *position < attachment.sent).collect();
@@ -138,7 +153,11 @@ fn fingerprint(message: &Message) -> u64 {
     stable_hash(&((message.view().created.0 << 28) | buffer).to_le_bytes())
 }
 
-fn read_mailbox(client: &Client, range: &QueueRange) -> Result<Step, usize> {
+fn read_mailbox(client: &Client, held: &VecDeque<(u64, QueuedMessage)>, range: &QueueRange) -> Result<Step, usize> {
+    let entry = |rank, priority, (at, queued): (Bookmark, &QueuedMessage)| {
+        let (qos, retain) = (queued.options().qos, queued.options().retain_as_published);
+        (Placement { at: Bookmark { rank, ..at }, qos, retain, priority }, Content::Memory(queued.message.clone()))
+    };
     let mut rests = Vec::new();
     for (priority, queue) in client.mailbox.queues() {
         let rank = priority.map_or(0, |priority| 1 + u64::from(u32::MAX - priority));
@@ -148,13 +167,13 @@ fn read_mailbox(client: &Client, range: &QueueRange) -> Result<Step, usize> {
         let (chunks, priority) = (queue.chunks(), priority.unwrap_or(0));
         let chunk = move |n: usize| chunks[n].iter().map(|queued| (fingerprint(&queued.message), queued));
         let rest = resume(chunks.len(), chunk, range.after.filter(|after| after.rank == rank), range.search_below)?;
-        let entry = move |(at, queued): (Bookmark, &QueuedMessage)| {
-            let (qos, retain) = (queued.options().qos, queued.options().retain_as_published);
-            (Placement { at: Bookmark { rank, ..at }, qos, retain, priority }, Content::Memory(queued.message.clone()))
-        };
-        rests.push(rest.filter(|(_, queued)| !client.is_replicated() || queued.publication == LIVE).map(entry));
+        let own = rest.filter(|(_, queued)| !client.is_replicated() || queued.publication == LIVE);
+        rests.push(own.map(move |item| entry(rank, priority, item)));
     }
-    Ok(range.take(rests.into_iter().flatten()))
+    let chunk = |n: usize| held.range(n * CHUNK..).take(CHUNK).map(|(_, it)| (fingerprint(&it.message), it));
+    let after = range.after.filter(|after| after.rank == HELD_RANK);
+    let held = resume(held.len().div_ceil(CHUNK), chunk, after, range.search_below)?;
+    Ok(range.take(rests.into_iter().flatten().chain(held.map(|item| entry(HELD_RANK, 0, item)))))
 }
 
 /// `describe` returns the message of an item, with the QoS and the retain flag of its delivery.

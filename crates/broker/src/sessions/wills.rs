@@ -8,7 +8,7 @@ use cluster::Stamp;
 use mqtt::{MessageRef, Now};
 
 use crate::access::WillDropCause;
-use crate::base::will_time::{ConnectionEnd, writer_node};
+use crate::base::will_time::{ConnectionEnd, is_will_stamp, writer_node};
 use crate::clients::client::Client;
 use crate::clients::will::Will;
 use crate::drops::DropReason;
@@ -254,9 +254,19 @@ impl Shard {
             let is_from_future = known.unix_millis() > fx.epoch().0 + cluster::replica::SKEW_MAX / 2;
             (known.node == started.node && (known < started || is_from_future))
                 || (is_own && (is_gone || will.end.may_have_been_open_at(known)))
+                || (is_own && self.sessions.registry.precedes_start_of_writer(known))
         });
         let stamp = will.end.retained_will_stamp(&message, known, is_last);
         known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
+    }
+
+    /// Lets a will from before this process replace an earlier value of its own client, and nothing else.
+    pub(super) fn retain_replayed_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) {
+        let message = will.message.view();
+        let is_earlier = |known: Stamp| !is_will_stamp(known) && known.unix_millis() <= message.created.0;
+        if fx.retained_stamp(message.topic).is_some_and(is_earlier) && is_retained_by_same_client(&message, fx) {
+            self.retain_logged_will(will, fx);
+        }
     }
 
     /// True if the retained message with the timestamp `known` may be from after the return of a lost node.

@@ -42,7 +42,10 @@ impl<M: Machine, T> Group<M, T> {
 
     fn reaches_quorum(&self, now: Now) -> bool {
         let Some(Replicas { voters, .. }) = self.known_replicas() else { return false };
-        if self.cannot_follow_leader(now) {
+        // During an election, a node with a slow disk still names the leader of the last term.
+        let term = self.engine.as_ref().map_or(0, |engine| engine.term());
+        let is_election = || self.peers.recent_statuses(now.at).all(|status| status.last.0 < term);
+        if self.cannot_follow_leader(now) && !is_election() {
             return self.is_catching_up(now);
         }
         let heard = || self.peers.recent_statuses(now.at).filter(|status| voters.contains(&status.replica));

@@ -75,6 +75,7 @@ impl Sessions {
         match self.at.own {
             Some(own) if self.delayed.lost.contains_key(&own) && !will.is_in_charge => self.missed_wills.all.push(will),
             Some(_) => self.give_will_to_shards(will),
+            None if will.message.view().retain => self.notify_shard(0, Notice::ReplayedWill(Box::new(will))),
             None => {}
         }
     }

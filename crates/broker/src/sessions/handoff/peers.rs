@@ -220,7 +220,8 @@ impl Shard {
     }
 
     /// Handles a peer that is reachable again: its claims are valid again, and local sessions yield to its newer sessions.
-    pub fn handle_peer_back(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
+    pub fn handle_peer_back(&mut self, peer: Destination, incarnation: u64, now: Now, fx: &mut impl Effects) {
+        self.sessions.registry.starts.insert(peer, incarnation);
         self.hold_direct_messages(self.groups_out_of_touch(now), now);
         for (client, stamp) in self.sessions.registry.mark_reachable(peer, fx.next_stamp()) {
             if let Some((ended, claimant)) = self.sessions.registry.take_ended_since(&client, stamp) {

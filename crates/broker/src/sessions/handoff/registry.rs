@@ -50,6 +50,8 @@ pub struct ClaimRegistry {
     returning: BTreeSet<Destination>,
     /// The [`Stamp::node`] of each peer that this process has reached.
     writers: BTreeMap<Destination, u64>,
+    /// The time at which the process of each such peer has started, in milliseconds since 1970.
+    pub(super) starts: BTreeMap<Destination, u64>,
     /// The last known owners on the peers that are down or returning.
     pub(super) absent_owners: BTreeMap<Destination, Arc<OwnerTable>>,
 }
@@ -74,6 +76,7 @@ impl ClaimRegistry {
             reunited: Stamp::default(),
             returning: BTreeSet::new(),
             writers: BTreeMap::new(),
+            starts: BTreeMap::new(),
             absent_owners: BTreeMap::new(),
         }
     }
@@ -131,6 +134,12 @@ impl ClaimRegistry {
     pub(crate) fn has_claims_of_writer(&self, stamp: Stamp) -> bool {
         let is_current = |peer: Destination| self.is_reachable(peer) && !self.returning.contains(&peer);
         self.writers.iter().any(|(peer, writer)| *writer == stamp.node && is_current(*peer))
+    }
+
+    /// True if a peer has made this stamp before its present process.
+    pub(crate) fn precedes_start_of_writer(&self, stamp: Stamp) -> bool {
+        let is_later = |peer| self.starts.get(peer).is_some_and(|start| stamp.unix_millis() < *start);
+        self.writers.iter().any(|(peer, writer)| *writer == stamp.node && is_later(peer))
     }
 
     /// True if the peer has claimed the client id before its last return, and so perhaps during a split.
@@ -194,6 +203,7 @@ impl ClaimRegistry {
     pub fn remove_peer(&mut self, destination: Destination) {
         self.returning.remove(&destination);
         self.writers.remove(&destination);
+        self.starts.remove(&destination);
         self.absent_owners.remove(&destination);
         self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
         self.masked.retain(|p| *p != destination);

@@ -76,6 +76,7 @@ impl Shard {
             Notice::Inherits(to) => self.raise_mailbox_limit(to.slot),
             Notice::Deliver(to, item) => self.deliver_from_raft_log(to.slot, to.serial, item, fx),
             Notice::Displaced(to, cause) => self.close_displaced(to, cause, now, fx),
+            Notice::ReplayedWill(will) => self.retain_replayed_will(&will, fx),
             Notice::Will(mut will) => {
                 if will.is_in_charge && group.is_subgroup() {
                     self.sessions.outbox.paths.record_relays(group, SessionGroups::SUBGROUPS);

@@ -547,7 +547,7 @@ fn the_claims_of_a_peer_count_again_when_it_is_back() {
     let older = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(older), ["CONNACK success"]);
     let m = &mut harness.machines[0];
-    m.shard.handle_peer_back(Destination::peer(1), Now(0), &mut m.driver);
+    m.shard.handle_peer_back(Destination::peer(1), 0, Now(0), &mut m.driver);
     assert_eq!((harness.closed(older), harness.closed(newer)), (Some(ConnectionEndCause::TakenOver), None));
 }
 

@@ -11,7 +11,7 @@ use crate::rule::Rule;
 use crate::run::Run;
 use crate::run::device::{Device, Role};
 use crate::run::history::{Audience, Published};
-use crate::run::periods::AGREE_MS;
+use crate::run::periods::{AGREE_MS, Periods, WATCH_MS};
 use crate::run::session::matches;
 use crate::run::traffic::{PENDING_MAX, PUBLISHERS};
 use crate::run::troubles::SKEW_MS;
@@ -108,6 +108,9 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
         || topics().any(|topic| topic.starts_with("late/") || (run.sink.is_some() && Rule::selects(topic)));
     let lacks_quorum = groups.any(|group| own.no_quorum[group.index()].is_recent(now))
         || (needs_any && own.no_quorum.iter().any(|periods| periods.is_recent(now)));
+    // A node that has never caught up with a group does not know for which topics that group is needed.
+    let is_unknown =
+        |it: &Periods| it.is_recent(now) && own.down.since(it.began_at(now, AGREE_MS).saturating_sub(WATCH_MS));
     // One of two nodes refuses nobody while it waits to continue alone. A node that has not met the other since its start may not do so.
     let is_survivor = run.plan.is_pair
         && !own.down.since(troubles.slow.began_at(now, 3_000))
@@ -120,6 +123,7 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let is_merging = forks.any_since(lately) && (!is_survivor || troubles.split.is_recent(now) || had_split);
     first_of([
         (lacks_quorum && !is_survivor, excuses::NO_QUORUM),
+        (!messages.is_empty() && !is_survivor && own.no_quorum.iter().any(is_unknown), excuses::NOT_CAUGHT_UP),
         (is_merging, excuses::MERGE_RECONNECTS),
         (run.plan.quorum_wait.is_some() && troubles.slow.is_recent(now), excuses::SHORT_WAIT),
         (own.slow_division.is_recent(now), excuses::SLOW_DIVISION),

@@ -614,3 +614,23 @@ fn a_device_announces_itself_again_behind_a_late_will() {
         device.ping();
     }
 }
+
+#[test]
+fn a_will_is_retained_although_its_node_crashes_again_at_any_time_after_its_start() {
+    for ms in (0..1_500).step_by(50) {
+        let nodes = Cluster::new(1);
+        let _old = online(&nodes[0], "old", 600);
+        nodes.wait(1_000);
+        nodes[0].kill();
+        nodes[0].slow_syncs(100);
+        nodes.start_together(&[0]);
+        nodes.wait(ms);
+        nodes[0].kill();
+        nodes[0].start();
+        all_show(&nodes, "offline", &format!("a crash after {ms} ms"));
+        online(&nodes[0], "old", 600).close();
+        nodes[0].kill();
+        nodes[0].start();
+        all_show(&nodes, "online", "the replay of the will replaces no later value");
+    }
+}

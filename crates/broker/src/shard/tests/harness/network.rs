@@ -92,7 +92,7 @@ impl Harness {
         self.decide(node, |exclusive, out| exclusive.mark_reachable(destination, out));
         for m in &mut self.machines[own] {
             m.driver.interest.apply(&Change::Unmask { destination });
-            m.shard.handle_peer_back(destination, Now(self.now), &mut m.driver);
+            m.shard.handle_peer_back(destination, 0, Now(self.now), &mut m.driver);
         }
     }
 
