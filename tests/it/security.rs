@@ -74,11 +74,23 @@ fn an_older_file_keeps_its_meaning_and_a_listener_that_is_open_by_omission_is_re
     assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Unconfined);
     node.ctl(&["banned", "add", "clientid", "x"]).has("NOT IN EFFECT on mqtt:tcp:plant,").ok();
     node.ctl(&["acl", "add", "_all", "t", "pub", "deny"]).has("NOT IN EFFECT on mqtt:tcp:plant,").ok();
+    let head_of_v5 = |request: &str, body: Value| {
+        let socket = UnixStream::connect(node.root.join("data/ctl.sock")).unwrap();
+        exchange_with(socket, "Content-Type: application/json", request, &body.to_string()).head
+    };
+    let ban = |id: &str| head_of_v5("POST /api/v5/banned", json!({"as": "clientid", "who": id}));
+    assert!(ban("v5").contains("x-warning: the change is not in effect on mqtt:tcp:plant,"));
 
     node.ctl(&["conf", "set", "enable_acl=on", "enable_ban=on"]).ok();
     until("the alarm ends", || !has_alarm(&node, ALARM));
     assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Confined);
     assert_eq!(node.ctl(&["banned", "add", "clientid", "y"]).err, "");
+    assert!(!ban("later").contains("x-warning"));
+    let source = json!({"mechanism": "password_based", "backend": "built_in_database", "user_id_type": "username", "enable": false});
+    assert!(head_of_v5("POST /api/v5/authentication", source).starts_with("http/1.1 200"));
+    let user = json!({"user_id": "unused", "password": "secret"});
+    let head = head_of_v5("POST /api/v5/authentication/password_based:built_in_database/users", user);
+    assert!(head.contains("as no source of authentication has these users"), "{head}");
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! The topic tree: levels of retained topics, the deletion of a branch, and watches of live traffic (ADR 0138).
 
+use std::net::TcpStream;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::http_api::{DASHBOARD, send};
+use crate::http_api::{DASHBOARD, exchange_with, send};
 use crate::node::{Node, cluster, until, until_within};
 use crate::tenants::{PASSWORD, add_account, add_tenant, add_user, await_user, ctl, device};
 
@@ -240,4 +241,26 @@ fn huge_topics_hide_no_others() {
     }
     let first = api.get("retainer/tree?prefix=t/&limit=3");
     assert_eq!(rows(&api.get(&format!("retainer/tree?prefix=t/&cursor={}", text(&first["cursor"])))), ["t/good:0:v"]);
+}
+
+#[test]
+fn a_viewer_reads_topics_that_are_too_long_for_an_address() {
+    let node = &logged_in_cluster(1)[0];
+    ctl(node, &format!("admins add reader {PASSWORD} --role viewer")).ok();
+    let post = |header: &str, path: &str, body: Value| {
+        let headers = format!("Authorization: Basic {}{header}", STANDARD.encode(format!("reader:{PASSWORD}")));
+        let stream = TcpStream::connect(("127.0.0.1", node.port(DASHBOARD))).unwrap();
+        exchange_with(stream, &headers, &format!("POST /api/v4/{path}"), &body.to_string())
+    };
+    let read = |path: &str, body: Value| post("\r\nX-HTTP-Method-Override: GET", path, body).json()["data"].take();
+    let (prefix, mut client) = ("é".repeat(32_000), node.client("c"));
+    ["a", "b"].iter().for_each(|name| client.retain(&format!("{prefix}{name}"), name));
+    let first = read("retainer/tree", json!({"limit": 1, "prefix": "é"}));
+    let second = read("retainer/tree", json!({"prefix": "é", "cursor": first["cursor"]}));
+    assert!(second["branches"][0]["topic"] == format!("{prefix}b"));
+    assert_eq!(read("retainer/message", json!({"topic": format!("{prefix}a")}))["payload"], STANDARD.encode("a"));
+    let deletion = json!({"topic": format!("{prefix}a/#"), "dry_run": false});
+    assert_eq!(post("", "retainer/tree/delete", deletion.clone()).status, 403);
+    assert_eq!(read("retainer/tree/delete", deletion), Value::Null);
+    assert_eq!(read("retainer/tree", json!({"prefix": prefix}))["count"], 2);
 }

@@ -3,7 +3,8 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::node::{Node, cluster_with};
+use crate::http_api::{API, send};
+use crate::node::{Node, cluster_with, until};
 
 const BAD_LOGIN: u8 = 0x86;
 
@@ -25,6 +26,11 @@ fn a_guesser_that_does_not_wait_is_logged_and_gets_no_quick_answer() {
     assert_eq!(node.connect("d").login("other", "typo").refused(), BAD_LOGIN);
     drop(guesses);
     node.logs("its connection ended before the refusal");
+    let failures = || {
+        send(&node, API, "admin:public", "GET /api/v4/metrics", "").json()["data"][0]["metrics"]["client.auth.failure"]
+            .take()
+    };
+    until("each wrong password is counted once", || failures() == 401);
     assert_eq!(node.connect("c").login("guessed-user", "wrong").refused(), BAD_LOGIN);
     let began = Instant::now();
     node.connect("c").login("guessed-user", "secret").open().close();

@@ -216,6 +216,11 @@ impl AccessControl {
         self.workers.unhashed()
     }
 
+    /// Returns the number of failed logins that no shard has counted, as their connections had ended.
+    pub fn unsent_refusals(&self) -> u64 {
+        self.workers.unsent()
+    }
+
     /// Returns a read guard for the bans, users and ACL entries. Writers block until the guard is dropped.
     pub fn lists(&self) -> parking_lot::RwLockReadGuard<'_, Lists> {
         self.lists.read()

@@ -26,6 +26,7 @@ use refusals::{HeldAnswer, HeldRefusals};
 pub struct WorkerPool {
     shared: OnceLock<Arc<SharedJobQueue>>,
     unhashed: AtomicU64,
+    unsent: Arc<AtomicU64>,
 }
 
 struct SharedJobQueue {
@@ -39,6 +40,7 @@ impl WorkerPool {
     pub fn submit(&self, mut job: LoginCheckJob) -> bool {
         job.attempt.has_unsent_refusal = !job.comparison.needs_hash && !job.comparison.is_right;
         self.unhashed.fetch_add(u64::from(job.attempt.has_unsent_refusal), Ordering::Relaxed);
+        job.attempt.unsent_refusals = Some(self.unsent.clone());
         let shared = self.shared.get_or_init(start_threads);
         let is_queued = shared.queue.lock().push(job);
         shared.job_added.notify_one();
@@ -48,6 +50,11 @@ impl WorkerPool {
     /// Returns the number of refusals that needed no hash, also of clients that did not wait for the answer.
     pub fn unhashed(&self) -> u64 {
         self.unhashed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of wrong passwords whose connections have ended before the refusal.
+    pub fn unsent(&self) -> u64 {
+        self.unsent.load(Ordering::Relaxed)
     }
 }
 

@@ -34,6 +34,9 @@ export function urlOf(path, query = {}) {
   return `api/v4/${path}${text && "?"}${text}`;
 }
 
+/** Proxies refuse addresses of 8 kB, so a longer query goes into the body. */
+const URL_LENGTH_MAX = 4_000;
+
 /** The paths of users, ACL rules and bans. Their answers warn if listeners ignore a change. */
 const STORED_ACCESS = /^(auth_|acl|banned)/;
 
@@ -61,11 +64,12 @@ export async function request(method, path, { query = {}, body, signal, hasCode 
   /** @type {Response} */
   let response;
   try {
-    response = await fetch(urlOf(path, query), {
-      method,
+    const isLong = method === "GET" && urlOf(path, query).length > URL_LENGTH_MAX;
+    response = await fetch(urlOf(path, isLong ? {} : query), {
+      method: isLong ? "POST" : method,
       signal,
-      headers: { "x-requested-with": "dashboard" },
-      body: body === undefined ? undefined : JSON.stringify(body),
+      headers: { "x-requested-with": "dashboard", ...(isLong && { "x-http-method-override": "GET" }) },
+      body: JSON.stringify(isLong ? query : body),
     });
   } catch (error) {
     if (signal?.aborted) throw error;

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct ClusterStatus {
     pub running_nodes: Vec<String>,
     pub stopped_nodes: Vec<String>,
+    /// The nodes that autoclean has removed and that may return, each with the time of that in milliseconds since 1970.
+    #[serde(skip)]
+    pub autocleaned_nodes: Vec<(String, u64)>,
     /// Digests by owner node and table. Once replication has caught up they are equal on all nodes.
     pub digests: BTreeMap<String, BTreeMap<String, String>>,
 }

@@ -83,7 +83,8 @@ impl Metrics {
     pub(crate) async fn take_snapshot(&self) -> Snapshot {
         let node = &self.node;
         let NodeMetrics { shards, cluster, memory, inbox_bytes, disk_syncs, is_disk_stuck } = node.metrics().await;
-        let ShardMetrics { stats, traffic, gauges, lanes, latency, replica } = shards;
+        let ShardMetrics { mut stats, traffic, gauges, lanes, latency, replica } = shards;
+        stats.client_auth_failure += node.access_control().unsent_refusals();
         Snapshot {
             stats,
             traffic,

@@ -254,7 +254,7 @@ fn a_deletion_waits_for_an_absent_node_and_survives_a_crash_of_all() {
 }
 
 #[test]
-fn a_node_that_returns_after_autoclean_removes_only_the_former_tenants_data() {
+fn the_name_of_a_deleted_tenant_waits_for_a_node_that_autoclean_has_removed() {
     let mut nodes = cluster_with(2, |node| {
         close(node);
         node.set("mqtt.session_durability", "local");
@@ -268,16 +268,27 @@ fn a_node_that_returns_after_autoclean_removes_only_the_former_tenants_data() {
     nodes[0].sees(&[&nodes[0]], &[]);
     ctl(&nodes[0], "tenants delete acme --yes").ok();
     await_deletion(&nodes[0], "acme");
-    add_tenant(&nodes[0], "acme");
+    ctl(&nodes[0], "tenants add acme").has(&format!("force-leave {}", nodes[1].name)).fails();
+    add_tenant(&nodes[0], "bolt");
+
+    nodes[1].start();
+    nodes[0].sees(&[&nodes[0], &nodes[1]], &[]);
+    until("the old data is gone", || ctl(&nodes[0], "tenants add acme").code == 0);
     add_user(&nodes[0], "acme", "heir");
     let mut heir = device(&nodes[0], "heir", "new").expiry(3_600).open();
     heir.subscribe("#", 1);
-
-    nodes[1].start();
     await_user(&nodes, "heir");
     await_data(&nodes[1], "acme", &json!({"connections": 1, "sessions": 1, "users": 1}));
     device(&nodes[1], "heir", "sender").open().publish("$delayed/3/new", "last", 1);
     assert_eq!(heir.lines_until("last"), [""; 0]);
+
+    nodes[1].kill();
+    nodes[0].sees(&[&nodes[0]], &[]);
+    ctl(&nodes[0], "tenants delete acme --yes").ok();
+    await_deletion(&nodes[0], "acme");
+    ctl(&nodes[0], "tenants add acme").fails();
+    nodes[0].ctl(&["cluster", "force-leave", &nodes[1].name]).ok();
+    add_tenant(&nodes[0], "acme");
 }
 
 #[test]

@@ -26,6 +26,8 @@ query_table! {
 pub(crate) struct Author {
     pub account: String,
     pub tenant: Option<String>,
+    /// False for an account of the platform, also if it acts inside a tenant.
+    pub is_tenant_account: bool,
     pub from: String,
 }
 
@@ -82,7 +84,7 @@ pub(crate) async fn write_audit_entry(
         code: code.and_then(|code| u16::try_from(code).ok()).or(parts.extensions.get::<ChangeMade>().map(|_| 0)),
         details: of_settings.flatten().or(parts.extensions.remove()),
     };
-    admin.audit.record(change).await;
+    admin.audit.record(change, author.tenant.filter(|_| author.is_tenant_account)).await;
     Response::from_parts(parts, stream.unwrap_or_else(|| Body::from(body)))
 }
 

@@ -19,6 +19,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/retainer" [Tenants] retainer, "Returns the number of retained messages." -> RetainerInfo;
     GET "/api/v4/retainer/topics" [Tenants] topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic", "topic"];
     GET "/api/v4/retainer/messages/{topic}" [Tenants] message, "Returns a retained message, with its payload as base64." -> RetainedMessage where ["bytes"];
+    GET "/api/v4/retainer/message" [Tenants] message, "Returns the retained message of `topic`, which may be too long for a path." -> RetainedMessage where ["topic", "bytes"];
     DELETE "/api/v4/retainer" [Tenants] delete, "Deletes all retained messages." -> Deleted;
     DELETE "/api/v4/retainer/topics/{topic}" [Tenants] delete, "Deletes the retained messages that match a topic filter." -> Deleted;
 };
@@ -91,7 +92,8 @@ pub async fn list_topics(
 }
 
 async fn message(admin: &Admin, request: Request) -> Result<Answer> {
-    let topic = request.path_part("topic");
+    let topic =
+        request.optional_path_part("topic").unwrap_or_else(|| request.query("topic").unwrap_or_default().into());
     let missing = || Refusal::not_found(format!("there is no retained message for {topic}"));
     let (message, expires_at) = admin.node.retained().find(&request.namespace.qualify(&topic)).ok_or_else(missing)?;
     let view = message.view();

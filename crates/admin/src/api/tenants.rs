@@ -142,10 +142,11 @@ async fn add(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let not_ready = |why: String| Refusal::new(Code::BadRequest, "cluster_not_ready", why);
     check_capacity(node, 1).map_err(not_ready)?;
-    if Tombstone::find(node, &name).is_some()
-        && let Some(why) = references::obstacle(&name, deletion::find_references(admin, &name).await)
-    {
-        return Err(Refusal::new(Code::BadRequest, "still_named", why));
+    if let Some(tombstone) = Tombstone::find(node, &name) {
+        if let Some(why) = references::obstacle(&name, deletion::find_references(admin, &name).await) {
+            return Err(Refusal::new(Code::BadRequest, "still_named", why));
+        }
+        tombstone.missed_by(&name, &node.cluster_status().await).map_or(Ok(()), |why| Err(not_ready(why)))?;
     }
     if !deletion::clear_name(admin, &name).await {
         return Err(not_ready(format!("a node may still have data of the former tenant {name}: try again")));

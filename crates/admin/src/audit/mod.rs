@@ -1,13 +1,13 @@
 //! The audit log of this node: the changes that operators have requested from it, in a separate file.
 
 pub mod change;
+mod files;
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::http::paths::SSO_CALLBACK;
 use change::Change;
+use files::{AuditFiles, rotated_file_path};
 
 /// Maximum number of audit entries that are kept in memory.
 const CHANGES_MAX: usize = 1_000;
@@ -30,7 +31,7 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Audit {
     latest: Mutex<VecDeque<Change>>,
     /// The audit file; `None` if none is configured.
-    file: Option<Arc<tokio::sync::Mutex<AuditFile>>>,
+    file: Option<Arc<tokio::sync::Mutex<AuditFiles>>>,
 }
 
 impl Audit {
@@ -41,7 +42,7 @@ impl Audit {
             for path in [rotated_file_path(&settings.file, 1), settings.file.clone()] {
                 latest.extend(read_last_entries(&path).unwrap_or_default());
             }
-            AuditFile::new(settings.clone())
+            AuditFiles::new(settings.clone())
         });
         latest.drain(..latest.len().saturating_sub(CHANGES_MAX));
         Audit { latest: Mutex::new(latest), file: file.map(|file| Arc::new(tokio::sync::Mutex::new(file))) }
@@ -50,7 +51,7 @@ impl Audit {
     /// Applies a new directory and new limits. Only a restart switches the file on or off.
     pub async fn configure(&self, settings: Option<Settings>) {
         if let Some((file, settings)) = self.file.as_ref().zip(settings) {
-            *file.lock().await = AuditFile::new(settings);
+            *file.lock().await = AuditFiles::new(settings);
         }
     }
 
@@ -59,8 +60,8 @@ impl Audit {
         self.latest.lock().iter().rev().cloned().collect()
     }
 
-    /// Adds an audit entry. It is in the file when this returns, unless the disk is slow.
-    pub async fn record(&self, change: Change) {
+    /// Adds an audit entry. It is in the file when this returns, unless the disk is slow. `tenant` is that of the account.
+    pub async fn record(&self, change: Change, tenant: Option<String>) {
         let line = format!("{}\n", serde_json::json!(change));
         {
             let mut latest = self.latest.lock();
@@ -74,7 +75,7 @@ impl Audit {
         let written = async {
             // At most one thread waits for the disk.
             let mut file = file.clone().lock_owned().await;
-            platform::task::spawn_blocking(move || file.write(&line)).await.unwrap_or(Ok(()))
+            platform::task::spawn_blocking(move || file.write(&line, tenant)).await.unwrap_or(Ok(()))
         };
         match tokio::time::timeout(DISK_TIMEOUT, written).await {
             Ok(Ok(())) => {}
@@ -107,66 +108,6 @@ fn displaced_entry(latest: &VecDeque<Change>) -> usize {
     accounts.into_values().max().filter(|_| is_crowded).map_or(0, |(_, Reverse(oldest))| oldest)
 }
 
-/// The audit file, which only the node's user can read. It is rotated when full: `audit.log.1` is the latest full file.
-struct AuditFile {
-    path: PathBuf,
-    size_max: u64,
-    /// Maximum number of files, including the current file.
-    count_max: u32,
-    out: Option<File>,
-}
-
-impl AuditFile {
-    fn new(Settings { file, size_max, count_max }: Settings) -> AuditFile {
-        AuditFile { path: file, size_max, count_max, out: None }
-    }
-
-    fn write(&mut self, line: &str) -> io::Result<()> {
-        let mut out = match self.out.take().filter(|out| is_still_at_path(out, &self.path)) {
-            Some(out) => out,
-            None => self.open()?,
-        };
-        if out.metadata()?.len() + line.len() as u64 > self.size_max {
-            self.rotate();
-            out = self.open()?;
-        }
-        out.write_all(line.as_bytes())?;
-        self.out = Some(out);
-        Ok(())
-    }
-
-    fn open(&self) -> io::Result<File> {
-        if let Some(dir) = self.path.parent() {
-            fs::create_dir_all(dir)?;
-        }
-        OpenOptions::new().create(true).append(true).mode(0o600).open(&self.path)
-    }
-
-    fn rotate(&self) {
-        for number in (1..self.count_max).rev() {
-            // Errors are ignored: some of the numbered files may not exist yet.
-            let _ = fs::rename(rotated_file_path(&self.path, number - 1), rotated_file_path(&self.path, number));
-        }
-        if self.count_max <= 1 {
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
-
-/// True if the open file is still at this path. Another program may have moved or deleted it.
-fn is_still_at_path(file: &File, path: &Path) -> bool {
-    let id = |found: io::Result<fs::Metadata>| found.map(|found| (found.dev(), found.ino())).ok();
-    id(file.metadata()) == id(fs::metadata(path))
-}
-
-fn rotated_file_path(path: &Path, number: u32) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    if number > 0 {
-        name.push(format!(".{number}"));
-    }
-    name.into()
-}
-
 /// Returns the last audit entries of a file.
 fn read_last_entries(path: &Path) -> io::Result<Vec<Change>> {
     let mut file = File::open(path)?;
@@ -180,6 +121,8 @@ fn read_last_entries(path: &Path) -> io::Result<Vec<Change>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{self, OpenOptions};
+    use std::io::Write;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
@@ -206,7 +149,7 @@ mod tests {
         let settings = Settings { file: file.clone(), size_max: 400, count_max: 3 };
         let audit = Audit::open(Some(&settings));
         for at in 0..9 {
-            audit.record(change(at)).await;
+            audit.record(change(at), None).await;
         }
         let mut names: Vec<_> = fs::read_dir(dir.path().join("log"))
             .unwrap()
@@ -223,7 +166,7 @@ mod tests {
         assert!(again.len() >= 3, "of two files: {again:?}");
 
         fs::rename(&file, dir.path().join("moved")).unwrap();
-        audit.record(change(9)).await;
+        audit.record(change(9), None).await;
         assert_eq!(read_last_entries(&file).unwrap(), [change(9)], "as after a rotation by another program");
     }
 
@@ -231,14 +174,14 @@ mod tests {
     async fn the_memory_has_a_limit_and_no_file_is_needed() {
         let audit = Audit::open(None);
         for at in 0..1_005 {
-            audit.record(change(at)).await;
+            audit.record(change(at), None).await;
         }
         let latest = audit.latest();
         assert_eq!((latest.len(), latest[0].at, latest[999].at), (1_000, 1_004, 5));
         let quiet = Change { tenant: Some("bolt".into()), account: "quiet".into(), ..change(0) };
-        audit.record(quiet.clone()).await;
+        audit.record(quiet.clone(), None).await;
         for at in 0..1_005 {
-            audit.record(Change { tenant: Some("acme".into()), ..change(at) }).await;
+            audit.record(Change { tenant: Some("acme".into()), ..change(at) }, None).await;
         }
         assert_eq!(audit.latest().iter().filter(|it| it.tenant.is_none()).count(), 500);
         assert!(audit.latest().contains(&quiet));
@@ -247,9 +190,9 @@ mod tests {
     #[tokio::test]
     async fn logins_do_not_displace_the_changes() {
         let audit = Audit::open(None);
-        audit.record(change(0)).await;
+        audit.record(change(0), None).await;
         for at in 1..1_005 {
-            audit.record(Change { path: SSO_CALLBACK.into(), ..change(at) }).await;
+            audit.record(Change { path: SSO_CALLBACK.into(), ..change(at) }, None).await;
         }
         assert_eq!(audit.latest().last(), Some(&change(0)));
     }

@@ -276,9 +276,21 @@ pub(super) async fn authorize_request(
             return with_security_headers(refused);
         }
     };
-    if !authenticator.admin.tenant_rates.admit(principal.tenant.as_deref()).await {
-        return with_security_headers(too_many_requests(tenant_rate::TOO_MANY, 1));
-    }
+    let own = principal.tenant.clone();
+    let answer = answer_account(&authenticator, principal, peer, request, next);
+    let answer = authenticator.admin.tenant_rates.run(own.as_deref(), answer).await;
+    with_security_headers(answer.unwrap_or_else(|| too_many_requests(tenant_rate::TOO_MANY, 1)))
+}
+
+/// Answers a request if the account has the role for it, and writes a change to the audit log.
+async fn answer_account(
+    authenticator: &Authenticator,
+    principal: Principal,
+    peer: Peer,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let from = client_address_text(peer, request.headers());
     let tenant = tenancy::audited_tenant(principal.tenant.as_deref(), request.uri());
     let is_api_key = principal.kind != authenticator.kind;
@@ -298,10 +310,10 @@ pub(super) async fn authorize_request(
         next.run(request).await
     };
     if !audit::is_audited(&method, &path) {
-        return with_security_headers(response);
+        return response;
     }
-    let author = Author { account: principal.name, tenant, from };
-    with_security_headers(audit::write_audit_entry(&authenticator.admin, author, &method, &path, response).await)
+    let author = Author { account: principal.name, tenant, is_tenant_account: principal.tenant.is_some(), from };
+    audit::write_audit_entry(&authenticator.admin, author, &method, &path, response).await
 }
 
 /// Returns the client's address for the audit log, followed by `X-Forwarded-For` if a proxy has set it.

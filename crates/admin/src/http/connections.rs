@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
+use axum::http::{Method, Uri};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -126,6 +126,12 @@ async fn serve_connection(
         // 4.4 ignores empty segments of a path.
         if let Some(uri) = without_empty_segments(request.uri()) {
             *request.uri_mut() = uri;
+        }
+        // A GET may have its parameters in the body, if they are too long for an address. A browser sends no body with that method.
+        if request.method() == Method::POST
+            && request.headers().get("x-http-method-override").is_some_and(|it| it == "GET")
+        {
+            *request.method_mut() = Method::GET;
         }
         request.extensions_mut().insert(peer);
         let answer = router.clone().call(request);

@@ -82,7 +82,7 @@ async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: Http
     if !audit::is_audited(&method, &path) {
         return answer;
     }
-    let author = audit::Author { account, tenant, from: "socket".to_owned() };
+    let author = audit::Author { account, tenant, is_tenant_account: false, from: "socket".to_owned() };
     audit::write_audit_entry(&admin, author, &method, &path, answer).await
 }
 

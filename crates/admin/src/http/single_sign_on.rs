@@ -60,7 +60,10 @@ impl Logins {
         }
         let account = person_name(settings, claims).unwrap_or_else(|_| "sso:".to_owned());
         let details = Details::from_request_body(json!({"id": subject, "reason": why.to_string()})).map(Extension);
-        let (author, answer) = (Author { account, tenant: None, from }, (details, refusal(why.word())).into_response());
+        let (author, answer) = (
+            Author { account, tenant: None, is_tenant_account: false, from },
+            (details, refusal(why.word())).into_response(),
+        );
         audit::write_audit_entry(&self.admin, author, &Method::POST, SSO_CALLBACK, answer).await
     }
 }
@@ -133,7 +136,12 @@ async fn finish(
     let details = Details::from_request_body(json!({"id": subject, "role": principal.role})).map(Extension);
     let answer =
         (AppendHeaders([session, end_of_attempt]), details, Json(json!({"code": 0, "data": principal.to_json()})));
-    let author = Author { account: principal.name, tenant: principal.tenant, from };
+    let author = Author {
+        account: principal.name,
+        is_tenant_account: principal.tenant.is_some(),
+        tenant: principal.tenant,
+        from,
+    };
     audit::write_audit_entry(&logins.admin, author, &Method::POST, SSO_CALLBACK, answer.into_response()).await
 }
 

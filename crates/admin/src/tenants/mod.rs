@@ -7,6 +7,8 @@ pub mod sweep;
 use std::collections::BTreeSet;
 
 use auth::Tenant;
+use cluster::replica::SKEW_MAX;
+use node::status::ClusterStatus;
 pub use node::tenants::TOMBSTONES;
 use node::{Node, RecordKind};
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,17 @@ impl Tombstone {
 
     pub fn find(node: &Node, name: &str) -> Option<Tombstone> {
         serde_json::from_slice(&node.records(TOMBSTONES).get(name)?).ok()
+    }
+
+    /// The reason why the name cannot be used again, if a node that has missed the deletion may still serve the tenant behind a split.
+    pub fn missed_by(&self, name: &str, status: &ClusterStatus) -> Option<String> {
+        let lifetime = self.created.first().map_or(0, |at| at.saturating_sub(SKEW_MAX))..self.at + SKEW_MAX;
+        let mut absent = status.autocleaned_nodes.iter();
+        let (node, _) = absent.find(|(node, since)| lifetime.contains(since) && !self.nodes.contains(node))?;
+        Some(format!(
+            "{node} has missed the deletion of the tenant {name}, and may return with its data. Wait for that node, or run \
+             `emqx_ctl cluster force-leave {node}`"
+        ))
     }
 
     /// True if a tenant with this time of creation is a deleted one. `present` is that of the tenant that has the name now.

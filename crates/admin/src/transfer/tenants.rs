@@ -5,6 +5,7 @@ use std::sync::Arc;
 use auth::{Account, AccountKind, Tenant, TenantRecord, TenantState, User};
 use emqx4::{ImportedData, Record};
 use node::{Node, RecordSnapshot};
+use tokio::runtime::Handle;
 
 use super::Failure;
 use super::import::ImportContent;
@@ -44,6 +45,11 @@ impl TenantChoice {
                 skip_deleted(&mut data, &name);
             } else if let (None, false, Some(why)) =
                 (present, is_deleted, references::obstacle(&name, references::find(node, &name)))
+            {
+                return Err(Failure::import(why));
+            } else if present.is_none()
+                && !is_deleted
+                && let Some(why) = tombstone.missed_by(&name, &Handle::current().block_on(node.cluster_status()))
             {
                 return Err(Failure::import(why));
             }

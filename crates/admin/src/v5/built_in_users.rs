@@ -60,7 +60,7 @@ struct ChangedUser {
 }
 
 /// Returns the users of the authenticator that the path names.
-fn store_of(admin: &Admin, request: &Request) -> Result<UserStore> {
+pub(super) fn store_of(admin: &Admin, request: &Request) -> Result<UserStore> {
     let (listener, gateway) = (request.optional_path_part("listener"), request.optional_path_part("gateway"));
     let of_gateway = gateway.as_ref().map(|name| format!("{}:global", name.replace("mqttsn", "mqtt-sn")));
     let chain = listener.clone().or(of_gateway).unwrap_or_else(|| "mqtt:global".to_owned());

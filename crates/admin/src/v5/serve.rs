@@ -7,10 +7,12 @@ use auth::{AccountKind, Role};
 use axum::body::to_bytes;
 use axum::extract::{Extension, Query, Request as HttpRequest, State};
 use axum::http::header::{USER_AGENT, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
+use security::StoredChange;
 
+use super::built_in_users;
 use super::error::{Error, Result};
 use super::login::{NO_CREDENTIALS, authenticate, too_many_requests};
 use super::reply::Reply;
@@ -18,6 +20,7 @@ use super::request::Request;
 use super::route::Access;
 use super::routes::{Found, find_route};
 use crate::api::audit::{self, Author, ChangeMade};
+use crate::api::security::warning_if_unused;
 use crate::audit::change::Details;
 use crate::http::authentication::{Authenticator, Principal, client_address_text, with_security_headers};
 use crate::http::connections::Peer;
@@ -101,19 +104,20 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
         }
         Err(error) => return error.into_response(),
     };
-    if !admin.tenant_rates.admit(caller.tenant.as_deref()).await {
-        return too_many_requests(tenant_rate::TOO_MANY, 1).into_response();
-    }
-    let tenant = tenancy::audited_tenant(caller.tenant.as_deref(), http.uri());
-    let author = Author { account: caller.name.clone(), tenant, from: client_address_text(peer, http.headers()) };
-    let response = match check_access(route.access, &caller) {
-        Ok(()) => respond(&admin, found, caller, Some((authenticator, peer)), http).await,
-        Err(error) => error.into_response(),
-    };
-    if !audit::is_audited(&method, &path) {
-        return response;
-    }
-    audit::write_audit_entry(&admin, author, &method, &path, response).await
+    let (own, from) = (caller.tenant.clone(), client_address_text(peer, http.headers()));
+    let tenant = tenancy::audited_tenant(own.as_deref(), http.uri());
+    let author = Author { account: caller.name.clone(), tenant, is_tenant_account: own.is_some(), from };
+    let answer = admin.tenant_rates.run(own.as_deref(), async {
+        let response = match check_access(route.access, &caller) {
+            Ok(()) => respond(&admin, found, caller, Some((authenticator, peer)), http).await,
+            Err(error) => error.into_response(),
+        };
+        if !audit::is_audited(&method, &path) {
+            return response;
+        }
+        audit::write_audit_entry(&admin, author, &method, &path, response).await
+    });
+    answer.await.unwrap_or_else(|| too_many_requests(tenant_rate::TOO_MANY, 1).into_response())
 }
 
 fn check_access(access: Access, caller: &Principal) -> Result<()> {
@@ -169,15 +173,33 @@ async fn respond(
     let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
     let hides_constants = caller.role < Role::Administrator && crate::concealing::is_needed_for(route.path);
     let request = Request { path, query, headers: parts.headers, body, caller, namespace, port };
+    // The warning names listeners and settings of the platform.
+    let stored = stored_change(admin, &parts.method, route.path, &request).filter(|_| request.caller.tenant.is_none());
     let reply = (route.handler)(admin, request).await;
     let mut response = if hides_constants { reply.map(Reply::without_constants) } else { reply }.into_response();
     if response.status().is_success() {
         response.extensions_mut().insert(ChangeMade);
+        // The bodies of version 5 have no field for it, and many answers have no body.
+        let warning = warning_if_unused(admin, stored).and_then(|text| HeaderValue::try_from(text).ok());
+        response.headers_mut().extend(warning.map(|text| (HeaderName::from_static("x-warning"), text)));
     }
     if let Some(details) = details {
         response.extensions_mut().insert(details);
     }
     response
+}
+
+/// Returns the records of access that a request adds or replaces.
+fn stored_change(admin: &Admin, method: &Method, route: &str, request: &Request) -> Option<StoredChange> {
+    match route {
+        _ if ![Method::POST, Method::PUT].contains(method) => None,
+        "banned" => Some(StoredChange::Ban),
+        _ if route.starts_with("authorization/sources/built_in_database/rules") => Some(StoredChange::Rules),
+        _ if route.contains("authentication/") && route.contains("users") => {
+            built_in_users::store_of(admin, request).ok().map(|it| StoredChange::Users(it.group, Some(it.kind)))
+        }
+        _ => None,
+    }
 }
 
 /// Returns the maximum size of a body in bytes, and the time limit for receiving it. Administrators upload backups.

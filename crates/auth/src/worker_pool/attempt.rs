@@ -1,8 +1,9 @@
-//! Logs a wrong password whose refusal is never sent. The shard logs the other ones.
+//! Logs and counts a wrong password whose refusal is never sent. The shard does that for the other ones.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use super::network_of;
 
@@ -18,6 +19,8 @@ pub struct LoginAttempt {
     pub(super) names: [u64; 2],
     /// True from the decision that the password is wrong until the shard gets the refusal.
     pub(super) has_unsent_refusal: bool,
+    /// The counter of the pool that has taken the attempt.
+    pub(super) unsent_refusals: Option<Arc<AtomicU64>>,
 }
 
 impl LoginAttempt {
@@ -27,13 +30,14 @@ impl LoginAttempt {
             [client_id, username.unwrap_or(client_id)].map(|name| HASHER.hash_one((network_of(peer.ip()), name)));
         let [client_id, username] =
             [client_id, username.unwrap_or("undefined")].map(|name| name.chars().take(NAME_CHARS_MAX).collect());
-        LoginAttempt { peer, client_id, username, names, has_unsent_refusal: false }
+        LoginAttempt { peer, client_id, username, names, has_unsent_refusal: false, unsent_refusals: None }
     }
 }
 
 impl Drop for LoginAttempt {
     fn drop(&mut self) {
         if self.has_unsent_refusal {
+            self.unsent_refusals.as_ref().map(|count| count.fetch_add(1, Ordering::Relaxed));
             let (clientid, username, peer) = (&self.client_id, &self.username, self.peer);
             tracing::warn!(clientid, username, %peer, "a login failed, and its connection ended before the refusal");
         }

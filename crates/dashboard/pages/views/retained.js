@@ -59,7 +59,7 @@ export function RetainedTopics() {
 /** @param {{ topic: string }} props */
 export function RetainedMessage({ topic }) {
   /** @type {import("../answer.js").Live<Message>} */
-  const found = useAnswer(`retainer/messages/${segment(topic)}`);
+  const found = useAnswer("retainer/message", { topic });
   const back = href(["topics", "retained"]);
   const leave = () => {
     location.hash = back;

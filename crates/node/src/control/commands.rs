@@ -110,7 +110,16 @@ impl Control {
         ];
         let replicated = replicated.map(|(word, digest)| (word.to_owned(), text(digest)));
         digests.entry("cluster".into()).or_default().extend(replicated);
-        ClusterStatus { running_nodes: names(status.running), stopped_nodes: names(status.stopped), digests }
+        let node = &self.machine.node;
+        let cleaned =
+            node.member_records().filter(|it| it.state == State::Cleaned && node.member_named(&it.name).is_none());
+        let autocleaned_nodes = cleaned.map(|it| (it.name.to_string(), it.since)).collect();
+        ClusterStatus {
+            running_nodes: names(status.running),
+            stopped_nodes: names(status.stopped),
+            autocleaned_nodes,
+            digests,
+        }
     }
 }
 

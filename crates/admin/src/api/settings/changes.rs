@@ -202,7 +202,7 @@ pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
             code: Some(code),
             details: Details::from_settings_answer(&answer),
         };
-        admin.audit.record(change).await;
+        admin.audit.record(change, None).await;
     }
 }
 

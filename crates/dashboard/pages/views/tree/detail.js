@@ -1,7 +1,7 @@
 /** The selected topic of the tree, and the deletion of its branch. */
 
 import { useAnswer } from "../../answer.js";
-import { may, request, segment } from "../../api.js";
+import { may, request } from "../../api.js";
 import { number, time } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
@@ -27,7 +27,7 @@ export function Detail({ tree, topic, onWatch, onDeleted }) {
   const own = useLevel(tree, { prefix: topic, limit: 1 }).data?.branches.find((one) => one.topic === topic)?.message;
   const below = useLevel(tree, { prefix: `${topic}/`, limit: 1 }).data?.count;
   /** @type {import("../../answer.js").Live<Sample>} */
-  const whole = useAnswer(own ? `retainer/messages/${segment(topic)}` : null, { bytes: PAYLOAD_BYTES });
+  const whole = useAnswer(own ? "retainer/message" : null, { topic, bytes: PAYLOAD_BYTES });
   const [pinned, pin] = useState(/** @type {Sample | undefined} */ (undefined));
   const node = tree.live.find(topic);
   const samples = node?.messages ?? [];
