@@ -86,6 +86,7 @@ fn an_older_file_keeps_its_meaning_and_a_listener_that_is_open_by_omission_is_re
     assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Confined);
     assert_eq!(node.ctl(&["banned", "add", "clientid", "y"]).err, "");
     assert!(!ban("later").contains("x-warning"));
+    node.ctl(&["plugins", "unload", "emqx_auth_mnesia"]).ok();
     let source = json!({"mechanism": "password_based", "backend": "built_in_database", "user_id_type": "username", "enable": false});
     assert!(head_of_v5("POST /api/v5/authentication", source).starts_with("http/1.1 200"));
     let user = json!({"user_id": "unused", "password": "secret"});

@@ -261,6 +261,6 @@ fn a_viewer_reads_topics_that_are_too_long_for_an_address() {
     assert_eq!(read("retainer/message", json!({"topic": format!("{prefix}a")}))["payload"], STANDARD.encode("a"));
     let deletion = json!({"topic": format!("{prefix}a/#"), "dry_run": false});
     assert_eq!(post("", "retainer/tree/delete", deletion.clone()).status, 403);
-    assert_eq!(read("retainer/tree/delete", deletion), Value::Null);
+    assert_eq!(post("\r\nX-HTTP-Method-Override: GET", "retainer/tree/delete", deletion).status, 404);
     assert_eq!(read("retainer/tree", json!({"prefix": prefix}))["count"], 2);
 }

@@ -96,6 +96,9 @@ quotes! {
     "guide/mqtt-features.md" {
         EARLY_DELAYED: "A delayed message can come early if a clock is ahead while its node restarts or fails.",
     }
+    "guide/session-groups.md" {
+        RELAYED_WILL: "If a fault holds it up on its way to another group, it can stay the last message about a device that is back.",
+    }
     "guide/cluster.md" {
         NEW_CLUSTER: "A joining node disconnects its clients and replaces its data with the cluster's data.",
     }

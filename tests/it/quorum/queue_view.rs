@@ -157,7 +157,7 @@ fn a_replicated_queue_is_read_without_the_raft_log() {
 fn messages_with_qos_0_behind_a_backlog_are_counted_and_listed() {
     let node = &quorum_with(1, |node| node.set("zone.external.max_mqueue_len", "0"))[0];
     absent(node, "device", "t", 1);
-    let mut publisher = node.client("publisher");
+    let mut publisher = node.client("p");
     fill(node, 1..=1_500);
     publisher.publish("t", "1501", 0);
     has_count(node, QUEUED, 1_501);

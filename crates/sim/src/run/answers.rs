@@ -115,7 +115,7 @@ impl Run<'_> {
     fn delivered(&mut self, n: usize, delivery: &Delivery) {
         let Delivery { topic, payload, qos, packet_id, .. } = delivery;
         if let Some(device) = topic.strip_prefix("p/").and_then(|it| it.parse().ok()) {
-            self.history.is_shown_offline.insert(device, will_of(payload).is_some());
+            self.history.last_words.insert(device, (will_of(payload), n));
         }
         if let Some(attempt) = will_of(payload) {
             self.world.log(|| format!("c{n} gets the will of attempt {attempt} on {topic} as {packet_id}"));

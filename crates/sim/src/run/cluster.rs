@@ -158,7 +158,7 @@ impl Run<'_> {
                 || self.world.hosts[0].disk.journals.groups().iter().all(|group| self.is_complete(group)))
     }
 
-    pub(super) fn is_divided(&self) -> bool {
+    pub(crate) fn is_divided(&self) -> bool {
         self.world.hosts[0].disk.journals.is_divided
     }
 

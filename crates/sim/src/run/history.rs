@@ -255,8 +255,8 @@ pub(super) struct History {
     pub connections: BTreeMap<u64, Connection>,
     /// The stamp and the number of the last acknowledged retained message of each topic.
     pub retained: BTreeMap<String, (Stamp, u64)>,
-    /// For each device: whether the last message about it that [`Audience::States`] has got is a will.
-    pub is_shown_offline: BTreeMap<usize, bool>,
+    /// For each device: the attempt whose will is the last message about it that [`Audience::States`] has got, and that subscriber.
+    pub last_words: BTreeMap<usize, (Option<u64>, usize)>,
     /// The latest message of each client in the sink.
     pub latest_rows: BTreeMap<u64, u64>,
     /// The time at which [`Audience::Limited`] has first tried to return.

@@ -75,7 +75,11 @@ impl Sessions {
         match self.at.own {
             Some(own) if self.delayed.lost.contains_key(&own) && !will.is_in_charge => self.missed_wills.all.push(will),
             Some(_) => self.give_will_to_shards(will),
-            None if will.message.view().retain => self.notify_shard(0, Notice::ReplayedWill(Box::new(will))),
+            None if will.message.view().retain => {
+                // A node that has gone on alone cannot tell a dead peer from one behind a split.
+                let is_node_back = self.counters.forked_until == u64::MAX;
+                self.notify_shard(0, Notice::ReplayedWill(Box::new(LoggedWill { is_node_back, ..will })));
+            }
             None => {}
         }
     }

@@ -28,8 +28,8 @@ pub fn watch(run: &mut Run<'_>) {
     }
 }
 
-/// In the end each node and the persistent subscriber show the true state of each device. Only a wrong clock, an unsafe will or
-/// the merge of two nodes excuses another one.
+/// In the end each node and the persistent subscriber show the true state of each device. Only a wrong clock, an unsafe will,
+/// the merge of two nodes or a will that was held up between two groups excuses another one.
 pub fn last_words(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
     let devices = run.devices.iter().enumerate().filter(|(_, it)| matches!(it.role, Role::Presence { .. }));
     devices.filter(|(_, device)| !device.attempts.is_empty()).flat_map(move |(n, device)| {
@@ -39,7 +39,8 @@ pub fn last_words(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
         });
         // The broker cannot know that two client ids are one device.
         let keeps_id = device.role == Role::Presence { keeps_id: true };
-        let queued = keeps_id.then(|| (SUBSCRIBER.to_owned(), run.history.is_shown_offline.get(&n).copied()));
+        let queued =
+            keeps_id.then(|| (SUBSCRIBER.to_owned(), run.history.last_words.get(&n).map(|(will, _)| will.is_some())));
         retained.chain(queued).filter(move |(_, is_offline)| *is_offline != Some(is_dead)).map(move |(place, _)| {
             let explanation = first_of([
                 (run.troubles.clocks_differ.affects(last.sent_at, run.world.now), excuses::CLOCKS_DECIDE),
@@ -49,10 +50,19 @@ pub fn last_words(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
             let merge = run.history.forks.explain(last.sent_at, run.world.now, &run.troubles, excuses::MERGE_REPEATS);
             let explanation = explanation
                 .or(wills::explain_unsafe(run, last).filter(|_| is_dead))
-                .or(merge.filter(|_| place == SUBSCRIBER));
+                .or(merge.or(explain_relayed_will(run, n)).filter(|_| place == SUBSCRIBER));
             violated(Check::Presence, explanation, format!("{place} has a wrong last word of {what} c{n}"))
         })
     })
+}
+
+/// The subscriber's last word of a connected device is a will that a fault has held up on its way from another group.
+fn explain_relayed_will(run: &Run<'_>, n: usize) -> Option<Quote> {
+    let (will, subscriber) = run.history.last_words.get(&n).copied()?;
+    let (old, new) = (&run.history.connections[&will?], run.connection_of(n));
+    let is_relayed = run.is_divided() && old.group != run.connection_of(subscriber).group;
+    let is_held_up = old.sent_at < new.sent_at && run.troubles.slow.affects(new.sent_at, new.sent_at);
+    (is_relayed && is_held_up && run.devices[n].away_until != u64::MAX).then_some(excuses::RELAYED_WILL)
 }
 
 fn earlier_connections<'a>(run: &'a Run<'_>, n: usize) -> impl Iterator<Item = &'a Connection> {
