@@ -77,6 +77,7 @@ deb() {
 	Maintainer: ${maintainer% <>}
 	Installed-Size: $(du -sk --exclude=DEBIAN "$tree" | cut -f1)
 	Depends: adduser, $depends
+	Recommends: ca-certificates
 	Conflicts: emqx-edge, emqx-ee, emqx-enterprise
 	Section: net
 	Priority: optional

@@ -108,6 +108,9 @@ clients() {
 	python_package clients/mqtt-sn mqttsn12 mqtt-sn-12==1.0.9
 }
 
+# A TLS library of small devices, and a provider for single sign-on.
+peers() { apt libmbedtls-dev liblemonldap-ng-portal-perl curl jq; }
+
 # python_package FOLDER MODULE REQUIREMENT : installs a package into a folder of cargo's target directory.
 python_package() {
 	local to
@@ -317,7 +320,7 @@ rust | servers | sinks)
 	back_ends
 	[[ $1 != sinks ]] || heavy_sinks
 	;;
-clients) clients; browser; site; postgres ;;
+clients) clients; peers; browser; site; postgres ;;
 lab | stored | stories) lab ;;
 chaos | soak | upgrade) lab; postgres ;;
 released) released ;;
@@ -339,7 +342,7 @@ bench)
 	;;
 install) lab; install ;;
 containers) containers ;;
-scripts) clients; browser; site; lab; install; postgres ;;
-test | groups) clients; browser; site; lab; install; back_ends ;;
+scripts) clients; peers; browser; site; lab; install; postgres ;;
+test | groups) clients; peers; browser; site; lab; install; back_ends ;;
 *) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories scripts upgrade containers sample groups sinks unsafe" ;;
 esac

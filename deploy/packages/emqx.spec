@@ -63,17 +63,25 @@ fi
 [ -e /var/lib/emqx/lock ] || install -o emqx -g emqx -m 640 /dev/null /var/lib/emqx/lock
 if [ $1 = 1 ]; then
 	systemctl --no-reload preset emqx.service >/dev/null 2>&1 || :
+	touch /usr/lib/emqx/first-start
 fi
 
 %posttrans
 if [ -d /usr/lib/emqx/releases ]; then
 	rm -rf /usr/lib/emqx/erts-* /usr/lib/emqx/lib /usr/lib/emqx/releases
 	emqx import-4.4 --yes || :
+	touch /usr/lib/emqx/first-start
 fi
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload || :
-	! systemctl --quiet is-enabled emqx.service || systemctl restart emqx.service || :
+	if [ -e /usr/lib/emqx/first-start ] && systemctl --quiet is-enabled emqx.service; then
+		systemctl restart emqx.service || :
+	else
+		# An upgrade restarts a node that runs, and leaves a stopped one alone.
+		systemctl try-restart emqx.service || :
+	fi
 fi
+rm -f /usr/lib/emqx/first-start
 
 %preun
 if [ $1 = 0 ]; then

@@ -43,9 +43,9 @@ fn each_client_that_the_broker_disconnects_is_logged_with_id_address_and_reason(
     logged(&node, "clientid=twice", &["[error]", "reason=protocol_error"]);
     let _first = node.client("double");
     let _second = node.client("double");
-    logged(&node, "clientid=double", &["[info]", "another connection uses the same client id"]);
+    logged(&node, "clientid=double", &["[notice]", "another connection uses the same client id"]);
     let _silent = node.connect("silent").level(Level::V311).keep_alive(1).open();
-    logged(&node, "clientid=silent", &["[info]", "reason=keepalive_timeout"]);
+    logged(&node, "clientid=silent", &["[notice]", "reason=keepalive_timeout"]);
     let _kicked = node.client("kicked");
     node.ctl(&["clients", "kick", "kicked"]).ok();
     logged(&node, "clientid=kicked", &["[info]", "reason=kicked"]);
@@ -78,7 +78,7 @@ fn the_log_names_the_protocol_of_a_connection_without_connect() {
     node.client("polite").close();
     logged(&node, "clientid=polite", &["[debug]", "reason=normal"]);
     drop(node.client("gone"));
-    logged(&node, "clientid=gone", &["[debug]", "reason=tcp_closed"]);
+    logged(&node, "clientid=gone", &["[notice]", "reason=tcp_closed"]);
 }
 
 #[test]
@@ -92,4 +92,24 @@ fn a_storm_of_bad_packets_does_not_fill_the_log() {
         socket.write_all(&packet(n)).expect("sent");
     }
     until("the log says how many lines are left out", || node.console().contains("lines were dropped"));
+}
+
+#[test]
+fn the_shipped_level_keeps_abnormal_ends_and_counts_those_that_it_leaves_out() {
+    let mut node = node("warning");
+    drop(TcpStream::connect(node.mqtt()).unwrap());
+    node.client("polite").close();
+    let _silent = node.connect("silent").level(Level::V311).keep_alive(1).open();
+    for count in 1..=5 {
+        node.client("loop").reset();
+        until("the end is known", || {
+            node.ctl(&["clients", "history", "loop"]).ok().matches("disconnected").count() == count
+        });
+    }
+    logged(&node, "clientid=silent", &["[notice]", "reason=keepalive_timeout"]);
+    node.ctl(&["clients", "history", "silent"]).has("longer than its keep-alive");
+    node.stop();
+    let log = node.console();
+    assert_eq!((log.matches("clientid=loop").count(), log.matches("peer=").count()), (3, 4), "{log}");
+    assert!(log.contains("lines about clients were left out"), "{log}");
 }

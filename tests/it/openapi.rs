@@ -135,6 +135,7 @@ GET nodes/OTHER/certificates
 GET retainer
 GET retainer/topics
 GET retainer/tree
+GET retainer/message?topic=kept
 GET retainer/messages/kept
 GET delayed
 GET lwm2m_channels
@@ -414,9 +415,14 @@ fn every_path_answers_as_the_document_says() {
         "POST data/tenants/acme/export\nPOST data/tenants/acme/import {{\"filename\":{}}}",
         export["data"]["filename"]
     ));
-    for examples in [VIEWS, CHANGES, REMOVALS] {
-        call(examples);
-    }
+    call(VIEWS);
+    let mut stalled = node.client("stalled");
+    stalled.acknowledge_by_hand();
+    stalled.subscribe("stalls", 1);
+    node.client("sender").publish("stalls", "x", 1);
+    call(&format!("DELETE clients/stalled/inflight_messages/{}", stalled.message().id));
+    stalled.close();
+    [CHANGES, REMOVALS].into_iter().for_each(&mut call);
     call(r#"POST messages/watches {"topic":"a"}"#);
     let watch = ask("POST /api/v4/messages/watches", r#"{"topic":"b"}"#).json();
     let watch = format!("messages/watches/{}", watch["data"]["id"].as_str().unwrap());

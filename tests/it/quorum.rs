@@ -22,6 +22,7 @@ mod seen;
 mod session_groups;
 mod sessions;
 mod settings;
+mod stalls;
 mod stopping;
 mod switching;
 mod time;

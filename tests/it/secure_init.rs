@@ -351,3 +351,37 @@ fn a_certificate_ends_with_its_ca() {
 fn file_name(path: &Path) -> &str {
     path.file_name().unwrap().to_str().unwrap()
 }
+
+#[test]
+fn one_command_issues_the_certificates_with_which_clients_log_in() {
+    let station = Workstation::new();
+    station.init("--hosts 127.0.0.1").ok();
+    let node = station.start("127.0.0.1");
+    fs::write(station.0.root.join("names"), "\u{feff}pump-1\r\n\r\n# spare\r\npump-2 \r\n").unwrap();
+    let issue = |words: &[&str]| station.0.emqx(&[&["cert", "issue", "c"], words].concat());
+    issue(&["../escape"]).has("Nothing was done").fails();
+    let said = issue(&["--names", "names", "pump-3"]);
+    let command = said.has("Issued 3").ok().lines().find_map(|line| line.trim().strip_prefix("emqx_ctl ")).unwrap();
+    node.ctl(&Vec::from_iter(command.split(' '))).ok();
+    let first = station.read("clients/pump-1.pem");
+    issue(&["pump-1", "pump-4"]).has("Issued 1").has("Kept 1").ok();
+    assert_eq!(station.read("clients/pump-1.pem"), first);
+    let gets_in = |name: &str| {
+        let files = format!("-cert {name}.pem -key {name}.key");
+        crate::devices::answer(&station.path(""), station.0.port(2), &files) == crate::devices::ACCEPTED
+    };
+    assert!(["clients/pump-1", "clients/pump-2", "clients/pump-4"].into_iter().all(gets_in));
+    assert!(!gets_in("ca"), "the CA of the nodes vouches for no client");
+}
+
+#[test]
+fn an_absent_client_is_not_judged_by_a_guess() {
+    let station = Workstation::new();
+    station.init("--hosts 127.0.0.1").ok();
+    let node = station.start("127.0.0.1");
+    let explain = |more: &[&str]| node.ctl(&[&["acl", "explain", "pump", "publish", "users/ann/t"], more].concat());
+    explain(&[]).has("unknown: ").has("--username");
+    explain(&["--username", "ann"]).has("allow: ").has("ann");
+    explain(&["qos1", "--anonymous"]).has("deny: ");
+    node.ctl(&["conf", "get", "zone.external.strict_mode"]).has("true");
+}

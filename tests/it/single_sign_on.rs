@@ -123,7 +123,7 @@ fn only_a_valid_token_with_a_matching_claim_gives_access() {
     let node = &nodes[0];
     live::set(node, "log.level", "debug");
     let login = |claims| log_in(&provider, node, claims);
-    let wrong = json!([{"aud": "x"}, {"aud": ["mq", "x"]}, {"azp": "x"}, {"iss": "https://x.example"}, {"exp": 2}, {"nonce": "x"}, {"nonce": null}]);
+    let wrong = json!([{"aud": "x"}, {"aud": ["mq", "x"]}, {"azp": "x"}, {"iss": "https://x.example"}, {"exp": 2}, {"nbf": 99_999_999_998_u64}, {"nonce": "x"}, {"nonce": null}]);
     for claims in wrong.as_array().unwrap() {
         is_refused(&login(claims.clone()), "sso_invalid_token");
     }
@@ -139,7 +139,7 @@ fn only_a_valid_token_with_a_matching_claim_gives_access() {
 
     provider.answer("/me", json!({"sub": "id-7", "groups": "staff"}));
     is_refused(&login(json!({"groups": ["MQ"]})), "sso_no_access");
-    is_refused(&login(json!({"email_verified": false})), "sso_no_access");
+    assert_eq!(login(json!({"email_verified": false})).json()["data"]["username"], "sso:id-7");
     let viewer = login(json!({"groups": null, "email": "admin"}));
     assert_eq!(viewer.json()["data"], json!({"username": "sso:admin", "role": "viewer"}));
     let requests = ["GET clients", "GET users", "PUT change_pwd/admin", "POST sso/test"];
@@ -147,7 +147,7 @@ fn only_a_valid_token_with_a_matching_claim_gives_access() {
     provider.answer("/me", json!({"sub": "somebody else", "groups": "staff"}));
     is_refused(&login(json!({"groups": null})), "sso_provider_down");
 
-    for (field, value) in [("access_token", "s3cr3t\n"), ("id_token", "s3cr3t"), ("expires_in", "s3cr3t")] {
+    for (field, value) in [("access_token", "s3cr3t\n"), ("id_token", "s3cr3t")] {
         let (cookie, url) = begin(node);
         let callback = provider.authorize(&url, &json!({"groups": null}));
         provider.state().answers.get_mut("/token").unwrap().1[field] = json!(value);
@@ -158,6 +158,41 @@ fn only_a_valid_token_with_a_matching_claim_gives_access() {
     is_refused(&login(json!({"email": "admin"})), "sso_no_access");
     node.logs("a local account has the name sso:admin");
     assert!(!node.console().contains("s3cr3t") && !node.console().contains("eyJ"), "{}", node.console());
+}
+
+#[test]
+fn the_forms_of_real_providers_give_access() {
+    let (provider, nodes) = start(1, ";client_secret = a+b/c=;tenant_claim = organization");
+    let node = &nodes[0];
+    node.ctl(&["tenants", "add", "acme"]).ok();
+    let login = |claims: Value| {
+        let (cookie, url) = begin(node);
+        let callback = provider.authorize(&url, &claims);
+        provider.state().answers.get_mut("/token").unwrap().1["expires_in"] = "3599".into();
+        finish(node, &cookie, &callback)
+    };
+    let odd = json!({"aud": ["mq", "project"], "azp": "mq", "organization": {"acme": {"id": "42"}}, "address": "Main Street 1"});
+    for client_login in ["client_secret=a%2Bb%2Fc%3D", "Basic bXE6YStiL2M9", "Basic bXE6YSUyQmIlMkZjJTNE"] {
+        provider.state().client_login = client_login;
+        assert_eq!(login(odd.clone()).json()["data"]["tenant"], "acme", "{client_login}");
+    }
+    provider.state().client_login = "another secret";
+    is_refused(&login(odd.clone()), "sso_refused");
+    node.logs("HTTP 403. Check the client id and the secret, or set dashboard.sso.client_auth_method");
+    provider.state().client_login = "";
+
+    let user_info = json!({"sub": "id-7", "iss": provider.url, "organization": "acme"});
+    provider.answer("/me", provider.sign(&user_info).into());
+    until("a signed UserInfo counts", || login(json!({})).json()["data"]["tenant"] == "acme");
+    let published = provider.state().answers["/keys"].clone();
+    provider.state().key = new_key();
+    provider.publish_key();
+    let own = provider.state().answers.insert("/keys", published).unwrap();
+    provider.state().answers.insert("/keys?appid=mq", own);
+    until("the key of the application counts", || login(odd.clone()).json()["code"] == 0);
+    let signed = provider.sign(&user_info);
+    provider.answer("/me", format!("{}.AAAA", signed.rsplit_once('.').unwrap().0).into());
+    until("a forged UserInfo is refused", || login(json!({})).body.contains("sso_provider_down"));
 }
 
 #[test]
@@ -195,9 +230,11 @@ fn the_provider_gets_few_requests_and_local_accounts_do_not_wait_for_it() {
     provider.state().answers.insert("/token", ("400 Bad Request", refusal));
     for _ in 0..40 {
         let (cookie, url) = begin(node);
-        let answer = ask(node, &cookie, "POST sso/callback", &json!({"code": "x", "state": parameter(&url, "state")}));
+        let answer =
+            ask(node, &cookie, "POST sso/callback", &json!({"code": "s3cr3t-code", "state": parameter(&url, "state")}));
         is_refused(&answer, if answer.status == 429 { "sso_busy" } else { "sso_refused" });
     }
+    node.logs("invalid_grant (*** is unknown)");
     let seconds = began.elapsed().as_secs() as usize;
     assert!(provider.bodies(DISCOVERY).len() <= 1 + seconds / 5);
     assert!(provider.bodies("/token").len() <= 5 * (1 + seconds));
@@ -247,7 +284,7 @@ fn a_test_shows_claims_and_faults_and_saves_nothing() {
     scripted["authorization_endpoint"] = json!("javascript:x");
     for (answer, text) in [
         (("302 Found\r\nlocation: /keys", json!({})), "the answer is 302"),
-        (("200 OK", json!("x".repeat(1 << 20))), "longer than 1 MB"),
+        (("200 OK", json!("x".repeat((1 << 20) + 1))), "longer than 1 MB"),
         (("200 OK", other.description()), "unexpected issuer"),
         (("200 OK", scripted), "an endpoint without https"),
     ] {

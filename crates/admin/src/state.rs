@@ -56,6 +56,7 @@ pub struct Admin {
     /// The open traces. Locked during a change, so that the shards get the changes in order.
     pub traces: tokio::sync::Mutex<OpenTraces>,
     pub watches: Watches,
+    pub stalls: crate::queues::stalls::Stalls,
     pub measurements: Arc<Measurements>,
     /// Time and result of the last check whether another member would serve clients better. Locked while the members are queried.
     pub is_other_better: tokio::sync::Mutex<Option<(Instant, bool)>>,

@@ -56,6 +56,7 @@ pub fn start(
         for listener in listeners {
             let (mut socket, token) = (ListenSocket::Tcp(listener.socket()?.into()), Token(WAKE.0 - 1 - ports.len()));
             listener.current_rules().set_socket_options(&socket);
+            listener.current_rules().set_tcp_keepalive(&socket);
             registry.register(&mut socket, token, Interest::READABLE)?;
             ports.push(ListeningPort { listener: listener.clone(), socket, token, accept_at: Some(Now(0)) });
         }

@@ -24,6 +24,7 @@ mod sink;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -54,6 +55,7 @@ use replicated::task::ConsumerTask;
 pub use sink::{ProbeResult, Sink};
 use thread::SinksThread;
 pub(crate) use thread::pause_before_waiting;
+pub use trace::{RecordStep, RecordTrace};
 
 /// Time allowed for the final sync of the disk buffers when the node stops.
 const SYNC_LIMIT: Duration = Duration::from_secs(5);
@@ -70,6 +72,7 @@ struct Inner {
     thread: OnceLock<SinksThread>,
     /// Whether sending is paused. See [`Delivery::pause`].
     is_paused: Arc<AtomicBool>,
+    trace: Arc<RecordTrace>,
     /// The queues whose driver tasks are still running.
     queues: Arc<Mutex<Vec<Arc<SharedQueue>>>>,
     peers: Option<Arc<Peers>>,
@@ -93,9 +96,9 @@ impl Delivery {
     }
 
     fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, node: Option<&Arc<Node>>) -> Delivery {
-        let (thread, is_paused, queues, gates) = Default::default();
+        let (thread, is_paused, trace, queues, gates) = Default::default();
         let (log, peers) = node.map(|node| (node.sink_buffers(), Arc::new(Peers::new(node)))).unzip();
-        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, queues, peers, gates }))
+        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, trace, queues, peers, gates }))
     }
 
     /// Returns the gate that keeps each client's events in order across the queues of a resource. See
@@ -124,6 +127,10 @@ impl Delivery {
     pub fn resume(&self) {
         self.0.is_paused.store(false, Ordering::Relaxed);
         self.0.queues.lock().clone().iter().for_each(|queue| queue.change(|_| ()));
+    }
+
+    pub fn trace(&self) -> &RecordTrace {
+        &self.0.trace
     }
 
     /// Runs a task on the thread `sinks`.
@@ -158,6 +165,7 @@ impl Delivery {
             setup.clone(),
             self.0.log.clone(),
             self.0.is_paused.clone(),
+            self.0.trace.clone(),
         ));
         let queue = Queue::attach(&shared, &setup).expect("a new queue is open");
         queues.push(shared.clone());

@@ -41,6 +41,8 @@ impl Zones<'_> {
 
     fn convert_fixed_behavior(&mut self) {
         self.set("idle_timeout", "90s", None);
+        self.set("strict_mode", true, None);
+        self.out.set("mqtt.strict_mode", true, None);
         self.out.set("mqtt.max_topic_levels", 201, None);
         self.out.set("mqtt.ignore_loop_deliver", false, None);
         self.out.set("broker.shared_subscription_strategy", "round_robin", None);

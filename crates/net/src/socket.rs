@@ -54,6 +54,15 @@ impl Socket {
         self.tcp_info().map_or(0, |info| info.tcpi_last_data_recv.into())
     }
 
+    /// Returns the bytes in the kernel that the peer has not taken yet.
+    #[allow(unsafe_code, reason = "no safe library has this request")]
+    pub fn untaken_bytes(&self) -> usize {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the socket is open, and this request writes one integer. After a failure that stays 0.
+        unsafe { libc::ioctl(self.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+        usize::try_from(bytes).unwrap_or(0)
+    }
+
     /// Returns the kernel's traffic counters for a TCP connection; zeros for a Unix socket.
     pub fn traffic(&self) -> SocketTraffic {
         let Some(info) = self.tcp_info() else { return SocketTraffic::default() };

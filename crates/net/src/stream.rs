@@ -111,6 +111,11 @@ impl Stream {
         matches!(self.wire(), Some(Wire::Client(tls)) if tls.is_handshaking())
     }
 
+    /// Returns whether the client has begun a TLS handshake that has neither ended nor been refused.
+    pub fn is_handshake_cut_off(&mut self) -> bool {
+        matches!(self.wire(), Some(Wire::Client(tls)) if tls.is_handshake_cut_off())
+    }
+
     /// Advances the TLS handshake. Returns true when it is done, and false if the client has ended the stream.
     pub fn advance_handshake(&mut self) -> io::Result<bool> {
         match self.wire() {

@@ -76,6 +76,8 @@ pub struct Listener {
 #[derive(Default)]
 pub struct ListenerCounters {
     current: AtomicU64,
+    /// The last time at which the process had no file descriptor for a client, in milliseconds since 1970.
+    pub lacked_files_at: AtomicU64,
     /// The current second, and the connections accepted in it.
     rate: Mutex<(u64, u64)>,
     ended: Mutex<BTreeMap<&'static str, u64>>,
@@ -182,6 +184,14 @@ impl Listener {
         if let Some(bytes) = self.send_buffer_bytes {
             let _ = socket.set_send_buffer_size(bytes);
         }
+    }
+
+    /// Switches on the keep-alive of TCP for an accepted connection, if its zone asks for that.
+    pub fn set_tcp_keepalive(&self, socket: &impl AsFd) {
+        let Some([idle, interval, probes]) = self.zone.tcp_keepalive else { return };
+        let [idle, interval] = [idle, interval].map(|seconds| Duration::from_secs(seconds.into()));
+        let times = socket2::TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(probes.into());
+        let _ = socket2::SockRef::from(socket).set_tcp_keepalive(&times);
     }
 
     /// Removes a connection from the count, and counts the cause of its end.

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Settings;
 use config::gateways::Kind;
+use net::tls::expiry::Expiry;
 use net::tls::installation::Certificate;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -78,14 +79,17 @@ impl Listeners {
                 }
             }
         }
-        let of_mqtt = all.iter().filter(|entry| entry.gateway.is_none());
+        let is_early = |entry: &ListenerEntry| entry.fault().as_deref() == Some(entry::NO_ADDRESS);
+        let of_mqtt = all.iter().filter(|entry| entry.gateway.is_none() && !is_early(entry));
         let faults: Vec<String> = of_mqtt.filter_map(ListenerEntry::fault_message).collect();
         if !wrong.is_empty() || (faults.len() == settings.listeners.len() && !faults.is_empty()) {
             return Err(StartError([wrong, faults].concat().join("\n")));
         }
         for entry in &all {
             let Some(fault) = entry.fault_message() else { continue };
-            let until = if entry.is_port_in_use() {
+            let until = if is_early(entry) {
+                "It opens when the address is there"
+            } else if entry.is_port_in_use() {
                 "It opens when the port is free"
             } else {
                 "It opens when the files are valid"
@@ -164,6 +168,22 @@ impl Listeners {
     /// Returns the certificates in use.
     pub fn certificates(&self) -> Vec<Certificate> {
         self.tls_states().flat_map(|tls| tls.certificates.lock().clone()).collect()
+    }
+
+    /// Returns the ends of all that the listeners need for TLS, and the missing revocation lists of each listener.
+    pub fn expiries_and_missing_lists(&self) -> (Vec<Expiry>, Vec<(String, String)>) {
+        const NAMED: &str = "distribution_points";
+        let of_listeners =
+            self.tls_states().map(|tls| (tls.settings().list_expiries_and_missing(&tls.id), tls.id.clone()));
+        let (mut ends, mut missing) =
+            (Vec::from_iter(self.tls_states().flat_map(|tls| tls.expiries.lock().clone())), Vec::new());
+        for ((of_lists, lacking), id) in
+            of_listeners.chain([(distribution_points::CACHE.expiries_and_missing(NAMED), NAMED.into())])
+        {
+            ends.extend(of_lists);
+            missing.extend((!lacking.is_empty()).then(|| (id, lacking.join(", "))));
+        }
+        (ends, missing)
     }
 
     /// Returns the listeners whose changed TLS files cannot be used, with the reasons.

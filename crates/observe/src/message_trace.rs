@@ -25,6 +25,8 @@ const STEPS_MAX: usize = 20_000;
 const STEPS_OF_MESSAGE_MAX: u32 = 100;
 /// Maximum number of steps that a node keeps for one message, so that a broadcast does not displace all other messages.
 const KEPT_STEPS_MAX: usize = 500;
+/// Maximum number of records of one message that a trace follows.
+const RECORDS_MAX: usize = 10;
 /// Maximum number of steps that wait for the collecting thread. Further steps are lost, and counted.
 const WAITING_MAX: usize = 10_000;
 /// The number of payload bytes that are hashed into the id of a traced message.
@@ -80,6 +82,8 @@ pub struct ReportedStep {
     pub text: String,
     /// The key of another node, see [`node::control::node_key`].
     pub peer: Option<u64>,
+    /// The fingerprints of the records that rules have made of the message.
+    pub records: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -265,7 +269,10 @@ fn describe_event(event: &Event<'_>) -> Option<ReportedStep> {
         Event::Published { is_retained: true, .. } => {
             new_step("retained", None, "it is retained for later subscribers")
         }
-        Event::RuleRan { text, .. } => new_step("rule", None, truncate_text(text)),
+        Event::RuleRan { text, records, .. } => ReportedStep {
+            records: Vec::from_iter(records.iter().copied().take(RECORDS_MAX)),
+            ..new_step("rule", None, truncate_text(text))
+        },
         Event::Delayed { .. } => new_step("queued", None, "it waits for the time of its publication"),
         Event::Arrived { from, .. } => of_peer("received", from, &format!("{CAME_FROM}{{}}")),
         Event::Matched { filter, targets, .. } => {
@@ -382,7 +389,15 @@ fn omission() -> ReportedStep {
 }
 
 fn new_step(word: &'static str, client: Option<&str>, text: impl Into<String>) -> ReportedStep {
-    ReportedStep { at: now_us(), word, client: client.map(str::to_owned), group: None, text: text.into(), peer: None }
+    ReportedStep {
+        at: now_us(),
+        word,
+        client: client.map(str::to_owned),
+        group: None,
+        text: text.into(),
+        peer: None,
+        records: Vec::new(),
+    }
 }
 
 /// Returns the client id of a message's publisher; `None` if the node itself has published it.

@@ -28,6 +28,6 @@ pub use dead_letters::DeadLetter;
 pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 pub use options::{Capacity, KeyOrdering, Options, SinkLimits};
 pub use overflow::DeadLetterLimit;
-pub use record::{Outcome, Record, Time, order_key};
+pub use record::{Fate, Outcome, Record, Time, fingerprint, order_key};
 pub use stats::{DELAY_BOUNDS_MS, OutcomeTimes, Stats};
 pub use turns::{CrossBufferOrder, StampReader};

@@ -12,7 +12,7 @@ use crate::blame::BadRecordDetector;
 use crate::dead_letters::{DeadLetter, DeadLetters};
 use crate::health::ReceiverHealth;
 use crate::options::{Capacity, KeyOrdering, Options, SinkLimits};
-use crate::record::{Record, Time};
+use crate::record::{Fate, Record, Time, fingerprint};
 use crate::stats::Stats;
 use crate::streams::{Phase, STREAM_BYTES, Stream, StreamId, Streams};
 use crate::turns::{CrossBufferOrder, PipelineActivity};
@@ -50,6 +50,8 @@ pub struct Pipeline {
     blame: BadRecordDetector,
     dead: DeadLetters,
     pub stats: Stats,
+    /// If it is set, it collects the fingerprint of each record that meets a fate, with the cause.
+    pub fates: Option<Vec<(u64, Fate, String)>>,
     pub turns: CrossBufferOrder,
 }
 
@@ -82,6 +84,12 @@ impl Batch {
     }
 }
 
+fn note_fate(fates: &mut Option<Vec<(u64, Fate, String)>>, record: &Record, fate: Fate, cause: &str) {
+    if let Some(fates) = fates {
+        fates.push((fingerprint(record.created, &record.data), fate, cause.to_owned()));
+    }
+}
+
 /// The actions that the caller of a [`Pipeline`] must execute.
 #[derive(Debug, Default)]
 pub struct Effects {
@@ -111,6 +119,7 @@ impl Pipeline {
             blame: BadRecordDetector::default(),
             dead: DeadLetters::default(),
             stats: Stats::default(),
+            fates: None,
             turns: CrossBufferOrder::default(),
         }
     }
@@ -358,6 +367,8 @@ impl Pipeline {
     fn reject(&mut self, number: u64, record: Record, cause: String, time: Time, out: &mut Effects) {
         self.stats.rejected += 1;
         self.stats.record_error(cause.clone(), time.epoch);
+        let fate = if self.options.keeps_dead_letters { Fate::DeadLetter } else { Fate::GivenUp };
+        note_fate(&mut self.fates, &record, fate, &cause);
         if self.options.keeps_dead_letters {
             self.dead.add(record, cause, time.epoch, self.dead_letter_bytes_max());
         } else {
@@ -408,6 +419,7 @@ impl Pipeline {
         self.stats.dropped_full += u64::from(cause == BUFFER_FULL);
         self.stats.dropped_expired += u64::from(cause == EXPIRED);
         self.finish_record(number, &record, out);
+        note_fate(&mut self.fates, &record, Fate::GivenUp, cause);
         out.failed.push((number, record, cause.into()));
     }
 

@@ -29,6 +29,21 @@ impl Record {
     }
 }
 
+/// Names a record in a message trace. It is the same on all nodes.
+pub fn fingerprint(created: Epoch, data: &[u8]) -> u64 {
+    order_key(data) ^ created.0.rotate_left(23)
+}
+
+/// The latest news of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Delivered,
+    Retried,
+    DeadLetter,
+    /// It is left to the driver, see [`crate::Effects::failed`].
+    GivenUp,
+}
+
 /// Hashes a client id or another order key by FNV-1a. Keys are stored, so the function must not change.
 pub fn order_key(text: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);

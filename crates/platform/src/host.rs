@@ -128,10 +128,10 @@ pub fn runnable_threads() -> u64 {
     word.and_then(|word| word.parse().ok()).unwrap_or(0)
 }
 
-/// Available and total bytes of the disk with this directory.
-pub fn disk_space(dir: &std::path::Path) -> io::Result<(u64, u64)> {
-    let disk = rustix::fs::statvfs(dir)?;
-    Ok((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+/// Available and total bytes of the disk with this directory. Some file systems have no size, such as a tmpfs with `size=0`.
+pub fn disk_space(dir: &std::path::Path) -> Option<(u64, u64)> {
+    let disk = rustix::fs::statvfs(dir).ok().filter(|disk| disk.f_blocks > 0)?;
+    Some((disk.f_bavail.saturating_mul(disk.f_frsize), disk.f_blocks.saturating_mul(disk.f_frsize)))
 }
 
 /// Number of open file descriptors, and the limit.

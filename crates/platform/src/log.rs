@@ -5,14 +5,16 @@
 //! log cannot recognise secrets: the code that logs an event must leave them out.
 
 mod bursts;
+mod clients;
 mod file;
 mod line;
 
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::sync::{LazyLock, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -25,6 +27,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 
 use bursts::LineRateLimiter;
+use clients::ClientLineLimit;
 pub use config::Level;
 use config::{Log, LogTo};
 use file::LogFile;
@@ -34,6 +37,16 @@ pub use line::{escape_control_chars, now_as_rfc3339, rfc3339};
 /// The `tracing` target for warnings that report milestones instead of faults, such as a start or the return of a member.
 /// Their lines have the level `notice`, and appear whenever warnings do.
 pub const NOTICE: &str = "notice";
+
+static CLIENT_LINES: LazyLock<Mutex<ClientLineLimit>> =
+    LazyLock::new(|| Mutex::new(ClientLineLimit::new(Instant::now())));
+
+/// Returns whether a notice about a client may be written, and counts it if not. `key` is the client with the cause. At the level `info`
+/// all are written.
+pub fn admit_client_line(key: impl Hash) -> bool {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    level() <= Level::Info || CLIENT_LINES.lock().admit(HASHER.hash_one(key), Instant::now())
+}
 
 /// The log level of an event.
 fn event_level(event: &Metadata<'_>) -> Level {
@@ -256,6 +269,17 @@ impl LogDestinations {
         *reported = now;
     }
 
+    fn report_omitted_client_lines(&mut self) {
+        let lines = std::mem::take(&mut CLIENT_LINES.lock().omitted);
+        if lines > 0 {
+            let text = format!(
+                "{} [notice] log: {lines} lines about clients were left out: the level info has all\n",
+                line::now_as_rfc3339()
+            );
+            self.write(Level::Notice, &text);
+        }
+    }
+
     fn flush(&mut self) {
         if self.console {
             let _ = io::stdout().lock().flush();
@@ -271,15 +295,12 @@ fn write_lines(lines: &Receiver<WriterCommand>, mut sinks: LogDestinations) {
     const IDLE: Duration = Duration::from_millis(20);
     /// Under constant load, buffers are flushed after this time. Otherwise a file that gets few lines would stay empty.
     const BUSY: Duration = Duration::from_secs(1);
-    let mut reported = [0; 2];
+    /// Interval between two counts of the omitted lines about clients.
+    const COUNT_EVERY: Duration = Duration::from_secs(20);
+    let (mut reported, mut counted_at) = ([0; 2], Instant::now());
     let mut dirty_since: Option<Instant> = None;
     loop {
-        let job = if dirty_since.is_some() {
-            lines.recv_timeout(IDLE)
-        } else {
-            lines.recv().map_err(|_| RecvTimeoutError::Disconnected)
-        };
-        match job {
+        match lines.recv_timeout(if dirty_since.is_some() { IDLE } else { COUNT_EVERY }) {
             Ok(WriterCommand::Line(level, line)) => {
                 let next = NEXT_SINKS.lock().take();
                 if let Some(next) = next {
@@ -296,9 +317,14 @@ fn write_lines(lines: &Receiver<WriterCommand>, mut sinks: LogDestinations) {
                     sinks.write(level, &line);
                 }
                 sinks.report_dropped_lines(&mut reported);
+                sinks.report_omitted_client_lines();
                 sinks.flush();
                 return;
             }
+        }
+        if counted_at.elapsed() >= COUNT_EVERY {
+            counted_at = Instant::now();
+            sinks.report_omitted_client_lines();
         }
         sinks.report_dropped_lines(&mut reported);
         sinks.flush();

@@ -13,6 +13,7 @@ mod installation;
 mod lock;
 mod output;
 mod serve;
+mod test_certificates;
 mod texts;
 mod user;
 
@@ -27,6 +28,7 @@ use crate::run::StartCheckResults;
 use admin::ctl;
 use config::Settings;
 use installation::Installation;
+use net::tls::installation::KeyKind;
 use node::ready::{StartError, StartupReporter};
 use output::{fail, print, succeed, warn};
 use platform::product::{PRODUCT, VERSION};
@@ -74,7 +76,7 @@ fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
     let subject = match rest {
         _ if is_help(command) => rest.first().map(String::as_str).filter(|word| !is_help(word)),
-        [.., word] if command == "init" && word == "--help" => Some(command),
+        [.., word] if ["init", "cert"].contains(&command) && word == "--help" => Some(command),
         [word] if command != "ctl" && is_help(word) => Some(command),
         _ => return None,
     };
@@ -83,6 +85,19 @@ fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
         Some((command, None)) if !texts::UNLISTED.contains(&command) => fail_unknown_command(command),
         _ => succeed(texts::usage().trim_end()),
     })
+}
+
+fn cert(install: &Installation, words: &[String]) -> Result<String, String> {
+    let renew = |kind| {
+        let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
+        test_certificates::renew(&settings, kind)
+    };
+    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        ["issue", ..] => init::secure::clients::issue(&words[1..]),
+        ["renew-test"] => renew(KeyKind::Elliptic),
+        ["renew-test", "--rsa"] => renew(KeyKind::Rsa),
+        _ => Err("emqx cert has the commands issue and renew-test. `emqx cert --help` lists their options.".to_owned()),
+    }
 }
 
 fn fail_unknown_command(command: &str) -> ExitCode {
@@ -133,6 +148,7 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
             "The import writes settings that EMQX_COMPAT=5 does not read. Remove that variable to import from Mosquitto",
         ),
         "import-mosquitto" => import_mosquitto::import(install, rest),
+        "cert" => cert(install, rest).map_or_else(|why| fail(&why), |text| succeed(&text)),
         "root_dir" => succeed(&install.root.display().to_string()),
         "init" if arguments::is_secure(rest) && install.environment.has_front_end() => {
             fail("emqx init --secure writes settings that EMQX_COMPAT=5 does not read. Remove that variable")

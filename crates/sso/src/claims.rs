@@ -33,7 +33,8 @@ impl Claims {
         is_marked && (self.id_token["iss"] != GOOGLE || is_gmail || self.id_token["hd"].is_string())
     }
 
-    /// Returns the text of a claim, or of each item if it is a list.
+    /// Returns the text of a claim, or of each item if it is a list. Of an object of objects it returns the keys, as Keycloak and Zitadel
+    /// send organizations and roles so.
     pub(crate) fn values(&self, path: &str) -> Vec<String> {
         let text = |value: &Value| match value {
             Value::String(text) => Some(text.clone()),
@@ -42,6 +43,7 @@ impl Claims {
         };
         match self.find(path) {
             Some(Value::Array(items)) => items.iter().filter_map(text).collect(),
+            Some(Value::Object(all)) if all.values().all(Value::is_object) => all.keys().cloned().collect(),
             one => one.and_then(text).into_iter().collect(),
         }
     }
@@ -70,7 +72,8 @@ mod tests {
             ("https://x.example/r", "b c"),
             ("staff", "true"),
             ("both", ""),
-            ("access", ""),
+            ("access", "mq.example"),
+            ("access.mq.example", ""),
             ("access.", ""),
         ] {
             assert_eq!(claims.values(path).join("|"), expected, "{path}");

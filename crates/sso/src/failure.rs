@@ -41,3 +41,9 @@ impl fmt::Display for Failure {
         }
     }
 }
+
+/// Makes a text that quotes the provider fit for a line of the log.
+pub(crate) fn shortened(text: &str) -> String {
+    const CHARS_MAX: usize = 300;
+    text.chars().filter(|it| !it.is_control()).take(CHARS_MAX).collect()
+}

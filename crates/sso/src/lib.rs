@@ -9,6 +9,8 @@ mod claims;
 mod failure;
 mod mapping;
 mod provider;
+mod signed;
+mod token_request;
 mod transport;
 
 pub use attempt::{Attempt, Callback, Purpose};

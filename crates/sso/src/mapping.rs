@@ -41,9 +41,9 @@ impl Person {
     }
 }
 
-/// Returns the name that a person has in the audit log.
+/// Returns the name that a person has in the audit log. It decides nothing, so the provider's id of the person can stand in.
 pub fn person_name(settings: &SingleSignOn, claims: &Claims) -> Result<String, Failure> {
-    Ok(format!("sso:{}", single_value(claims, &settings.name_claim)?))
+    Ok(format!("sso:{}", single_value(claims, &settings.name_claim).or_else(|_| single_value(claims, "sub"))?))
 }
 
 /// True if a role's setting lists the value. The setting comes split at its commas, without the blanks beside them. The parts
@@ -74,9 +74,9 @@ pub fn mapping_digest(settings: &SingleSignOn) -> Option<String> {
     settings.is_enabled.then(|| auth::passwords::hex(&Sha256::digest(all.to_string())))
 }
 
-/// True if a claim that the mapping reads is missing.
-pub(crate) fn lacks_claim(settings: &SingleSignOn, claims: &Claims) -> bool {
-    let mut paths = [&settings.name_claim, &settings.role_claim].into_iter().chain(&settings.tenant_claim);
+/// True if the claim for the role or the tenant is missing.
+pub(crate) fn lacks_claim_of_access(settings: &SingleSignOn, claims: &Claims) -> bool {
+    let mut paths = [&settings.role_claim].into_iter().chain(&settings.tenant_claim);
     paths.any(|path| claims.find(path).is_none())
 }
 
@@ -84,6 +84,9 @@ fn required_values(claims: &Claims, path: &str) -> Result<Vec<String>, Failure> 
     match claims.find(path) {
         Some(_) => Ok(claims.values(path)),
         None if path == "email" => Err(Failure::NoAccess("the claim email is missing or not verified".into())),
+        None if claims.id_token["_claim_names"].get(path).is_some() => Err(Failure::NoAccess(format!(
+            "the provider has left out the claim {path}, as it has too many values. Use application roles, or send fewer groups"
+        ))),
         None => Err(Failure::NoAccess(format!("the claim {path} is missing"))),
     }
 }

@@ -1,42 +1,27 @@
 //! The exchanges with an identity provider: discovery, the code for an ID token, and UserInfo.
 
 use std::error::Error;
+use std::time::UNIX_EPOCH;
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use config::SingleSignOn;
 use net::http::root_cause_text;
 use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreIdToken, CoreIdTokenVerifier, CoreJsonWebKeySet,
-    CoreJwsSigningAlgorithm as Algorithm, CoreProviderMetadata,
+    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreJsonWebKeySet, CoreProviderMetadata,
 };
 use openidconnect::url::Url;
 use openidconnect::{
-    AccessToken, AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
-    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge,
-    RedirectUrl, RequestTokenError, Scope, TokenResponse,
+    ClientId, CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, JsonWebKeySetUrl, PkceCodeChallenge,
+    RedirectUrl, Scope,
 };
 use serde_json::Value;
 
 use crate::attempt::{Attempt, Callback, Purpose};
 use crate::claims::Claims;
-use crate::failure::Failure;
-use crate::mapping::lacks_claim;
+use crate::failure::{Failure, shortened};
+use crate::mapping::lacks_claim_of_access;
+use crate::signed::{Signed, check_id_token};
+use crate::token_request;
 use crate::transport::Transport;
-
-/// Only public keys count, whatever the provider offers.
-const ALGORITHMS: [Algorithm; 9] = [
-    Algorithm::RsaSsaPkcs1V15Sha256,
-    Algorithm::RsaSsaPkcs1V15Sha384,
-    Algorithm::RsaSsaPkcs1V15Sha512,
-    Algorithm::RsaSsaPssSha256,
-    Algorithm::RsaSsaPssSha384,
-    Algorithm::RsaSsaPssSha512,
-    Algorithm::EcdsaP256Sha256,
-    Algorithm::EcdsaP384Sha384,
-    Algorithm::EdDsa,
-];
-/// Maximum length of a text that quotes the provider, in characters.
-const CAUSE_CHARS_MAX: usize = 300;
 
 type Client =
     CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
@@ -59,13 +44,9 @@ impl Provider {
         let transport = Transport::new(settings).map_err(Failure::Provider)?;
         let metadata = CoreProviderMetadata::discover_async(issuer, &transport).await.map_err(unusable)?;
         transport.check_endpoint(metadata.authorization_endpoint().url()).map_err(Failure::Provider)?;
-        let methods = metadata.token_endpoint_auth_methods_supported();
-        let takes_basic = methods.is_none_or(|all| all.contains(&CoreClientAuthMethod::ClientSecretBasic));
-        let secret = settings.client_secret.as_ref().map(|secret| ClientSecret::new(secret.reveal().to_owned()));
         let client =
-            CoreClient::from_provider_metadata(metadata.clone(), ClientId::new(settings.client_id.clone()), secret)
-                .set_redirect_uri(redirect_url)
-                .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody });
+            CoreClient::from_provider_metadata(metadata.clone(), ClientId::new(settings.client_id.clone()), None)
+                .set_redirect_uri(redirect_url);
         Ok(Provider { metadata, client, transport })
     }
 
@@ -82,70 +63,78 @@ impl Provider {
     /// Exchanges the code of a callback for verified claims. No token leaves this function.
     pub async fn redeem(&self, attempt: &Attempt<'_>, callback: &Callback) -> Result<Claims, Failure> {
         attempt.check(callback)?;
-        let request = self.client.exchange_code(AuthorizationCode::new(callback.code.clone())).map_err(unusable)?;
-        let tokens = request.set_pkce_verifier(attempt.verifier()).request_async(&self.transport).await;
-        // The description of an error may quote the code, and the message of the parser a token.
-        let tokens = tokens.map_err(|error| match error {
-            RequestTokenError::ServerResponse(answer) => Failure::Refused(shortened(answer.error().as_ref())),
-            RequestTokenError::Parse(..) => Failure::Provider("its tokens cannot be read".to_owned()),
-            other => unusable(other),
-        })?;
-        let id_token = tokens.id_token().ok_or_else(|| Failure::Provider("it has sent no ID token".to_owned()))?;
-        let mut claims = Claims { id_token: self.verify(id_token, &attempt.nonce()).await?, user_info: Value::Null };
-        let is_needed = lacks_claim(attempt.settings, &claims);
+        let (settings, methods) = (attempt.settings, self.metadata.token_endpoint_auth_methods_supported());
+        let offers_basic = methods.is_none_or(|all| all.contains(&CoreClientAuthMethod::ClientSecretBasic));
+        let endpoint =
+            self.metadata.token_endpoint().ok_or_else(|| Failure::Provider("it has no token endpoint".to_owned()))?;
+        let tokens =
+            token_request::exchange(&self.transport, endpoint.url(), offers_basic, attempt, &callback.code).await?;
+        let id_token = self.verify(&tokens.id_token).await?;
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+        check_id_token(&id_token, settings, attempt.nonce().secret(), now).map_err(invalid)?;
+        let mut claims = Claims { id_token, user_info: Value::Null };
+        let is_needed = lacks_claim_of_access(settings, &claims);
         if let Some(endpoint) = self.metadata.userinfo_endpoint()
-            && (is_needed || attempt.purpose == Purpose::Test)
+            && (is_needed || attempt.purpose == Purpose::Test || claims.find(&settings.name_claim).is_none())
         {
             // A test shows all claims, but fails only where a login would.
-            let answer = self.user_info(endpoint.url(), tokens.access_token(), claims.subject()).await;
+            let answer = self.user_info(endpoint.url(), &tokens.access_token, &claims.id_token).await;
             claims.user_info = if is_needed { answer? } else { answer.unwrap_or_default() };
         }
         Ok(claims)
     }
 
-    /// Checks signature, issuer, audience, expiry and nonce, and returns all claims of the token.
-    async fn verify(&self, token: &CoreIdToken, nonce: &Nonce) -> Result<Value, Failure> {
-        let (client_id, issuer) = (self.client.client_id(), self.metadata.issuer());
-        let check = |keys: CoreJsonWebKeySet| {
-            let verifier = CoreIdTokenVerifier::new_public_client(client_id.clone(), issuer.clone(), keys);
-            token.claims(&verifier.set_allowed_algs(ALGORITHMS), nonce)
-        };
-        let mut outcome = check(self.metadata.jwks().clone());
-        if matches!(outcome, Err(ClaimsVerificationError::SignatureVerification(_))) {
-            // The keys may be newer than the discovery. Only a code that the provider has accepted leads here.
-            let keys = CoreJsonWebKeySet::fetch_async(self.metadata.jwks_uri(), &self.transport).await;
-            outcome = check(keys.map_err(unusable)?);
+    /// Returns the claims of a token that the provider has signed.
+    async fn verify(&self, token: &str) -> Result<Value, Failure> {
+        let token = Signed::parse(token).ok_or_else(unreadable)?;
+        token.algorithm().map_err(invalid)?;
+        if let Some(claims) = token.verified_claims(self.metadata.jwks()) {
+            return Ok(claims);
         }
-        let verified = outcome.map_err(|why| Failure::InvalidToken(shortened(&root_cause_text(&why))))?;
-        // The library leaves this check to its caller (OpenID Connect Core, 3.1.3.7).
-        if verified.authorized_party().is_some_and(|party| party != client_id) {
-            return Err(Failure::InvalidToken("it was issued to another client".to_owned()));
+        // The keys may be newer than the discovery. Only a code that the provider has accepted leads here.
+        let keys = CoreJsonWebKeySet::fetch_async(self.metadata.jwks_uri(), &self.transport).await.map_err(unusable)?;
+        if let Some(claims) = token.verified_claims(&keys) {
+            return Ok(claims);
         }
-        payload_of(&token.to_string()).ok_or_else(|| Failure::Provider("its tokens cannot be read".to_owned()))
+        // Entra ID lists the own key of an application only to those who name that application.
+        let mut url = self.metadata.jwks_uri().url().clone();
+        url.query_pairs_mut().append_pair("appid", self.client.client_id());
+        let keys = CoreJsonWebKeySet::fetch_async(&JsonWebKeySetUrl::from_url(url), &self.transport).await;
+        keys.ok()
+            .and_then(|keys| token.verified_claims(&keys))
+            .ok_or_else(|| invalid("no key of the provider has signed it"))
     }
 
-    /// The library would refuse the whole answer for an odd type in a claim that nobody reads, such as `address`.
-    async fn user_info(&self, url: &Url, token: &AccessToken, subject: &str) -> Result<Value, Failure> {
-        if token.secret().contains(char::is_control) {
-            return Err(Failure::Provider("its tokens cannot be read".to_owned()));
+    async fn user_info(&self, url: &Url, token: &str, id_token: &Value) -> Result<Value, Failure> {
+        if token.is_empty() || token.contains(char::is_control) {
+            return Err(unreadable());
         }
-        let answer = self.transport.fetch(url, token).await;
-        let claims = answer.map_err(|why| Failure::Provider(format!("UserInfo: {}", shortened(&why))))?;
-        if claims["sub"] != subject {
+        let failed = |why: &str| Failure::Provider(format!("UserInfo: {}", shortened(why)));
+        let answer = self.transport.fetch(url, token).await.map_err(|why| failed(&why))?;
+        let claims = match str::from_utf8(&answer).ok().filter(|text| Signed::parse(text).is_some()) {
+            Some(signed) => self.verify(signed).await.map_err(|why| failed(&why.to_string()))?,
+            None => serde_json::from_slice(&answer).map_err(|why| failed(&why.to_string()))?,
+        };
+        if claims["sub"] != id_token["sub"] || claims.get("iss").is_some_and(|issuer| *issuer != id_token["iss"]) {
             return Err(Failure::Provider("its UserInfo is about another person".to_owned()));
         }
         Ok(claims)
     }
 }
 
-fn payload_of(token: &str) -> Option<Value> {
-    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+fn unreadable() -> Failure {
+    Failure::Provider("its tokens cannot be read".to_owned())
+}
+
+fn invalid(why: &str) -> Failure {
+    Failure::InvalidToken(why.to_owned())
 }
 
 fn unusable(error: impl Error) -> Failure {
-    Failure::Provider(shortened(&root_cause_text(&error)))
-}
-
-fn shortened(text: &str) -> String {
-    text.chars().filter(|it| !it.is_control()).take(CAUSE_CHARS_MAX).collect()
+    match root_cause_text(&error) {
+        text if text.contains("missing field `keys`") => {
+            Failure::Provider("it has no signing key. Choose one at the provider".to_owned())
+        }
+        text => Failure::Provider(shortened(&text)),
+    }
 }

@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use config::{ClientTls, SingleSignOn};
-use net::http::Client;
+use net::http::{Client, Request, Response};
 use openidconnect::url::Url;
-use openidconnect::{AccessToken, AsyncHttpClient, HttpRequest, HttpResponse};
+use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
 
 /// Time limit for one request, with DNS, TLS and the body. A lost DNS query is repeated after 5 s.
 const REQUEST_LIMIT: Duration = Duration::from_secs(8);
@@ -36,34 +36,55 @@ impl Transport {
         }
     }
 
-    /// Fetches a JSON document with a person's access token.
-    pub async fn fetch(&self, url: &Url, token: &AccessToken) -> Result<serde_json::Value, String> {
+    /// Fetches a document with a person's access token.
+    pub async fn fetch(&self, url: &Url, token: &str) -> Result<Vec<u8>, String> {
         self.check_endpoint(url)?;
-        let request = self.client.get(url.as_str()).header("authorization", &format!("Bearer {}", token.secret()));
-        let request = request.header("accept", "application/json").header("user-agent", "FlockMQ");
-        let response = request.header("connection", "close").timeout(REQUEST_LIMIT).send().await?.require_success()?;
-        serde_json::from_slice(&response.body(BODY_BYTES_MAX).await?).map_err(|why| why.to_string())
+        let request = self.client.get(url.as_str()).header("authorization", &format!("Bearer {token}"));
+        send_once(request.header("accept", "application/json,application/jwt"))
+            .await?
+            .require_success()?
+            .body(BODY_BYTES_MAX)
+            .await
+    }
+
+    /// Returns the status and the JSON of the answer, also for the statuses by which OAuth refuses a request.
+    pub async fn post_form(
+        &self,
+        url: &Url,
+        basic: Option<&str>,
+        form: String,
+    ) -> Result<(u16, serde_json::Value), String> {
+        self.check_endpoint(url)?;
+        let mut request = self.client.post(url.as_str()).header("content-type", "application/x-www-form-urlencoded");
+        if let Some(login) = basic {
+            request = request.header("authorization", &format!("Basic {login}"));
+        }
+        let response = send_once(request.header("accept", "application/json").body(form)).await?;
+        let status = response.status().as_u16();
+        let response = if matches!(status, 400 | 401 | 403) { response } else { response.require_success()? };
+        Ok((status, serde_json::from_slice(&response.body(BODY_BYTES_MAX).await?).unwrap_or_default()))
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, String> {
         let (head, body) = request.into_parts();
         let url = Url::parse(&head.uri.to_string()).map_err(|why| why.to_string())?;
         self.check_endpoint(&url)?;
-        // A code is valid once, so its request cannot be repeated if the server closes an idle connection.
-        let mut request = self.client.request(head.method, url.as_str()).header("connection", "close");
+        let mut request = self.client.request(head.method, url.as_str());
         for (name, value) in &head.headers {
             request = request.header(name.as_str(), value.to_str().map_err(|why| why.to_string())?);
         }
-        let response = request.header("user-agent", "FlockMQ").body(body).timeout(REQUEST_LIMIT).send().await?;
-        // OAuth reports its errors in the bodies of these two.
-        let response =
-            if matches!(response.status().as_u16(), 400 | 401) { response } else { response.require_success()? };
+        let response = send_once(request.body(body)).await?.require_success()?;
         let mut answer = HttpResponse::default();
         *answer.status_mut() = response.status();
         *answer.headers_mut() = response.headers().clone();
         *answer.body_mut() = response.body(BODY_BYTES_MAX).await?;
         Ok(answer)
     }
+}
+
+/// A code is valid once, so its request cannot be repeated if the server closes an idle connection.
+async fn send_once(request: Request<'_>) -> Result<Response, String> {
+    request.header("user-agent", "FlockMQ").header("connection", "close").timeout(REQUEST_LIMIT).send().await
 }
 
 impl<'c> AsyncHttpClient<'c> for Transport {

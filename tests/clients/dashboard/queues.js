@@ -1,6 +1,7 @@
 // The view into a queue. The browser uses the first node, the publisher the second, and the subscribers the third.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { asViewer, b, c, card, cells, click, confirm, connect, dialog, get, inChinese, looksRight, MOUNT, ODD, open, page, row, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } };
@@ -121,4 +122,22 @@ await step("a huge topic does not fill the page", async () => {
   await until(async () => (await get("clients/wide/mqueue")).count === 1);
   await open("clients/wide/queue");
   assert.ok((await row("behind-it").boundingBox()).height < 200);
+});
+
+await step("a button removes the message at which a consumer is stalled", async () => {
+  await leave("crashes", "jobs/#");
+  await publish("jobs/bad", ["x"]);
+  for (let round = 0; round < 3; round++) {
+    const socket = createConnection(c.port, "127.0.0.1");
+    socket.write(Buffer.from("\x10\x13\0\x04MQTT\x04\0\0\0\0\x07crashes", "latin1"));
+    for await (const bytes of socket) if (bytes.includes("jobs/bad")) break;
+    await until(async () => (await get("clients/crashes"))[0]?.connected === false);
+  }
+  await open("alarms");
+  await shows("closes its connection at the same message");
+  await looksRight("stalled");
+  await click("Remove the message");
+  await confirm();
+  await until(async () => (await get("clients/crashes/mqueue")).count === 0);
+  await shows("No alarm is active.");
 });

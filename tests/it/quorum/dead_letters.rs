@@ -154,3 +154,25 @@ fn without_a_quorum_a_message_on_which_the_sql_fails_is_not_acknowledged() {
     nodes[1].kill();
     assert_eq!(client.publish_with("t", "no JSON", 1, false, vec![]), 0x97);
 }
+
+#[test]
+fn a_message_trace_ends_where_its_record_has_ended() {
+    let nodes = patient(2);
+    let receiver = posting(&nodes[0], 200, json!({}));
+    data(&nodes[0], "POST messages/trace", json!({"topic": "t", "seconds": 600}));
+    let cases = [
+        (200, "has taken the record"),
+        (422, "the record is a dead letter"),
+        (200, "has taken the record"),
+        (503, "waits for another attempt"),
+    ];
+    // One of each two records is delivered by the other node.
+    for (at, (status, end)) in cases.into_iter().enumerate() {
+        receiver.answer_with(status);
+        nodes[at / 2].client("device").publish("t", &at.to_string(), 1);
+        until(end, || {
+            let steps = get(&nodes[1], "messages/trace")["messages"][at]["steps"].take();
+            steps.as_array().and_then(|all| all.last()?["text"].as_str()).is_some_and(|text| text.contains(end))
+        });
+    }
+}

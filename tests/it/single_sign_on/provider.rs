@@ -24,13 +24,21 @@ pub struct State {
     pub requests: Vec<(String, String)>,
     pub key: PKey<Private>,
     pub algorithm: &'static str,
+    /// A text that the request for tokens has to contain.
+    pub client_login: &'static str,
 }
 
 impl Provider {
     pub fn start() -> Provider {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let state = State { answers: HashMap::new(), requests: Vec::new(), key: new_key(), algorithm: "EdDSA" };
+        let state = State {
+            answers: HashMap::new(),
+            requests: Vec::new(),
+            key: new_key(),
+            algorithm: "EdDSA",
+            client_login: "",
+        };
         let provider = Provider { url, state: Arc::new(Mutex::new(state)) };
         provider.answer(DISCOVERY, provider.description());
         provider.publish_key();
@@ -64,7 +72,17 @@ impl Provider {
 
     pub fn publish_key(&self) {
         let x = BASE64.encode(self.state().key.raw_public_key().unwrap());
-        self.answer("/keys", json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}));
+        for path in ["/keys", "/keys?appid=mq"] {
+            self.answer(path, json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}));
+        }
+    }
+
+    pub fn sign(&self, claims: &Value) -> String {
+        let signed =
+            [&json!({"alg": self.state().algorithm}), claims].map(|it| BASE64.encode(it.to_string())).join(".");
+        let key = self.state().key.clone();
+        let signature = Signer::new_without_digest(&key).unwrap().sign_oneshot_to_vec(signed.as_bytes()).unwrap();
+        format!("{signed}.{}", BASE64.encode(signature))
     }
 
     /// Lets Ann log in at this address, with changed claims. Returns the callback.
@@ -74,10 +92,7 @@ impl Provider {
             "email": "ann@example.com", "email_verified": true, "groups": ["MQ admins"],
         });
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-        let signed = [json!({"alg": self.state().algorithm}), claims].map(|it| BASE64.encode(it.to_string())).join(".");
-        let key = self.state().key.clone();
-        let signature = Signer::new_without_digest(&key).unwrap().sign_oneshot_to_vec(signed.as_bytes()).unwrap();
-        let token = format!("{signed}.{}", BASE64.encode(signature));
+        let token = self.sign(&claims);
         self.answer("/token", json!({"access_token": "s3cr3t-access", "token_type": "Bearer", "id_token": token}));
         json!({"code": "s3cr3t-code", "state": parameter(url, "state")})
     }
@@ -99,8 +114,11 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) -> Option<TcpStream> {
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let (path, mut body) = (head.first()?.split(' ').nth(1)?, String::new());
     reader.take(length.unwrap_or(0)).read_to_string(&mut body).ok()?;
+    let is_known = path != "/token" || (head.concat() + &body).contains(state.lock().unwrap().client_login);
     state.lock().unwrap().requests.push((path.to_owned(), body));
     let Some((status, body)) = state.lock().unwrap().answers.get(path).cloned() else { return Some(stream) };
+    let (status, body) = if is_known { (status, body) } else { ("403 Forbidden", "".into()) };
+    let body = body.as_str().map_or_else(|| body.to_string(), str::to_owned);
     let answer = format!("HTTP/1.1 {status}\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n{body}");
     stream.write_all(answer.as_bytes()).ok()?;
     None

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use net::tls::installation::Certificate;
+use observe::alarms::certificates::TlsState;
 
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
@@ -28,10 +29,17 @@ fn local_certificates(admin: &Admin) -> Vec<Certificate> {
     all
 }
 
-/// Raises alarms about certificates that expire soon or cannot be renewed. Runs until the future is dropped.
+/// Raises alarms about certificates and revocation lists that expire soon, are missing or cannot be renewed. Runs until the future is dropped.
 pub async fn watch_expiry(admin: Arc<Admin>) {
-    use observe::alarms::certificates::{watch, watch_reloads};
-    let faults = || [admin.node.listeners().reload_faults(), admin.http_ports.reload_faults()].concat();
-    let alarms = admin.node.alarms();
-    tokio::join!(watch(alarms.clone(), || local_certificates(&admin)), watch_reloads(alarms, faults));
+    let (node, ports) = (&admin.node, &admin.http_ports);
+    let look = || {
+        let (of_listeners, missing_lists) = node.listeners().expiries_and_missing_lists();
+        let expiries = [of_listeners, ports.expiries(), node.cluster_expiries()].concat();
+        TlsState {
+            expiries,
+            missing_lists,
+            reload_faults: [node.listeners().reload_faults(), ports.reload_faults()].concat(),
+        }
+    };
+    observe::alarms::certificates::watch(node.alarms(), look).await;
 }

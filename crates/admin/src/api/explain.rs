@@ -23,7 +23,7 @@ use crate::rest::{
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing." -> Explanation where ["action", "clientid", "username", "ip_address", "zone", "topic", "qos", "retain"];
+    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, a denial is `unknown` unless there is a username or anonymous=true." -> Explanation where ["action", "clientid", "username", "anonymous", "ip_address", "zone", "topic", "qos", "retain"];
 };
 
 query_table! {
@@ -57,12 +57,25 @@ pub enum AttemptedAction {
 /// `GET /explain`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
-    /// `allow` or `deny`.
+    /// `allow`, `deny`, or `unknown` if the denial may only come from a user name that is not known.
     pub result: String,
+    /// The client that was judged.
+    #[serde(default)]
+    pub client: JudgedClient,
     /// The text of the step that decides.
     pub reason: String,
     /// All steps in their order.
     pub steps: Vec<StepJson>,
+}
+
+/// The identity of a client, from the request and from its session.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JudgedClient {
+    pub clientid: Option<String>,
+    pub username: Option<String>,
+    pub ip_address: Option<String>,
+    pub zone: String,
+    pub has_session: bool,
 }
 
 /// A step of the decision.
@@ -126,7 +139,23 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
             scope = Scope::Node(client.node);
         }
     }
-    Answer::data(&query::ask_one(admin, scope, Explain(attempt)).await?)
+    let client = JudgedClient {
+        clientid: attempt.clientid.clone(),
+        username: attempt.username.clone(),
+        ip_address: attempt.ip_address.map(|it| it.to_string()),
+        zone: attempt.zone.clone().unwrap_or_else(|| find_zone(&admin.node, None).name.clone()),
+        has_session: scope != Scope::ThisNode,
+    };
+    let is_anonymous = matches!(request.query("anonymous"), Some("true" | "1"));
+    let lacks_name = client.clientid.is_some() && !client.has_session && client.username.is_none() && !is_anonymous;
+    let mut explained = Explanation { client, ..query::ask_one(admin, scope, Explain(attempt)).await? };
+    let holds_for_all =
+        |step: &StepJson| ["ban", "node"].contains(&&*step.source) || step.text.starts_with("The topic is invalid");
+    if lacks_name && explained.result == "deny" && !explained.steps.last().is_some_and(holds_for_all) {
+        explained.result = "unknown".to_owned();
+        explained.reason = "No node has a session of this client id, so its user name is not known. These steps hold only without one.".to_owned();
+    }
+    Answer::data(&explained)
 }
 
 /// Explains the decision of this node, whose `acl.conf` may differ from those of others.
@@ -154,6 +183,7 @@ async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanati
     };
     Explanation {
         result: if refusal.is_some() { "deny" } else { "allow" }.to_owned(),
+        client: JudgedClient::default(),
         reason: decisive.map_or_else(String::new, |at| steps[at].text.clone()),
         steps: steps.iter().take(refusal.map_or(steps.len(), |at| at + 1)).map(json).collect(),
     }

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+use integration::delivery::RecordStep;
 use node::control::node_key;
 use observe::message_trace::{DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us};
 use observe::traced_message::{TracedMessage, TracedStep};
@@ -33,6 +34,7 @@ query_table! {
     "FollowMessages" Start(wanted: Wanted) -> bool = |admin| set_local_trace(admin, Some(wanted)).await.is_ok();
     "EndFollowing" End -> bool = |admin| set_local_trace(admin, None).await.is_ok();
     "FollowedMessages" ListMessages -> TracedMessages = |admin| local_messages(admin).await;
+    "FollowedRecords1" ListRecords(wanted: BTreeSet<u64>) -> Vec<(u64, TracedStep)> = |admin| local_records(admin, &wanted);
     /// The wall clock in milliseconds.
     "ReadClock" ReadClock -> f64 = |_| clock_ms();
 }
@@ -58,6 +60,10 @@ pub struct TracedMessages {
     pub untraced_nodes: Vec<String>,
     /// The oldest first.
     pub messages: Vec<TracedMessage>,
+    /// The fingerprints of the records of each message, by its id. Only nodes tell each other.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(skip)]
+    records: BTreeMap<String, BTreeSet<u64>>,
 }
 
 impl TracedMessages {
@@ -76,9 +82,19 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     }
     // Sorts this node's reply first, so that its trace settings win over those of nodes that started the trace later.
     answers.sort_by_key(|(node, _)| *node != admin.node.name());
+    let records = BTreeMap::from_iter(answers.iter_mut().flat_map(|(_, answer)| std::mem::take(&mut answer.records)));
     let mut all = merge(answers, clock_skew_ms);
     correct_clock_skews(&mut all.clock_skew_ms, admin.node.name(), &all.messages);
+    let wanted = BTreeSet::from_iter(records.values().flatten().copied());
+    let mut fates = BTreeMap::<u64, Vec<TracedStep>>::new();
+    if !wanted.is_empty() {
+        for (record, step) in query::ask_cluster(admin, ListRecords(wanted)).await?.into_iter().flatten() {
+            fates.entry(record).or_default().push(step);
+        }
+    }
     for message in &mut all.messages {
+        let own = records.get(&message.id).into_iter().flatten();
+        message.steps.extend(own.filter_map(|record| fates.get(record)).flatten().cloned());
         // The sort is stable, so the steps of one node keep their order.
         message.steps.sort_by(|a, b| {
             skew_corrected_time(a, &all.clock_skew_ms).total_cmp(&skew_corrected_time(b, &all.clock_skew_ms))
@@ -152,6 +168,7 @@ async fn end(admin: &Admin, _: Request) -> Result<Answer> {
 /// Starts the message trace on this node, or stops it with `None`. The traced messages can still be read after a stop.
 async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
     let mut traces = admin.traces.lock().await;
+    admin.integration.delivery.trace().switch(wanted.is_some());
     match wanted {
         None => {
             let Some(last) = &mut traces.messages else { return Ok(()) };
@@ -203,6 +220,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
     let names: BTreeMap<u64, &String> = names.map(|name| (node_key(name), name)).collect();
     let mut bytes = 0;
     for ReportedMessage { id, facts, steps } in trace.messages() {
+        let records = BTreeSet::from_iter(steps.iter().flat_map(|step| &step.records).copied());
         let step = |step: ReportedStep| {
             let peer = step.peer.map(|key| names.get(&key).map_or("another node", |name| name.as_str()));
             TracedStep {
@@ -228,10 +246,27 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
         if bytes > REPLY_BYTES_MAX {
             break;
         }
+        answer.records.extend((!records.is_empty()).then(|| (message.id.clone(), records)));
         answer.messages.push(message);
     }
     answer.truncated = bytes > REPLY_BYTES_MAX || answer.messages.len() == MESSAGES_MAX;
     answer
+}
+
+/// Returns what this node has done with these records, as many as fit into a reply.
+fn local_records(admin: &Admin, wanted: &BTreeSet<u64>) -> Vec<(u64, TracedStep)> {
+    let step = |record: &u64| {
+        let RecordStep { at, word, text } = admin.integration.delivery.trace().step_of(*record)?;
+        let at = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as f64 / 1_000.0;
+        let node = admin.node.name().to_owned();
+        Some((*record, TracedStep { at, node, step: word.into(), client: None, group: None, text }))
+    };
+    let mut bytes = 0;
+    let fits = |(_, step): &(u64, TracedStep)| {
+        bytes += STEP_BYTES + step.text.len();
+        bytes <= REPLY_BYTES_MAX
+    };
+    wanted.iter().filter_map(step).take_while(fits).collect()
 }
 
 /// Returns how far the clock of `node` is ahead of this node's clock, in milliseconds.

@@ -30,7 +30,7 @@ mod drops;
 pub mod durable;
 pub mod explain;
 mod health;
-mod history;
+pub(crate) mod history;
 mod hook_servers;
 mod limits;
 mod links;

@@ -119,7 +119,7 @@ pub async fn run_exchange(admin: Arc<Admin>) {
         let is_needed = has_tenants(node);
         let peers: BTreeSet<String> = running.filter(|peer| is_needed && peer != node.name()).collect();
         let data_dir = node.settings().node.data_dir.clone();
-        let disk_space = platform::task::spawn_blocking(move || platform::host::disk_space(&data_dir).ok()).await;
+        let disk_space = platform::task::spawn_blocking(move || platform::host::disk_space(&data_dir)).await;
         {
             let mut table = admin.usage.lock();
             table.disk_space = disk_space.ok().flatten();

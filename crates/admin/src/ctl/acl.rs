@@ -10,7 +10,7 @@ use super::failure::{Failure, Outcome};
 use super::term::escape_control_characters;
 use super::users::send_access_change;
 use crate::api::acl::AclRule;
-use crate::api::explain::Explanation;
+use crate::api::explain::{Explanation, JudgedClient};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -29,12 +29,9 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "acl del clientid <Clientid> <Topic>" => |call| delete(call, "clientid"), "Delete clientid acl";
     "acl del username <Username> <Topic>" => |call| delete(call, "username"), "Delete username acl";
     "acl del _all <Topic>" => |call| delete(call, "$all"), "Delete $all acl";
-    "acl explain <ClientId> publish <Topic>" => |call| explain(call, "publish"), "Say whether a client may publish, and why";
-    "acl explain <ClientId> subscribe <Topic>" => |call| explain(call, "subscribe"), "Say whether a client may subscribe, and why";
-    "acl explain <ClientId> receive <Topic>" => |call| explain(call, "receive"), "Say whether a client may receive a message, and why";
-    "acl explain <ClientId> publish <Topic> <Only>" => |call| explain(call, "publish"), "The same for a message such as qos1,retained";
-    "acl explain <ClientId> subscribe <Topic> <Only>" => |call| explain(call, "subscribe"), "The same for a subscription such as qos2";
-    "acl explain <ClientId> receive <Topic> <Only>" => |call| explain(call, "receive"), "The same for a delivery such as qos1";
+    "acl explain <ClientId> publish <Topic> [Options]" => |call| explain(call, "publish"), "Say whether a client may publish, and why. Options: qos1,retained; for an absent client --username NAME or --anonymous";
+    "acl explain <ClientId> subscribe <Topic> [Options]" => |call| explain(call, "subscribe"), "Say whether a client may subscribe, and why";
+    "acl explain <ClientId> receive <Topic> [Options]" => |call| explain(call, "receive"), "Say whether a client may receive a message, and why";
     "acl cache-clean all" => clear_cache, "Clears acl cache on all nodes";
     "acl cache-clean node <Node>" => clear_cache_of_node, "Clears acl cache on given node";
     "acl cache-clean <ClientId>" => clear_cache_of_client, "Clears acl cache for given client";
@@ -95,15 +92,31 @@ fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 }
 
 fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
+    const LAST_OPTION: &str = "the last option is --username NAME or --anonymous";
     let (client, topic) = (percent_encode(&call.arg(0)), percent_encode(&call.arg(1)));
+    let mut identity = String::new();
+    if let Some(at) = call.args.iter().skip(2).position(|word| word.starts_with("--")) {
+        identity = match call.args.split_off(2 + at)[..] {
+            ["--username", name] => format!("&username={}", percent_encode(name)),
+            ["--anonymous"] => "&anonymous=true".to_owned(),
+            _ => return Err(Failure::message("bad_parameter", LAST_OPTION, format!("Error: {LAST_OPTION}\n"))),
+        };
+    }
     let Restriction { qos, retain } = parse_restriction(call, 2)?;
     let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
-    let path = format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}");
+    let path =
+        format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}{identity}");
     let explained: Explanation = call.api.get(&path)?;
     let mut text = format!("{}: {}\n", explained.result, escape_control_characters(&explained.reason));
     for step in &explained.steps {
         text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, escape_control_characters(&step.text)));
     }
+    let JudgedClient { username, ip_address, zone, has_session, .. } = &explained.client;
+    let user = username.as_ref().map_or("no user name".to_owned(), |name| format!("the user name {name}"));
+    let address = ip_address.as_ref().map_or("no address".to_owned(), |address| format!("the address {address}"));
+    let origin = if *has_session { "Its session has" } else { "It has no session, and was judged with" };
+    text += &escape_control_characters(&format!("{origin} {user}, {address} and the zone {zone}."));
+    text += if explained.result == "unknown" { " Add --username NAME, or --anonymous.\n" } else { "\n" };
     call.print(&explained, text)
 }
 

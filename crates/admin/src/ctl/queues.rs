@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::time::{Duration, Instant};
 
 use broker::routing::routes::split_shared_filter;
+use hyper::Method;
 use platform::format::{size, uptime};
 
 use super::api_client::percent_encode;
@@ -17,11 +18,13 @@ use super::term::escape_control_characters;
 use crate::queues::message::{PayloadEncoding, QueuedMessage};
 use crate::queues::page::QueuePage;
 use crate::queues::save::LastLine;
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "queues show <Queue> [Options]" => show, "List the queued messages of a client id or of $share/GROUP/FILTER: --limit, --position";
     "queues inflight <ClientId> [Options]" => inflight, "List the messages that a client has not acknowledged";
     "queues save <Queue> <File>" => save, "Save all messages of a queue as JSON Lines";
+    "queues remove <ClientId> <PacketId>" => remove, "Give up the message that the alarm consumer_stalled names";
 };
 
 const OPTIONS: [Parameter; 2] = [Parameter::long("limit", "--limit"), Parameter::long("position", "--position")];
@@ -45,6 +48,16 @@ fn show(call: &mut CommandCall<'_>) -> Outcome {
 fn inflight(call: &mut CommandCall<'_>) -> Outcome {
     let path = format!("/api/v4/clients/{}/inflight_messages", percent_encode(&client_id(call)?));
     print_page(call, path)
+}
+
+fn remove(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!(
+        "/api/v4/clients/{}/inflight_messages/{}",
+        percent_encode(&client_id(call)?),
+        percent_encode(&call.arg(1))
+    );
+    let done: Done = call.api.send(Method::DELETE, &path, None)?;
+    call.print(&done, "ok\n")
 }
 
 fn print_page(call: &mut CommandCall<'_>, mut path: String) -> Outcome {

@@ -15,6 +15,7 @@ use auth::AccountKind;
 use axum::Router;
 use config::{HttpListener, HttpTls, ListenAddress};
 use net::listen;
+use net::tls::expiry::Expiry;
 use net::tls::installation::{self, Certificate};
 use net::tls::{self, TlsFiles};
 use node::AlarmHandle;
@@ -36,6 +37,7 @@ pub struct HttpPort {
     pub connections: Arc<AtomicU64>,
     pub is_open: AtomicBool,
     certificate: Mutex<Option<Certificate>>,
+    expiries: Mutex<Vec<Expiry>>,
     reload_fault: Mutex<Option<String>>,
 }
 
@@ -46,15 +48,19 @@ impl HttpPort {
             connections: Arc::default(),
             is_open: AtomicBool::new(false),
             certificate: Mutex::default(),
+            expiries: Mutex::default(),
             reload_fault: Mutex::default(),
         })
     }
 
     fn update_certificate_info(&self) {
         let HttpListener { name, tls, .. } = &self.listener;
-        if let Some(certificate) = tls.as_ref().and_then(|tls| installation::read_certificate_info(name, &tls.certfile))
+        if let Some(tls) = tls
+            && let Some(certificate) = installation::read_certificate_info(name, &tls.certfile)
         {
             *self.certificate.lock() = Some(certificate);
+            *self.expiries.lock() =
+                Expiry::of_files(name, &[&tls.certfile], tls.cacertfile.as_deref(), tls.verify_peer);
         }
     }
 }
@@ -91,6 +97,10 @@ impl HttpPorts {
     /// The certificates of the open HTTPS ports.
     pub fn certificates(&self) -> Vec<Certificate> {
         self.list().iter().filter_map(|port| port.certificate.lock().clone()).collect()
+    }
+
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.list().iter().flat_map(|port| port.expiries.lock().clone()).collect()
     }
 
     /// Returns the ports whose changed TLS files cannot be used, with the reasons.

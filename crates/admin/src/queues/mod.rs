@@ -7,3 +7,4 @@ pub mod message;
 pub mod page;
 pub mod reader;
 pub mod save;
+pub mod stalls;

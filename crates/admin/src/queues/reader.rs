@@ -20,6 +20,15 @@ use crate::state::Admin;
 query_table! {
     "QueueParts1" ListParts(range: QueueRange) -> Vec<LocalPart> = |admin| local::parts(&admin.node, range).await;
     "ReadQueue1" ReadPart(place: Place, range: QueueRange, skipped: usize) -> Reading = |admin| local::read(&admin.node, place, range, skipped).await;
+    "RemoveInflight1" RemoveInflight(id: String, packet_id: u16) -> bool = |admin| {
+        admin.stalls.forget(&id, packet_id);
+        admin.node.remove_inflight(&id, packet_id).await
+    };
+}
+
+/// Gives up a message in flight, on whatever node its session is. Returns false if there is none.
+pub async fn remove_inflight(admin: &Admin, id: &str, packet_id: u16) -> Result<bool> {
+    query::change_client(admin, crate::rest::Scope::Cluster, RemoveInflight(id.to_owned(), packet_id)).await
 }
 
 pub const RESPONDERS: &[Responder] = QUERIES;

@@ -6,7 +6,7 @@ use config::{HashScheme, SaltPosition};
 use connectors::Fault;
 use tokio::sync::Semaphore;
 
-use crate::passwords::{GoAuthHash, PASSWORD_BYTES_MAX, scheme};
+use crate::passwords::{self, GoAuthHash, PASSWORD_BYTES_MAX, scheme};
 
 /// Characters of the version, the cost and the salt at the beginning of a bcrypt hash.
 const BCRYPT_SALT_CHARS: usize = 29;
@@ -36,8 +36,8 @@ impl PasswordHash {
         let Some(password) = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX) else {
             return Ok(false);
         };
-        if let Some(hash) = GoAuthHash::parse(stored) {
-            return matches_go_auth(hash, password).await;
+        if let Some(matches) = matches_own_scheme(stored, password).await {
+            return matches;
         }
         let needs_salt =
             !matches!(self.0, HashScheme::Digest(_, SaltPosition::None) | HashScheme::Bcrypt { has_salt: false, .. });
@@ -76,8 +76,8 @@ pub(crate) async fn matches_scheme(
     if password.len() > PASSWORD_BYTES_MAX {
         return Ok(false);
     }
-    if let Some(hash) = GoAuthHash::parse(stored) {
-        return matches_go_auth(hash, password).await;
+    if let Some(matches) = matches_own_scheme(stored, password).await {
+        return matches;
     }
     let matches = if scheme::is_slow(hash) {
         let [stored, salt, password] = [stored, salt, password].map(<[u8]>::to_vec);
@@ -86,6 +86,19 @@ pub(crate) async fn matches_scheme(
         scheme::matches(hash, stored, salt, password)
     };
     matches.map_err(Fault::BadAnswer)
+}
+
+/// Like [`matches_scheme`], for a hash of mosquitto-go-auth that names its scheme. Returns `None` for any other.
+async fn matches_own_scheme(stored: &[u8], password: &[u8]) -> Option<Result<bool, Fault>> {
+    if let Some(hash) = GoAuthHash::parse(stored) {
+        return Some(matches_go_auth(hash, password).await);
+    }
+    let hash = str::from_utf8(stored).ok().filter(|it| it.starts_with("$argon2id$"))?.trim_end().to_owned();
+    if !passwords::is_bounded_argon2id_hash(&hash) {
+        return Some(Err(Fault::BadAnswer("an argon2id hash is damaged, or costs more than m=65536,t=10,p=4".into())));
+    }
+    let password = password.to_vec();
+    Some(compute_slow_hash(move || passwords::verify(&hash, &password)).await)
 }
 
 /// Like [`matches_scheme`], for a hash that is parsed.
@@ -114,6 +127,16 @@ mod tests {
         let hash = PasswordHash::parse(setting).expect("a hash");
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(hash.matches(stored.as_bytes(), salt.map(str::as_bytes), Some(password.as_bytes()))).ok()
+    }
+
+    #[test]
+    fn an_argon2id_hash_needs_no_setting_and_has_bounded_costs() {
+        let hash = "$argon2id$v=19$m=4096,t=3,p=2$MDEyMzQ1Njc4OWFiY2RlZg$8xZBAjs5BhUhxHy4N4TlCNrvIKP3ibOJL+9/J/zsHwY";
+        for setting in ["plain", "sha256", "salt,sha256", "bcrypt"] {
+            let outcomes = ["secret", "other", hash].map(|password| matches(setting, hash, None, password));
+            assert_eq!(outcomes, [Some(true), Some(false), Some(false)], "{setting}");
+        }
+        assert_eq!(matches("sha256", &hash.replace("4096", "4194304"), None, "secret"), None);
     }
 
     #[test]

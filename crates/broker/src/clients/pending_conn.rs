@@ -203,9 +203,7 @@ impl PendingConn {
     /// The connection details that operators see, for a session that begins at `epoch`.
     pub(crate) fn latest_connection(&self, epoch: Epoch) -> LatestConnection {
         let Connect { version, bridge, keep_alive, .. } = self.connect.as_connect();
-        let zone = &self.info.zone;
-        let granted = if version.is_v5() { Some(zone.granted_keepalive(keep_alive)) } else { zone.server_keepalive };
-        let imposed = granted.filter(|_| self.info.listener.gateway.is_none());
+        let is_imposed = version.is_v5() && self.info.listener.gateway.is_none();
         LatestConnection {
             version,
             is_bridge: bridge,
@@ -213,7 +211,7 @@ impl PendingConn {
             listener: Arc::clone(&self.info.listener),
             clean_start: self.clean_start,
             discards_older: self.clean_start,
-            keepalive: imposed.unwrap_or(keep_alive),
+            keepalive: if is_imposed { self.info.zone.granted_keepalive(keep_alive) } else { keep_alive },
             created_at: epoch.0,
             connected_at: epoch.0,
             disconnected_at: 0,

@@ -86,8 +86,9 @@ events! {
     /// A message was accepted from a client, or from the node itself. A will has its client, unless that was lost with its node.
     /// `is_lowered`: it has QoS 0, but a gateway waits for its acknowledgement.
     Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool, is_dup: bool, is_lowered: bool }
-    /// A rule has run for a published message. The driver reports this, in the words of the observer.
-    RuleRan { message: &'a MessageRef<'a>, text: &'a str }
+    /// A rule has run for a published message. The driver reports this, in the words of the observer, with the fingerprints of
+    /// the records that all rules have made of the message.
+    RuleRan { message: &'a MessageRef<'a>, text: &'a str, records: &'a [u64] }
     /// A message was accepted, and will be published later.
     Delayed { message: &'a MessageRef<'a> }
     /// A message has come from another node.

@@ -44,6 +44,14 @@ impl<'a> Profile<'a> {
         self.0.is_connected()
     }
 
+    /// The state of MQTT on its connection. The clients of gateways may sleep with messages in flight, and are left out.
+    pub fn session(self) -> Option<&'a mqtt::session::Session> {
+        match &self.0.state {
+            State::Connected { session, .. } if self.0.info.listener.gateway.is_none() => Some(session),
+            _ => None,
+        }
+    }
+
     /// The permissions and attributes from the client's authentication.
     pub fn grant(self) -> Option<&'a Grant> {
         self.0.grant()

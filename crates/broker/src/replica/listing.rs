@@ -233,6 +233,14 @@ impl Replicas {
     pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
         self.participant_for_mut(id).unsubscribe_for(id, text)
     }
+
+    /// Like [`crate::Shard::remove_inflight`], for an absent client.
+    pub fn remove_inflight(&mut self, id: &str, packet_id: u16) -> bool {
+        let replica = self.participant_for_mut(id);
+        let qos = replica.find_listed_session(id).and_then(|listed| listed.session.queue().qos_in_flight(packet_id));
+        let change = |qos| if qos == 2 { SessionUpdate::Received(packet_id) } else { SessionUpdate::Taken(packet_id) };
+        replica.propose_offline_change(id, qos.map(change))
+    }
 }
 
 /// True if the node `own` lists the offline sessions that were last connected to `node`. `others` are the other nodes that list

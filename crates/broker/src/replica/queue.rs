@@ -422,6 +422,11 @@ impl QueueContents {
         self.window.partition_point(|item| item.position < position)
     }
 
+    /// The QoS of the message in the window that has this packet identifier, unless only its PUBREL is left.
+    pub fn qos_in_flight(&self, id: u16) -> Option<u8> {
+        self.find_by_packet_id(id).map(|at| &self.window[at]).filter(|item| item.stored.is_some()).map(QueueItem::qos)
+    }
+
     fn find_by_packet_id(&self, id: u16) -> Option<usize> {
         let first = self.window.front()?.position;
         let position = position_of(id, first);

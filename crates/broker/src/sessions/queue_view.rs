@@ -1,19 +1,22 @@
-//! The view of operators into the queues in the memory of a shard (ADR 0137).
+//! The view of operators into the queues in the memory of a shard (ADR 0137), and their removal of a message.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use mqtt::Message;
+use mqtt::packet::{Ack, AckKind};
 use mqtt::session::InflightEntry;
+use mqtt::{Message, Now, QoS, Reason};
 
 use crate::base::queue_view::{
     Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume,
 };
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
+use crate::effects::Effects;
 use crate::replica::queue::position_of;
 use crate::routing::group_backlog;
 use crate::routing::groups::stable_hash;
+use crate::sessions::Changed;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::shard::Shard;
 
@@ -90,6 +93,25 @@ impl Shard {
         let mut keys = self.group_backlog.keys().skip(numbers.start as usize);
         let firsts = keys.by_ref().take(numbers.len()).filter_map(|key| self.group_backlog.messages_of(key).0.front());
         (firsts.map(|message| message.view().created.0).min(), keys.next().is_some())
+    }
+
+    /// Gives up a message in flight, as if its client had received it. Returns false if there is none.
+    pub fn remove_inflight(&mut self, client_id: &str, id: u16, now: Now, fx: &mut impl Effects) -> bool {
+        let Some(slot) = self.clients.find(client_id) else { return false };
+        match &mut self.clients[slot].state {
+            State::Connected { session, .. } => {
+                let Some(entry) = session.inflight_entry(id).filter(|entry| entry.message().is_some()) else {
+                    return false;
+                };
+                let kind = if entry.options().qos == QoS::ExactlyOnce { AckKind::Pubrec } else { AckKind::Puback };
+                self.session_acknowledged(slot, Ack::new(kind, id, Reason::Success), &[], now, fx);
+                true
+            }
+            State::Disconnected(kept) => {
+                kept.inflight.withdraw(id).then(|| self.session_changed(slot, Changed::State)).is_some()
+            }
+            State::InTransit(_) => false,
+        }
     }
 
     fn resident_slot(&self, id: &str) -> Option<u32> {

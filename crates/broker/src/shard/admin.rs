@@ -1,5 +1,6 @@
 //! Operators' views of clients, and actions on one client.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use mqtt::{Now, Reason};
@@ -10,6 +11,7 @@ use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::base::info::{ClientIdentity, ClientInfo, ClientListFields, ConnId, SubscriptionInfo};
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
+use crate::observers::profile::Profile;
 use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use crate::routing::routes::{GroupCount, split_shared_filter};
 
@@ -143,6 +145,17 @@ impl Shard {
             let reason = Reason::AdministrativeAction;
             self.disconnect_with_reason(slot, reason, ConnectionEndCause::Refused(reason), now, fx);
         }
+    }
+
+    /// The client with this id, as observers see it.
+    pub fn profile(&self, client_id: &str) -> Option<Profile<'_>> {
+        self.find_resident_client(client_id).map(Profile)
+    }
+
+    /// The clients in these slots, and whether higher slots remain.
+    pub fn profiles(&self, slots: Range<u32>) -> (impl Iterator<Item = Profile<'_>>, bool) {
+        let has_more = slots.end < self.clients.slot_end();
+        (slots.filter_map(|slot| self.clients.get(slot)).map(Profile), has_more)
     }
 
     /// Ends the sessions with these ids that have no connection, and returns their ids.

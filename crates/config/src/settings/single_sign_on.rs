@@ -21,13 +21,17 @@ settings! {
         client_id: String = |it| string(required_if(is_enabled, it)), ["dashboard.sso.client_id": Text];
         /// Client secret of the dashboard at the provider. A public client has none.
         client_secret: Option<Secret> = nonempty_secret, ["dashboard.sso.client_secret": Text];
+        /// Way in which the node shows the client secret. `auto` tries the other one if the provider refuses the client.
+        client_auth_method: String = string, ["dashboard.sso.client_auth_method": OneOf["auto", "client_secret_basic", "client_secret_post"] = "auto"];
+        /// Further audiences that an ID token may have without naming the client id as `azp`, separated by commas.
+        trusted_audiences: Vec<String> = claim_values, ["dashboard.sso.trusted_audiences": Text];
         /// Address of the dashboard in the browser, with a slash at its end. Register it at the provider as the redirect URI.
         redirect_url: String = |it| redirect_url(required_if(is_enabled, it)), ["dashboard.sso.redirect_url": Text];
         /// File of the CA certificates that verify the provider. Without it those of the system count.
         cacertfile: Option<PathBuf> = optional(path), ["dashboard.sso.cacertfile": File];
         /// Scopes that are requested beside `openid`.
         scopes: Vec<String> = list, ["dashboard.sso.scopes": Text = "profile,email"];
-        /// Claim that names the person in the audit log. `email` counts only if the provider has verified it.
+        /// Claim that names the person in the audit log. Without it, and for an `email` that is not verified, `sub` does.
         name_claim: String = string, ["dashboard.sso.name_claim": Text = "email"];
         /// Claim whose values give the role. Dots lead into objects, as in `realm_access.roles`.
         role_claim: String = string, ["dashboard.sso.role_claim": Text = "groups"];

@@ -44,6 +44,8 @@ settings! {
         idle_timeout: Duration = duration, ["zone.$name.idle_timeout": Duration = "15s" @ NewConnections];
         /// Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.
         server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer @ NewConnections];
+        /// Keep-alive of TCP as `IDLE,INTERVAL,PROBES`, with times in seconds. It also ends dead clients that have none in MQTT.
+        tcp_keepalive: Option<[u16; 3]> = |it| it.parse(parse_tcp_keepalive).flatten(), ["zone.$name.tcp_keepalive": Text = "none" @ NewConnections];
         /// Longest keep-alive in seconds for MQTT 5.0 clients. It replaces a longer one, and none at all; 0 is no limit.
         max_keepalive: Option<u16> = nonzero(number), ["zone.$name.max_keepalive": Integer = "0" @ NewConnections where check_between::<0, 65_535>];
         /// A connection is closed after 2 × this factor × its keep-alive without a packet.
@@ -59,8 +61,8 @@ settings! {
         max_awaiting_rel: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_awaiting_rel": Integer = "0" @ NewConnections];
         /// Time after which a QoS 2 message no longer waits for its PUBREL.
         await_rel_timeout: Option<Duration> = nonzero(read_whole_seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
-        /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect.
-        /// UDP needs repeats, so 0 and `infinity` mean the default.
+        /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect, but
+        /// a full window raises `consumer_stalled` after this time. UDP needs repeats, so 0 and `infinity` mean the default.
         retry_interval: Duration = |it| if it.has_value("infinity") { Duration::ZERO } else { read_whole_seconds(it) },
             ["zone.$name.retry_interval": DurationOr["infinity"] = "30s"];
         /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also
@@ -227,6 +229,7 @@ impl Zone {
             // Keep the old list of sources, because an authentication in progress holds an index into it.
             auth_sources: before.auth_sources.clone(),
             server_keepalive: before.server_keepalive,
+            tcp_keepalive: before.tcp_keepalive,
             max_keepalive: before.max_keepalive,
             max_session_expiry_interval: before.max_session_expiry_interval,
             max_awaiting_rel: before.max_awaiting_rel,
@@ -491,12 +494,22 @@ fn queue_limit(text: &str) -> Result<QueueLimit, String> {
     parsed.ok_or_else(|| format!("\"{text}\" is not MESSAGES|SIZE such as 10000|64MB"))
 }
 
+/// Returns the idle time, the interval and the number of probes, within the bounds of Linux.
+fn parse_tcp_keepalive(text: &str) -> Result<Option<[u16; 3]>, String> {
+    let numbers =
+        text.trim_matches('"').split(',').map(|it| it.trim().parse().ok().filter(|it| (1..=32_767).contains(it)));
+    match numbers.collect::<Option<Vec<u16>>>().as_deref() {
+        Some(&[idle, interval, probes @ ..=127]) => Ok(Some([idle, interval, probes])),
+        _ if ["none", "off", "false", "0"].contains(&text) => Ok(None),
+        _ => Err(format!("\"{text}\" is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5")),
+    }
+}
+
 /// Settings of EMQ X 4.4 without an effect.
 const IGNORED: &[Row] = rows! {
     "zone.$name.enable_stats": Flag = "off" => NoEffect("statistics are always kept; they cost nothing");
     "zone.$name.latency_samples": Integer = "10" => Later("latencies are not measured yet");
     "zone.$name.force_gc_policy": Text => NoEffect("there is no garbage to collect");
-    "zone.$name.tcp_keepalive": Text = "none" => Later("the keep-alive of MQTT decides yet");
 };
 
 #[cfg(test)]

@@ -61,7 +61,13 @@ function OneKind({ group: { kind, alarms }, reload }) {
     { title: t("Duration"), cell: (one) => duration(one.duration / 1000), by: (one) => one.duration / 1000, isNumber: true },
   ];
   if (may("operator")) {
-    columns.push({ title: "", cell: (one) => html`<button onClick=${() => askEnd(one, reload)}>${t("End")}</button>` });
+    /** @param {Alarm} one */
+    const removal = (one) =>
+      one.details?.packet_id && html`<button onClick=${() => askRemoval(one, reload)}>${t("Remove the message")}</button> `;
+    columns.push({
+      title: "",
+      cell: (one) => html`${removal(one)}<button onClick=${() => askEnd(one, reload)}>${t("End")}</button>`,
+    });
   }
   const more = kind.more && html`<a href=${href(kind.more.view.split("/"))}>${kind.more.title}</a>`;
   return html`
@@ -105,6 +111,22 @@ const askEnd = ({ name, node }, then) =>
     yes: t("End"),
     action: async () => {
       await request("POST", "alarms/deactivated", { body: { name, node } });
+      then();
+    },
+  });
+
+/** @param {Alarm} alarm One of a stalled consumer. @param {() => void} then */
+const askRemoval = ({ details = {} }, then) =>
+  ask({
+    title: t("Remove this message?"),
+    text: t("{client} will never get the message for {topic}. Other subscribers keep it.", {
+      client: details.clientid,
+      topic: details.topic,
+    }),
+    yes: t("Remove the message"),
+    isDanger: true,
+    action: async () => {
+      await request("DELETE", `clients/${segment(details.clientid)}/inflight_messages/${details.packet_id}`);
       then();
     },
   });

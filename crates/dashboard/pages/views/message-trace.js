@@ -138,6 +138,8 @@ const ENDS = /** @type {const} */ ({
   queued: "warn",
   delivered: "good",
   acknowledged: "good",
+  retried: "warn",
+  written: "good",
 });
 
 /** @param {string} step */
@@ -158,6 +160,8 @@ const nameOf = (step) =>
     expired: t("expired"),
     retained: t("retained"),
     rule: t("rule"),
+    written: t("written"),
+    retried: t("retried"),
     no_subscribers: t("no subscribers"),
   })[step] ?? step;
 

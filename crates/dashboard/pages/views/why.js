@@ -11,7 +11,8 @@ import { t } from "../words.js";
 
 /**
  * @typedef {{ source: string, result: "allow" | "deny" | "ignore", text: string }} Step
- * @typedef {{ result: "allow" | "deny", reason: string, steps: Step[] }} Answer
+ * @typedef {{ username?: string, ip_address?: string, zone: string }} Judged
+ * @typedef {{ result: "allow" | "deny" | "unknown", reason: string, steps: Step[], client: Judged }} Answer
  */
 
 /**
@@ -28,9 +29,9 @@ export function Why({ id, isKnown, denied }) {
       : {};
   const query = { ...defaults, ...asked };
   const action = query.action || "connect";
-  const { username, ip_address, topic, qos, retain } = query;
+  const { username, ip_address, topic, qos, retain, anonymous } = query;
   const isAsked = action === "connect" || Boolean(topic);
-  const about = { clientid: id, action, topic, qos, retain, ...(isKnown ? {} : { username, ip_address }) };
+  const about = { clientid: id, action, topic, qos, retain, ...(isKnown ? {} : { username, ip_address, anonymous }) };
   /** @type {import("../answer.js").Live<Answer>} */
   const answer = useAnswer(isAsked ? "explain" : null, about, { isKept: true });
   const actions = choices({ connect: t("connect"), publish: t("publish"), subscribe: t("subscribe"), receive: t("receive") });
@@ -41,11 +42,17 @@ export function Why({ id, isKnown, denied }) {
     qos: { name: "qos", label: t("QoS"), type: "select", choices: choices(QOS) },
     retain: { name: "retain", label: t("Retained"), type: "select", choices: choices({ false: t("no"), true: t("yes") }) },
     username: { name: "username", label: t("User name") },
+    anonymous: {
+      name: "anonymous",
+      label: t("Without a user name"),
+      type: "select",
+      choices: choices({ false: t("no"), true: t("yes") }),
+    },
     ip_address: { name: "ip_address", label: t("Address") },
   };
   const reading = ["action", "topic", "qos"];
   const names = { connect: ["action"], publish: [...reading, "retain"], subscribe: reading, receive: reading }[action] ?? [];
-  const fields = [...names, ...(isKnown ? [] : ["username", "ip_address"])].map((name) => all[name]);
+  const fields = [...names, ...(isKnown ? [] : ["username", "anonymous", "ip_address"])].map((name) => all[name]);
   return html`
     <${Card} title=${t("Check access")} note=${t("Nothing is sent or changed.")} wide>
       <${Filters} fields=${fields} defaults=${defaults} />
@@ -56,9 +63,11 @@ export function Why({ id, isKnown, denied }) {
 }
 
 /** The last step that is not ignored decides. @param {{ answer: Answer }} props */
-function Result({ answer: { result, reason, steps } }) {
+function Result({ answer: { result, reason, steps, client } }) {
   const words = { allow: t("allowed"), deny: t("denied"), ignore: t("no decision") };
-  const kinds = /** @type {const} */ ({ allow: "good", deny: "bad", ignore: "plain" });
+  const kinds = /** @type {const} */ ({ allow: "good", deny: "bad", ignore: "plain", unknown: "warn" });
+  const verdict = { allow: t("Allowed."), deny: t("Denied."), unknown: t("Not known.") }[result];
+  const judged = { username: client.username ?? "–", address: client.ip_address ?? "–", zone: client.zone };
   /** @type {import("../parts/table.js").Column<Step>[]} */
   const columns = [
     { title: t("Step"), cell: (step) => translated(step.source) },
@@ -66,7 +75,8 @@ function Result({ answer: { result, reason, steps } }) {
     { title: t("Rule"), cell: (step) => translated(step.text) },
   ];
   return html`
-    <p class="message ${kinds[result]}" role="status"><b>${result === "allow" ? t("Allowed.") : t("Denied.")}</b> ${translated(reason)}</p>
+    <p class="message ${kinds[result]}" role="status"><b>${verdict}</b> ${translated(reason)}</p>
+    <p>${t("Judged with the user name {username}, the address {address} and the zone {zone}.", judged)}</p>
     <${Table} caption=${t("Steps of the decision")} columns=${columns} rows=${steps} />
   `;
 }

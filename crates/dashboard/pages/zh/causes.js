@@ -20,6 +20,24 @@ export const causes = {
   "its tokens cannot be read": "无法读取它的令牌",
   "its UserInfo is about another person": "它的 UserInfo 属于另一个人",
   "the issuer must end before /.well-known": "签发方地址不能包含 /.well-known 及其后的部分",
+  "the provider has left out the claim {path}, as it has too many values. Use application roles, or send fewer groups":
+    "声明 {path} 的值过多，提供方已将其省略。请改用应用角色，或减少发送的组",
+  "it has no token endpoint": "它没有令牌端点",
+  "no key of the provider has signed it": "它不是由提供方的任何密钥签名的",
+  "it has no signing key. Choose one at the provider": "它没有签名密钥。请在提供方选择一个",
+  "it is another kind of token": "它是其他类型的令牌",
+  "it is not signed with a public key. Choose RS256 or ES256 at the provider":
+    "它不是用公钥算法签名的。请在提供方选择 RS256 或 ES256",
+  "it is from another issuer": "它来自其他颁发者",
+  "it has a further audience, which dashboard.sso.trusted_audiences lacks":
+    "它还有一个不在 dashboard.sso.trusted_audiences 中的受众",
+  "it has expired": "它已过期",
+  "it is not valid yet. Compare the clocks": "它尚未生效。请核对时钟",
+  "it belongs to another login": "它属于另一次登录",
+  "it names no person": "它未指明任何人",
+  "{+why}. Check the client id and the secret, or set dashboard.sso.client_auth_method":
+    "{+why}。请检查客户端 ID 和密钥，或设置 dashboard.sso.client_auth_method",
+  "an argon2id hash is damaged, or costs more than m=65536,t=10,p=4": "argon2id 哈希已损坏，或开销超过 m=65536,t=10,p=4",
   "it has sent no ID token": "它没有发送 ID 令牌",
   "it was issued to another client": "它是签发给另一个客户端的",
   "a local account has the name {name}": "已有名为 {name} 的本地账号",

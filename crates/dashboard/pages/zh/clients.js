@@ -178,6 +178,12 @@ export const clients = {
   Rule: "规则",
   "Allowed.": "允许。",
   "Denied.": "拒绝。",
+  "Not known.": "无法确定。",
+  "Without a user name": "无用户名",
+  "Judged with the user name {username}, the address {address} and the zone {zone}.":
+    "判定所用的用户名为 {username}，地址为 {address}，zone 为 {zone}。",
+  written: "已写入",
+  retried: "重试中",
   "Steps of the decision": "判定步骤",
   "Needed unless the rule is for everybody.": "除非规则适用于所有人，否则必填。",
   "An ACL rule for everybody has no name. Remove the name, or choose one client id or one user.":

@@ -14,8 +14,18 @@ export const descriptions = {
   "File of the CA certificates that verify the provider. Without it those of the system count.":
     "用于验证提供方的 CA 证书文件。未设置时使用系统的证书。",
   "Scopes that are requested beside `openid`.": "除 `openid` 之外请求的授权范围。",
-  "Claim that names the person in the audit log. `email` counts only if the provider has verified it.":
-    "在审计日志中标识此人的声明。`email` 须经提供方验证才有效。",
+  "Claim that names the person in the audit log. Without it, and for an `email` that is not verified, `sub` does.":
+    "在审计日志中标识此人的声明。缺少该声明或 `email` 未经验证时，使用 `sub`。",
+  "Way in which the node shows the client secret. `auto` tries the other one if the provider refuses the client.":
+    "节点出示客户端密钥的方式。`auto` 会在提供方拒绝客户端时尝试另一种方式。",
+  "Further audiences that an ID token may have without naming the client id as `azp`, separated by commas.":
+    "ID 令牌未以 `azp` 指明客户端 ID 时允许带有的其他受众，以逗号分隔。",
+  "Keep-alive of TCP as `IDLE,INTERVAL,PROBES`, with times in seconds. It also ends dead clients that have none in MQTT.":
+    "TCP 保活，格式为 `IDLE,INTERVAL,PROBES`，时间以秒计。它也会断开未设置 MQTT 保活的失效客户端。",
+  "Names under which `/api/v5` shows the listeners, in their order and each after its kind: `tcp:default,ws:web`.":
+    "监听器在 `/api/v5` 中显示的名称，按顺序排列，各自写在类型之后：`tcp:default,ws:web`。",
+  "Gives up a message that a client does not acknowledge. The alarm `consumer_stalled` has its packet identifier.":
+    "放弃客户端未确认的一条消息。告警 `consumer_stalled` 含有其报文标识符。",
   "Claim whose values give the role. Dots lead into objects, as in `realm_access.roles`.":
     "决定角色的声明。用点号进入对象，如 `realm_access.roles`。",
   "Values of the role claim that make an administrator, separated by commas.": "角色声明中对应管理员的值，以逗号分隔。",
@@ -1233,8 +1243,8 @@ export const descriptions = {
   "The dialect of a new rule whose request names none.": "请求未指定方言时，新规则使用的方言。",
   "Rules and resources as JSON in the form of an export, or the path of a file with that text. At each start and reload, the cluster takes over the definitions that were added, changed or removed here.":
     "导出格式的 JSON 规则和资源，或包含该文本的文件路径。每次启动和重载时，集群会采用此处新增、修改或删除的定义。",
-  "Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect. UDP needs repeats, so 0 and `infinity` mean the default.":
-    "MQTT-SN 网关重发未确认消息前等待的时间。MQTT 客户端只在重连后才会再次收到。UDP 需要重发，因此 0 和 `infinity` 表示默认值。",
+  "Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect, but a full window raises `consumer_stalled` after this time. UDP needs repeats, so 0 and `infinity` mean the default.":
+    "MQTT-SN 网关重发未确认消息前等待的时间。MQTT 客户端只在重连后才会再次收到，但窗口占满超过该时间会触发 `consumer_stalled`。UDP 需要重发，因此 0 和 `infinity` 表示默认值。",
   "Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name. It may also have the `${…}` placeholders of ACL rules, such as `${client_attrs.tenant}/`.":
     "客户端每个主题的前缀；`%c` 代表客户端 ID，`%u` 代表用户名。也可以使用 ACL 规则的 `${…}` 占位符，例如 `${client_attrs.tenant}/`。",
   "Topic filters, separated by commas, for which decisions of the access rules are never cached.":

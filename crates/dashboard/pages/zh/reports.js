@@ -226,6 +226,8 @@ export const reports = {
   "The client may read no topic of this shared filter.": "客户端无权读取此共享过滤器的任何主题。",
   "{id} is closed: {+why}": "{id} 已关闭：{+why}",
   "{id} on {address} is closed: {+why}. It opens when that is mended": "{address} 上的 {id} 已关闭：{+why}。问题解决后自动开启",
+  "{+why}. It opens when the address is there": "{+why}。地址可用后自动开启",
+  "the host does not have this address": "主机没有此地址",
   "{+why}. It opens when the port is free": "{+why}。端口空闲后自动开启",
   "{+why}. It opens when the files are valid": "{+why}。文件有效后自动开启",
   "port {n} is in use": "端口 {n} 被占用",
@@ -261,9 +263,29 @@ export const reports = {
     "{name} 无响应（{+error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",
   "{name} uses another server, because {server} has failed or was too slow. The node tries that one again once a minute, when a client asks":
     "{name} 正在使用另一台服务器，因为 {server} 出现故障或响应过慢。有客户端请求时，节点每分钟重试一次该服务器",
-  "The certificate for connections between nodes {+verb}: {end}. Replace the files that node.ssl_dist_optfile names":
-    "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件",
-  "The certificate of {user} {+verb}: {end}. Replace its files": "{user} 的证书{+verb}：{end}。请更换文件",
+  "The certificate for connections between nodes {+verb}: {end}. Replace the files that node.ssl_dist_optfile names. The end is that of {name} in {file}":
+    "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件。到期的是 {file} 中的 {name}",
+  "The certificate of {user} {+verb}: {end}. Replace its files. The end is that of {name} in {file}":
+    "{user} 的证书{+verb}：{end}。请更换文件。到期的是 {file} 中的 {name}",
+  "A CA that {user} trusts {+verb}: {end}. Renew or remove {name} in {file}, as its clients are refused from then on":
+    "{user} 信任的 CA {+verb}：{end}。请更新或移除 {file} 中的 {name}，此后其客户端会被拒绝",
+  "A revocation list of {user} {+verb}: {end}. Renew {file}, as the clients of {name} are refused from then on":
+    "{user} 的吊销列表{+verb}：{end}。请更新 {file}，此后 {name} 的客户端会被拒绝",
+  "{id} lacks the revocation list of {lists}. Clients that need a full list are refused":
+    "{id} 缺少 {lists} 的吊销列表。需要完整列表的客户端会被拒绝",
+  "{id} accepts no clients, as the open files are used up. Raise their limit ({max}) by LimitNOFILE or `ulimit -n`":
+    "打开文件数已用尽，{id} 无法接受客户端。请用 LimitNOFILE 或 `ulimit -n` 提高上限（{max}）",
+  "{id} gets no further messages, as it sends no PUBCOMP": "{id} 未发送 PUBCOMP，因此收不到后续消息",
+  "{id} gets no further messages, as it acknowledges none. The oldest is for {topic}, from {publisher}. `{command}` removes it":
+    "{id} 未确认任何消息，因此收不到后续消息。最早一条的主题为 {topic}，来自 {publisher}。可用 `{command}` 移除",
+  "{id} closes its connection at the same message each time. It is for {topic}, from {publisher}. `{command}` removes it":
+    "{id} 每次都在同一条消息处断开连接。其主题为 {topic}，来自 {publisher}。可用 `{command}` 移除",
+  "No node has a session of this client id, so its user name is not known. These steps hold only without one.":
+    "没有节点持有该客户端 ID 的会话，因此用户名未知。以下步骤仅适用于无用户名的情况。",
+  "{title}: the receiver has taken the record": "{title}：接收方已接收该记录",
+  "{title}: the record waits for another attempt: {+cause}": "{title}：该记录等待重试：{+cause}",
+  "{title}: the record is given up: {+cause}": "{title}：该记录已被放弃：{+cause}",
+  "{title}: the record is a dead letter: {+cause}": "{title}：该记录已成为死信：{+cause}",
   "{key} has its shipped value and was never answered ({+error}), so the other sources decide about rights. If {name} is for logins only, remove that setting ({origin}) and run `{command}`":
     "{key} 仍是出厂值且从未得到响应（{+error}），授权由其他来源决定。若 {name} 只用于认证，请删除该配置（{origin}）并执行 `{command}`",
   "has expired": "已过期",

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use super::listeners::is_on;
 use super::tls;
-use crate::configuration::Configuration;
 use crate::entry::Entry;
 use crate::keys::{self, Form, Key, UNLIMITED_CONNECTIONS, key};
 use crate::translation::{Listener, Translation};
@@ -184,8 +183,9 @@ fn translate_listeners(gateway: &Gateway, section: &Entry, out: &mut Translation
     let mut kinds = section.get("listeners").members();
     // STOMP has one listener for TCP or TLS, and needs it beside WebSocket.
     kinds.sort_by_key(|(kind, _)| ["ssl", "ws", "wss"].iter().position(|it| it == kind));
-    let mut has_tls = false;
-    for (kind, listener) in kinds.iter().flat_map(|(kind, it)| it.members().into_iter().map(move |(_, it)| (*kind, it)))
+    let (mut has_tls, mut names) = (false, Vec::new());
+    for (kind, (name, listener)) in
+        kinds.iter().flat_map(|(kind, it)| it.members().into_iter().map(move |it| (*kind, it)))
     {
         if !is_on(&listener) {
             continue;
@@ -214,6 +214,10 @@ fn translate_listeners(gateway: &Gateway, section: &Entry, out: &mut Translation
         }
         translate_options(&listener, word, opened.is_empty(), out);
         opened.push(key);
+        names.push(format!("{kind}:{name}"));
+    }
+    if !names.is_empty() {
+        out.set(format!("{word}.listener_names"), names.join(","), section);
     }
     !opened.is_empty()
 }
@@ -306,14 +310,10 @@ pub(super) fn show(settings: &Settings) -> Value {
     all
 }
 
-/// Returns the names that the layers give to the listeners of a kind that are on. Ours have only numbers.
+/// Returns the names of the listeners of a kind. Ours have only numbers.
 fn configured_names(settings: &Settings, gateway: &Gateway, kind: &str) -> Vec<String> {
-    let path = ["gateway", gateway.name, "listeners", kind];
-    let section =
-        Configuration::of(settings).and_then(|it| path.iter().try_fold(&it.tree, |tree, word| tree.member(word)));
-    let listeners = section.into_iter().flat_map(|it| it.members()).map(|(name, it)| (name, it.to_json()));
-    let is_on = |it: &Value| it.is_object() && it["enable"] != false && it["enabled"] != false;
-    listeners.filter(|(_, it)| is_on(it)).map(|(name, _)| name.clone()).collect()
+    let all = settings.effective_value(&format!("{}.listener_names", gateway.key)).unwrap_or_default();
+    all.split(',').filter_map(|it| Some(it.trim().strip_prefix(kind)?.strip_prefix(':')?.to_owned())).collect()
 }
 
 fn show_listener(settings: &Settings, gateway: &Gateway, listener: &config::Listener) -> Value {

@@ -130,7 +130,7 @@ impl Driver {
     fn with_state<T>(&mut self, step: impl FnOnce(&mut Driver, &mut QueueState, Time) -> T) -> T {
         let (shared, _replaced_setup) = (self.shared.clone(), self.setup.clone());
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
-        let result = step(self, &mut shared.state.lock(), time);
+        let result = shared.traced(&mut *shared.state.lock(), |it| &mut it.machine, false, |it| step(self, it, time));
         for (_, record, cause) in take(&mut self.effects.failed) {
             // A constant cause is the reason for a drop. A rejection has an owned text from the sink, and is not kept here.
             if let Cow::Borrowed(cause) = cause {

@@ -103,6 +103,11 @@ impl Queue {
         true
     }
 
+    /// True while a message trace wants to know what becomes of records.
+    pub fn is_traced(&self) -> bool {
+        self.0.shared.trace.is_on()
+    }
+
     /// Returns false if the queue currently applies no back-pressure to any order key.
     pub fn may_apply_backpressure(&self, of: BackpressureLookup<'_>) -> bool {
         self.replicated_buffer()
@@ -271,6 +276,7 @@ pub(super) struct SharedQueue {
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
     is_paused: Arc<AtomicBool>,
+    pub trace: Arc<super::RecordTrace>,
     not_utf8: AtomicU64,
 }
 
@@ -309,6 +315,7 @@ impl SharedQueue {
         setup: Arc<QueueSetup>,
         log: Option<SinkBuffersHandle>,
         is_paused: Arc<AtomicBool>,
+        trace: Arc<super::RecordTrace>,
     ) -> SharedQueue {
         let seed = u64::from_ne_bytes(platform::random::bytes());
         let machine = || Pipeline::new(setup.pipeline_options(), setup.limits(), seed);
@@ -334,6 +341,7 @@ impl SharedQueue {
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
             is_paused,
+            trace,
             not_utf8: AtomicU64::new(0),
         }
     }

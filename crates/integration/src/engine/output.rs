@@ -40,6 +40,8 @@ pub(super) struct ActionOutput {
     pub replicated: Records,
     /// The queues of `sync` actions that the current PUBACK must wait for, each with the creation time of its record.
     awaited: Vec<(Arc<Queue>, Epoch)>,
+    /// The fingerprints of the records of the current event, while a message trace runs.
+    pub traced: Vec<u64>,
 }
 
 impl ActionOutput {
@@ -71,10 +73,15 @@ impl ActionOutput {
         let parts = [&self.scratch[..], &fallback[..]];
         if self.dating.is_some() || !queue.try_add_parts_to_raft_batch(key, created, parts, &mut self.replicated) {
             self.send(queue, Record { fallback, ..Record::new(key, created, &self.scratch) });
+        } else if queue.is_traced() {
+            self.traced.push(pipeline::fingerprint(created, &self.scratch));
         }
     }
 
     pub fn send(&mut self, queue: &Arc<Queue>, record: Record) {
+        if queue.is_traced() {
+            self.traced.push(pipeline::fingerprint(record.created, &record.data));
+        }
         if let Some((dating, gate)) = self.dating.and_then(|dating| Some((dating, queue.gate()?))) {
             self.flush();
             let push = |record| {

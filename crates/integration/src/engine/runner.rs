@@ -41,6 +41,7 @@ impl Observer for RuleRunner {
         let client_id = client.map_or("", |client| client.client_id);
         self.found.clear();
         self.outcomes.clear();
+        self.output.traced.clear();
         if self.set.needs_publishers {
             self.state.record_publisher(event);
         }
@@ -100,7 +101,7 @@ impl Observer for RuleRunner {
         self.output.end_turn();
     }
 
-    fn rule_trace_texts(&self) -> Vec<String> {
+    fn rule_trace_texts(&self) -> (Vec<String>, Vec<u64>) {
         let describe = |(at, outcome): (&usize, &Result<usize, String>)| {
             let rule = &self.set.rules[*at].definition;
             let actions: Vec<_> = rule.actions.iter().map(|action| &*action.name).collect();
@@ -111,7 +112,7 @@ impl Observer for RuleRunner {
                 Err(why) => format!("rule {} has failed: {why}", rule.id),
             }
         };
-        self.found.iter().zip(&self.outcomes).map(describe).collect()
+        (self.found.iter().zip(&self.outcomes).map(describe).collect(), self.output.traced.clone())
     }
 }
 

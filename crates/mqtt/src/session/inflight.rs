@@ -126,6 +126,18 @@ impl InflightState {
         }
     }
 
+    /// Gives up a message, like [`super::Session::withdraw`]. Returns false if none has this packet identifier.
+    pub fn withdraw(&mut self, id: u16) -> bool {
+        let Some(at) = self.entries.iter().position(|entry| entry.id == id && entry.message.is_some()) else {
+            return false;
+        };
+        match self.entries[at].qos {
+            QoS::ExactlyOnce => self.entries[at].message = None,
+            _ => drop(self.entries.remove(at)),
+        }
+        true
+    }
+
     /// Appends the encoded state.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_u8(LAYOUT);

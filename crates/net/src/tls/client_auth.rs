@@ -9,8 +9,7 @@ use openssl::stack::Stack;
 use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
 use openssl::x509::{
-    CrlStatus, X509, X509Crl, X509KeyUsage, X509PurposeId, X509Ref, X509StoreContext, X509StoreContextRef,
-    X509VerifyResult,
+    X509, X509Crl, X509KeyUsage, X509PurposeId, X509Ref, X509StoreContext, X509StoreContextRef, X509VerifyResult,
 };
 use openssl_sys as sys;
 use parking_lot::Mutex;
@@ -21,8 +20,9 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::certificates::{add_intermediates, openssl_error_text, read_chain};
 use super::distribution_points::CrlCache;
 use super::error::TlsError;
-use super::ffi;
+use super::revocation::ListSet;
 use super::weak::{TlsWeaknesses, has_forgeable_signature};
+use super::{ffi, refusal};
 
 /// Rules for client certificates.
 #[derive(Clone, Debug, Default)]
@@ -83,12 +83,16 @@ impl FetchedCrls {
 pub struct Verifier {
     /// The trusted certificates.
     pub authorities: Vec<X509>,
-    /// Checks chains: signatures, dates, depth, revocation.
+    /// Checks chains: signatures, dates and depth.
     pub store: X509Store,
     pub rules: ClientAuth,
     /// The lists of the file come first.
-    lists: Vec<X509Crl>,
+    pub(super) lists: ListSet,
+    /// The file or the URL of each list.
+    pub(super) origins: Vec<String>,
     lists_of_file: usize,
+    /// The issuer of the last client that no list has covered.
+    pub(super) uncovered: Mutex<Option<String>>,
 }
 
 impl ClientAuth {
@@ -117,13 +121,9 @@ impl ClientAuth {
         }
         let mut flags = X509VerifyFlags::TRUSTED_FIRST;
         flags.set(X509VerifyFlags::PARTIAL_CHAIN, !self.needs_root);
-        // With CRL checks, a client certificate is refused if its issuer has no current CRL.
-        flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some() && self.crl_cache().is_none());
         let (lists, lists_of_file) =
             self.revoked.as_ref().map(RevocationLists::load_crls).transpose()?.unwrap_or_default();
-        for list in &lists {
-            ffi::add_revocation_list(&mut store, list).map_err(broken)?;
-        }
+        let (lists, origins) = lists.into_iter().unzip();
         let mut param = X509VerifyParam::new().map_err(broken)?;
         param.set_flags(flags).map_err(broken)?;
         // `Verifier::check_listener_rules` checks the purpose of the client's own certificate in any case.
@@ -131,7 +131,8 @@ impl ClientAuth {
         param.set_purpose(purpose).map_err(broken)?;
         param.set_depth(i32::try_from(self.depth).unwrap_or(i32::MAX));
         store.set_param(&param).map_err(broken)?;
-        Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists, lists_of_file })
+        let (store, lists, uncovered) = (store.build(), ListSet::new(lists), Mutex::default());
+        Ok(Verifier { authorities, store, rules: self.clone(), lists, origins, lists_of_file, uncovered })
     }
 
     pub(super) fn crl_cache(&self) -> Option<&CrlCache> {
@@ -154,7 +155,7 @@ impl Verifier {
     /// Checks that its file of revocation lists may replace the one in use.
     pub(super) fn check_update_of(&self, present: &Verifier) -> Result<(), TlsError> {
         let Some(path) = self.rules.revoked.as_ref().and_then(|lists| lists.file.clone()) else { return Ok(()) };
-        let [new, present] = [self, present].map(|it| &it.lists[..it.lists_of_file]);
+        let [new, present] = [self, present].map(|it| &it.lists.lists[..it.lists_of_file]);
         super::crl_update::check_file_update(new, present, &read_chain(&self.rules.cacertfile)?)
             .map_err(|cause| TlsError::File { path, cause })
     }
@@ -170,10 +171,9 @@ impl Verifier {
             let mut chain = Stack::new()?;
             others.into_iter().try_for_each(|other| chain.push(other))?;
             X509StoreContext::new()?.init(&self.store, own, &chain, |context| {
-                if context.verify_cert()? {
-                    return Ok(self.check_listener_rules(context).map(|()| path_of(context)));
-                }
-                Ok(Err(context.error()))
+                let verdict =
+                    if context.verify_cert()? { self.check_listener_rules(context) } else { Err(context.error()) };
+                Ok(verdict.map(|()| path_of(context)).inspect_err(|_| refusal::note(own, context.current_cert())))
             })
         };
         run().unwrap_or_else(|_| verify_error(sys::X509_V_ERR_UNSPECIFIED))
@@ -204,6 +204,13 @@ impl Verifier {
                 _ => {}
             }
         }
+        if self.rules.revoked.is_some() && self.rules.crl_cache().is_none() {
+            self.lists.look_up(own, path.get(1).unwrap_or(own)).inspect_err(|why| {
+                if why.as_raw() == sys::X509_V_ERR_UNABLE_TO_GET_CRL {
+                    *self.uncovered.lock() = Some(refusal::name_text(own.issuer_name()));
+                }
+            })?;
+        }
         if self.rules.crl_cache().is_some_and(|cache| cache.revokes(&path)) || self.has_revoked_authority(path) {
             return verify_error(sys::X509_V_ERR_CERT_REVOKED);
         }
@@ -214,12 +221,11 @@ impl Verifier {
     /// not used: it demands a CRL of the root, which many installations lack, and stops at the first CA that is in
     /// `cacertfile`.
     fn has_revoked_authority(&self, mut path: Vec<X509>) -> bool {
-        if self.lists.is_empty() {
+        if self.lists.lists.is_empty() {
             return false;
         }
         add_intermediates(&mut path, &self.authorities);
-        let is_revoked = |it| self.lists.iter().any(|list| matches!(list.get_by_cert(it), CrlStatus::Revoked(_)));
-        path.iter().skip(1).any(is_revoked)
+        path.iter().skip(1).any(|it| self.lists.revokes(it))
     }
 
     /// Returns whether a certificate may be used by clients and has all required usages. A certificate without an extended key
@@ -254,17 +260,18 @@ fn verify_error<T>(code: i32) -> Result<T, X509VerifyResult> {
 }
 
 impl RevocationLists {
-    /// Also returns the number of those from the file.
-    fn load_crls(&self) -> Result<(Vec<X509Crl>, usize), TlsError> {
+    /// Returns the lists with their origins, and the number of those from the file.
+    fn load_crls(&self) -> Result<(Vec<(X509Crl, String)>, usize), TlsError> {
         let mut lists = Vec::new();
         if let Some(path) = &self.file {
             let unfit = |cause: String| TlsError::File { path: path.clone(), cause };
             let bytes = std::fs::read(path).map_err(|why| unfit(why.to_string()))?;
-            lists.extend(parse_crls(&bytes).ok_or_else(|| unfit("it holds no revocation list".into()))?);
+            let found = parse_crls(&bytes).ok_or_else(|| unfit("it holds no revocation list".into()))?;
+            lists.extend(found.into_iter().map(|list| (list, path.display().to_string())));
         }
         let (of_file, all) = (lists.len(), self.fetched.0.lock());
-        for bytes in self.urls.iter().filter_map(|url| all.get(url)) {
-            lists.extend(parse_crls(bytes).unwrap_or_default());
+        for (url, bytes) in self.urls.iter().filter_map(|url| all.get_key_value(url)) {
+            lists.extend(parse_crls(bytes).into_iter().flatten().map(|list| (list, url.clone())));
         }
         Ok((lists, of_file))
     }

@@ -35,7 +35,7 @@ pub fn check_file_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X5
     if is_foreign { Err("it has no list of a CA in cacertfile, or of one that had a list".into()) } else { Ok(()) }
 }
 
-fn has_issuer(list: &X509Crl, name: &X509NameRef) -> bool {
+pub(super) fn has_issuer(list: &X509Crl, name: &X509NameRef) -> bool {
     list.issuer_name().try_cmp(name).is_ok_and(Ordering::is_eq)
 }
 

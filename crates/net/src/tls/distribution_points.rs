@@ -6,18 +6,17 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use openssl::error::ErrorStack;
-use openssl::stack::Stack;
-use openssl::x509::store::X509StoreBuilder;
-use openssl::x509::verify::X509VerifyFlags;
-use openssl::x509::{CrlStatus, X509, X509Crl, X509StoreContext, X509VerifyResult};
+use openssl::x509::{X509, X509Crl, X509VerifyResult};
 use openssl_sys as sys;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use x509_parser::prelude::{CRLDistributionPoints, DistributionPointName, FromDer, GeneralName, X509Extension};
 
 use super::client_auth::parse_crls;
 use super::crl_update::check_update;
+use super::expiry::Expiry;
 use super::ffi;
+use super::revocation::ListSet;
 
 /// Maximum size of one download.
 pub const DOWNLOAD_BYTES_MAX: usize = 16 << 20;
@@ -27,6 +26,8 @@ const CACHE_BYTES_MAX: usize = 4 * DOWNLOAD_BYTES_MAX;
 const POINTS_MAX: usize = 4;
 /// Minimum time between a download and the next one that clients can cause.
 const REQUEST_PAUSE: Duration = Duration::from_secs(5);
+/// Time without a client after which a list raises no alarm, as its CA may have been retired.
+const UNUSED_AFTER: Duration = Duration::from_secs(86_400);
 
 /// The revocation lists of the distribution points that clients have used most recently.
 #[derive(Default)]
@@ -43,8 +44,15 @@ struct CacheState {
     downloads: u64,
 }
 
+/// The lists of one address, and the addresses of their delta lists.
+#[derive(Default)]
+pub struct Download {
+    lists: ListSet,
+    deltas: Vec<DistributionPoint>,
+}
+
 struct CacheEntry {
-    lists: Arc<[X509Crl]>,
+    lists: Arc<Download>,
     bytes: usize,
     /// True while handshakes wait for a download.
     is_requested: bool,
@@ -64,6 +72,7 @@ pub struct DistributionPoint {
 pub(super) struct RevocationCheck {
     certificate: X509,
     points: Vec<DistributionPoint>,
+    deltas: Vec<DistributionPoint>,
     /// [`CacheState::downloads`] when the check began to wait.
     waits_since: Option<u64>,
 }
@@ -105,13 +114,16 @@ impl CrlCache {
             return Err("the answer has no list that the issuer has signed".into());
         }
         let present = self.state.lock().entries.get(point).map(|entry| entry.lists.clone()).unwrap_or_default();
-        check_update(&lists, &present, std::slice::from_ref(&point.issuer))?;
-        self.finish_download(point, Some((lists, bytes.len())));
+        check_update(&lists, &present.lists.lists, std::slice::from_ref(&point.issuer))?;
+        let der = lists[0].to_der().unwrap_or_default();
+        let deltas = x509_parser::parse_x509_crl(&der).map(|(_, list)| delta_points(list.extensions(), &point.issuer));
+        let download = Download { lists: ListSet::new(lists), deltas: deltas.unwrap_or_default() };
+        self.finish_download(point, Some((download, bytes.len())));
         Ok(())
     }
 
     /// Stores the lists of a download with its size. After a failure the previous lists stay until they expire.
-    pub fn finish_download(&self, point: &DistributionPoint, download: Option<(Vec<X509Crl>, usize)>) {
+    pub fn finish_download(&self, point: &DistributionPoint, download: Option<(Download, usize)>) {
         let mut state = self.state.lock();
         state.downloads += 1;
         let Some(entry) = state.entries.get_mut(point) else { return };
@@ -128,11 +140,25 @@ impl CrlCache {
     /// Returns whether a list in the cache revokes the first certificate of a verified path. Requests no download.
     pub(super) fn revokes(&self, path: &[X509]) -> bool {
         let Some(check) = RevocationCheck::new(path) else { return false };
-        let revokes = |list: &X509Crl| matches!(list.get_by_cert(&check.certificate), CrlStatus::Revoked(_));
-        check.points.iter().filter_map(|point| self.lists_of(point)).any(|lists| lists.iter().any(revokes))
+        let full = Vec::from_iter(check.points.iter().filter_map(|point| self.lists_of(point)));
+        let deltas =
+            full.iter().flat_map(|it| &it.deltas).chain(&check.deltas).filter_map(|point| self.lists_of(point));
+        full.iter().cloned().chain(deltas).any(|it| it.lists.revokes(&check.certificate))
     }
 
-    fn lists_of(&self, point: &DistributionPoint) -> Option<Arc<[X509Crl]>> {
+    /// Returns the ends of the lists, and the addresses that have failed to give a current one.
+    pub fn expiries_and_missing(&self, user: &str) -> (Vec<Expiry>, Vec<String>) {
+        let (state, mut ends, mut missing) = (self.state.lock(), Vec::new(), Vec::new());
+        for (point, entry) in state.entries.iter().filter(|(_, entry)| entry.used_at.elapsed() < UNUSED_AFTER) {
+            // An address that certificates carry is no secret.
+            let url = point.url.clone();
+            ends.extend(Expiry::of_lists(user, &entry.lists.lists, std::iter::repeat(url.clone())));
+            missing.extend((entry.has_failed && !entry.lists.lists.has_current_list()).then_some(url));
+        }
+        (ends, missing)
+    }
+
+    fn lists_of(&self, point: &DistributionPoint) -> Option<Arc<Download>> {
         let mut state = self.state.lock();
         let entry = state.entries.get_mut(point)?;
         entry.used_at = Instant::now();
@@ -181,17 +207,6 @@ impl DistributionPoint {
     pub fn is_authentic(&self, list: &X509Crl) -> bool {
         self.issuer.public_key().and_then(|key| list.verify(&key)).unwrap_or(false)
     }
-
-    /// Looks a certificate up. OpenSSL also checks the dates and the scope of the lists.
-    fn look_up(&self, certificate: &X509, lists: &[X509Crl]) -> Result<Result<(), X509VerifyResult>, ErrorStack> {
-        let (mut store, chain) = (X509StoreBuilder::new()?, Stack::new()?);
-        store.add_cert(self.issuer.clone())?;
-        store.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::CRL_CHECK)?;
-        lists.iter().try_for_each(|list| ffi::add_revocation_list(&mut store, list))?;
-        X509StoreContext::new()?.init(&store.build(), certificate, &chain, |context| {
-            Ok(if context.verify_cert()? { Ok(()) } else { Err(context.error()) })
-        })
-    }
 }
 
 impl RevocationCheck {
@@ -200,13 +215,14 @@ impl RevocationCheck {
         let certificate = path.first()?;
         let (issuer, named) = (path.get(1).unwrap_or(certificate), certificate.crl_distribution_points());
         let names = named.iter().flatten().filter_map(|point| point.distpoint()?.fullname()).flatten();
-        let urls =
-            names.filter_map(|name| name.uri()).filter(|url| url.starts_with("http://") || url.starts_with("https://"));
-        let points = urls
-            .take(POINTS_MAX)
-            .map(|url| DistributionPoint { url: url.to_owned(), issuer: issuer.clone() })
-            .collect();
-        Some(RevocationCheck { certificate: certificate.clone(), points, waits_since: None })
+        let der = certificate.to_der().ok()?;
+        let deltas = x509_parser::parse_x509_certificate(&der).map(|(_, it)| delta_points(it.extensions(), issuer));
+        Some(RevocationCheck {
+            certificate: certificate.clone(),
+            points: points_at(names.filter_map(|name| name.uri()), issuer),
+            deltas: deltas.unwrap_or_default(),
+            waits_since: None,
+        })
     }
 
     /// Returns the verdict of the first current list. Without such a list the client waits for a download, or is refused.
@@ -217,10 +233,11 @@ impl RevocationCheck {
         }
         let mut refusal = ffi::verify_result(sys::X509_V_ERR_UNABLE_TO_GET_CRL);
         for point in &self.points {
-            match cache.lists_of(point).and_then(|lists| point.look_up(&self.certificate, &lists).ok()) {
-                Some(Err(why)) if why.as_raw() != sys::X509_V_ERR_CERT_REVOKED => refusal = why,
-                Some(verdict) => return Poll::Ready(verdict),
-                None => {}
+            let Some(found) = cache.lists_of(point) else { continue };
+            match found.lists.look_up(&self.certificate, &point.issuer) {
+                Err(why) if why.as_raw() != sys::X509_V_ERR_CERT_REVOKED => refusal = why,
+                Err(why) => return Poll::Ready(Err(why)),
+                Ok(()) => return self.poll_deltas(&found, cache),
             }
         }
         let requests = self.points.iter().filter(|point| cache.request(point)).count();
@@ -231,6 +248,41 @@ impl RevocationCheck {
         self.waits_since = downloads;
         Poll::Pending
     }
+
+    /// Waits only for the first download of a delta list. If that fails, the full list decides (RFC 5280, 6.3.3).
+    fn poll_deltas(&self, full: &Download, cache: &CrlCache) -> Poll<Result<(), X509VerifyResult>> {
+        let mut verdict = Poll::Ready(Ok(()));
+        for point in self.deltas.iter().chain(&full.deltas) {
+            let is_tried = cache.state.lock().entries.get(point).is_some_and(|entry| !entry.is_requested);
+            if !is_tried && cache.request(point) {
+                verdict = Poll::Pending;
+            } else if cache.lists_of(point).is_some_and(|delta| delta.lists.revokes(&self.certificate)) {
+                return Poll::Ready(Err(ffi::verify_result(sys::X509_V_ERR_CERT_REVOKED)));
+            }
+        }
+        verdict
+    }
+}
+
+/// Keeps the web addresses. The case of their scheme does not count (RFC 5280, 7.4).
+fn points_at<'a>(urls: impl Iterator<Item = &'a str>, issuer: &X509) -> Vec<DistributionPoint> {
+    let point = |url: &str| {
+        let (scheme, rest) = url.split_once("://")?;
+        let scheme = ["http", "https"].into_iter().find(|it| it.eq_ignore_ascii_case(scheme))?;
+        Some(DistributionPoint { url: format!("{scheme}://{rest}"), issuer: issuer.clone() })
+    };
+    urls.filter_map(point).take(POINTS_MAX).collect()
+}
+
+/// Returns the addresses in the extension Freshest CRL of a certificate or a list.
+fn delta_points(extensions: &[X509Extension<'_>], issuer: &X509) -> Vec<DistributionPoint> {
+    let freshest = extensions.iter().find(|it| it.oid.to_id_string() == "2.5.29.46");
+    let Some(Ok((_, named))) = freshest.map(|it| CRLDistributionPoints::from_der(it.value)) else { return Vec::new() };
+    let names = named.iter().flat_map(|point| match &point.distribution_point {
+        Some(DistributionPointName::FullName(names)) => &names[..],
+        _ => &[],
+    });
+    points_at(names.filter_map(|name| if let GeneralName::URI(url) = name { Some(*url) } else { None }), issuer)
 }
 
 #[cfg(test)]
@@ -249,8 +301,8 @@ mod tests {
         cache.finish_download(&a, None);
         assert!(!cache.request(&a), "a failed server gets a pause");
         assert!(cache.request(&c) && cache.lists_of(&a).is_none());
-        cache.finish_download(&b, Some((Vec::new(), CACHE_BYTES_MAX)));
-        cache.finish_download(&c, Some((Vec::new(), 1)));
+        cache.finish_download(&b, Some((Download::default(), CACHE_BYTES_MAX)));
+        cache.finish_download(&c, Some((Download::default(), 1)));
         assert_eq!([&b, &c].map(|point| cache.lists_of(point).is_some()), [false, true]);
     }
 }

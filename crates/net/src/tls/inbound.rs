@@ -17,6 +17,7 @@ use openssl::x509::X509;
 use super::client_auth::Verifier;
 use super::distribution_points::RevocationCheck;
 use super::listener::StreamTls;
+use super::refusal;
 use super::weak::TlsWeaknesses;
 use crate::pieces;
 use crate::socket::Socket;
@@ -53,6 +54,8 @@ pub struct InboundTls {
     is_drained: bool,
     /// The end of input or an error. A read reports it only after all plain text that came before it.
     end: Option<io::Result<()>>,
+    /// True once the input has ended with an error of TLS.
+    is_refused: bool,
     /// The host name that the client has asked for (SNI).
     pub(crate) server_name: Option<Box<str>>,
     /// `Some` until the list that the client's certificate names has cleared it. No plain text passes before that.
@@ -111,6 +114,7 @@ impl InboundTls {
             unsent: Vec::new(),
             is_drained: false,
             end: None,
+            is_refused: false,
             server_name: None,
             revocation,
         }
@@ -127,6 +131,11 @@ impl InboundTls {
 
     pub fn is_handshaking(&self) -> bool {
         self.revocation.is_some() || self.engine().is_none_or(TlsEngine::is_handshaking)
+    }
+
+    pub fn is_handshake_cut_off(&self) -> bool {
+        let is_silent = matches!(&self.state, InboundTlsState::Greeting { received, .. } if received.is_empty());
+        self.is_handshaking() && !is_silent && !self.is_refused
     }
 
     pub fn awaits_revocation_list(&self) -> bool {
@@ -193,7 +202,7 @@ impl InboundTls {
             }
             self.receive(&mut [])?;
         }
-        self.check_revocation()?;
+        self.check_revocation().inspect_err(|why| self.is_refused = why.kind() != io::ErrorKind::WouldBlock)?;
         self.revocation = None;
         Ok(true)
     }
@@ -203,7 +212,10 @@ impl InboundTls {
         let (Some(pending), InboundTlsState::Served(engine)) = (&mut self.revocation, &self.state) else {
             return Ok(());
         };
-        let refused = |why| invalid_data_error(format!("invalid peer certificate: {why}"));
+        let refused = |why| {
+            engine.peer_certificate().and_then(|own| X509::from_der(&own).ok()).inspect(|own| refusal::note(own, None));
+            with_refused_subject(invalid_data_error(format!("invalid peer certificate: {why}")))
+        };
         if pending.check.is_none() {
             let Some(own) = engine.peer_certificate() else { return Ok(()) };
             let path = pending.verifier.verified_path(&X509::from_der(&own)?, engine.peer_intermediates());
@@ -249,8 +261,9 @@ impl InboundTls {
                     Some(Err(invalid_data_error("the client does not read")))
                 }
                 Ok(true) => None,
-                outcome => Some(outcome.map(drop)),
+                outcome => Some(outcome.map(drop).map_err(with_refused_subject)),
             };
+            self.is_refused = matches!(self.end, Some(Err(_)));
             Ok(text.count)
         })
     }
@@ -295,6 +308,11 @@ impl InboundTls {
         }
         Ok(self.unsent.is_empty())
     }
+}
+
+fn with_refused_subject(error: io::Error) -> io::Error {
+    let Some(subject) = refusal::take() else { return error };
+    io::Error::new(error.kind(), format!("{error}; {subject}"))
 }
 
 impl InboundTlsState {

@@ -1,17 +1,18 @@
 //! Generates certificates at the first start, so that TLS listeners work at once: a CA for this installation, a server
 //! certificate and a client certificate.
 //!
-//! The certificates are created only where none exist. An operator's files are never changed.
+//! The certificates are created where none exist, and replaced when they have expired. An operator's files are never changed.
 
 use std::fs;
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
-use openssl::pkey::PKey;
+use openssl::asn1::Asn1Time;
+use openssl::pkey::{Id, PKey};
 use openssl::rsa::Rsa;
 use openssl::x509::X509;
 use rcgen::{
@@ -24,7 +25,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{ASN1Time, GeneralName};
 
-use super::certificates::ServerCertificate;
+use super::certificates::{ServerCertificate, read_chain};
 
 /// A certificate in use. Times are milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +41,23 @@ pub struct Certificate {
     pub not_after: u64,
 }
 
+/// The kind of a new key. Some small devices know only RSA.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyKind {
+    Elliptic,
+    Rsa,
+}
+
+impl KeyKind {
+    fn generate(self) -> Result<KeyPair, rcgen::Error> {
+        if self == KeyKind::Elliptic {
+            return KeyPair::generate();
+        }
+        let key = Rsa::generate(2048).and_then(PKey::from_rsa).and_then(|key| key.private_key_to_pkcs8());
+        KeyPair::try_from(key.map_err(|_| rcgen::Error::KeyGenerationUnavailable)?)
+    }
+}
+
 /// Validity of generated certificates: ten years, because operators do not expect to renew certificates that they did not
 /// create.
 const VALID_DAYS: u64 = 3650;
@@ -53,6 +71,10 @@ pub const AUTHORITY: &str = "FlockMQ installation";
 /// # Errors
 /// The directory cannot be written. Nothing is left behind.
 pub fn create_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
+    create_with(dir, names, KeyKind::Elliptic)
+}
+
+fn create_with(dir: &Path, names: &[String], kind: KeyKind) -> io::Result<bool> {
     if dir.symlink_metadata().is_ok() {
         return Ok(false);
     }
@@ -64,7 +86,7 @@ pub fn create_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => fs::DirBuilder::new().recursive(true).mode(0o755).create(staging)?,
     }
-    let made = write_certificates(staging, names).and_then(|()| fs::rename(staging, dir));
+    let made = write_certificates(staging, names, kind).and_then(|()| fs::rename(staging, dir));
     if made.is_err() {
         let _ = fs::remove_dir_all(staging);
     }
@@ -92,18 +114,53 @@ pub fn add_if_missing(dir: &Path, names: &[String]) -> io::Result<bool> {
     fs::remove_dir(staging).map(|()| true)
 }
 
-fn write_certificates(dir: &Path, names: &[String]) -> io::Result<()> {
-    let authority = create_ca().map_err(io::Error::other)?;
+/// Returns the kind of key of the test certificate in `dir`, and whether it has expired. `None` for any other certificate.
+pub fn test_certificate_in(dir: &Path) -> Option<(KeyKind, bool)> {
+    let own = read_chain(&dir.join("cert.pem")).ok()?.into_iter().next().filter(is_for_tests)?;
+    let kind = if own.public_key().ok()?.id() == Id::RSA { KeyKind::Rsa } else { KeyKind::Elliptic };
+    Some((kind, Asn1Time::days_from_now(0).is_ok_and(|now| own.not_after() < now)))
+}
+
+/// Replaces those files in `dir` that are test certificates, with their keys. The old ones stay as `NAME.old1`, or with the next number.
+///
+/// # Errors
+/// The directory cannot be written.
+pub fn renew(dir: &Path, names: &[String], kind: KeyKind) -> io::Result<()> {
+    let staging = dir.join("test.renewed");
+    let _ = fs::remove_dir_all(&staging);
+    create_with(&staging, names, kind)?;
+    // The certificate of the server comes last, so that the next start repeats an interrupted renewal.
+    for files in [&["cacert.pem"][..], &["client-key.pem", "client-cert.pem"], &["key.pem", "cert.pem"]] {
+        let is_own = read_chain(&dir.join(files[files.len() - 1])).is_ok_and(|all| all.iter().all(is_for_tests));
+        for file in files.iter().filter(|_| is_own) {
+            let (path, mut old) = (dir.join(file), (1..).map(|number| dir.join(format!("{file}.old{number}"))));
+            if let Ok(was) = fs::metadata(&path) {
+                std::os::unix::fs::chown(staging.join(file), Some(was.uid()), Some(was.gid()))?;
+                fs::set_permissions(staging.join(file), was.permissions())?;
+                fs::copy(&path, old.find(|it| !it.exists()).unwrap_or_default())?;
+            }
+            fs::rename(staging.join(file), path)?;
+        }
+    }
+    fs::remove_dir_all(staging)
+}
+
+fn is_for_tests(certificate: &X509) -> bool {
+    certificate.issuer_name().entries().any(|it| it.data().as_slice() == AUTHORITY.as_bytes())
+}
+
+fn write_certificates(dir: &Path, names: &[String], kind: KeyKind) -> io::Result<()> {
+    let authority = create_ca(kind).map_err(io::Error::other)?;
     write(dir, "cacert.pem", 0o644, &authority.pem())?;
     let mut server: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
     server.extend(names.iter().filter(|name| !name.is_empty()).cloned());
     server.sort();
     server.dedup();
     let purposes = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let (cert, key) = issue_certificate(&authority, "Server", &server, &purposes).map_err(io::Error::other)?;
+    let (cert, key) = issue_certificate(&authority, "Server", &server, &purposes, kind).map_err(io::Error::other)?;
     write(dir, "cert.pem", 0o644, &cert)?;
     write(dir, "key.pem", 0o600, &key)?;
-    let (cert, key) = issue_certificate(&authority, "Client", &[], &purposes[1..]).map_err(io::Error::other)?;
+    let (cert, key) = issue_certificate(&authority, "Client", &[], &purposes[1..], kind).map_err(io::Error::other)?;
     write(dir, "client-cert.pem", 0o644, &cert)?;
     write(dir, "client-key.pem", 0o600, &key)
 }
@@ -125,11 +182,11 @@ fn base_cert_params(name: &str) -> CertificateParams {
     params
 }
 
-fn create_ca() -> Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error> {
+fn create_ca(kind: KeyKind) -> Result<CertifiedIssuer<'static, KeyPair>, rcgen::Error> {
     let mut params = base_cert_params(AUTHORITY);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    CertifiedIssuer::self_signed(params, KeyPair::generate()?)
+    CertifiedIssuer::self_signed(params, kind.generate()?)
 }
 
 fn issue_certificate(
@@ -137,18 +194,21 @@ fn issue_certificate(
     name: &str,
     hosts: &[String],
     purposes: &[ExtendedKeyUsagePurpose],
+    kind: KeyKind,
 ) -> Result<(String, String), rcgen::Error> {
     let mut params = base_cert_params(name);
     for host in hosts {
-        params.subject_alt_names.push(match host.parse() {
-            Ok(ip) => SanType::IpAddress(ip),
-            Err(_) => SanType::DnsName(host.as_str().try_into()?),
-        });
+        let address = host.parse::<IpAddr>().ok();
+        params.subject_alt_names.extend(address.map(SanType::IpAddress));
+        // Mbed TLS before 3.5 compares an address only with the DNS names.
+        if address.is_none_or(|it| it.is_ipv4()) {
+            params.subject_alt_names.push(SanType::DnsName(host.as_str().try_into()?));
+        }
     }
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = purposes.to_vec();
     params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate()?;
+    let key = kind.generate()?;
     let cert = params.signed_by(&key, authority)?;
     Ok((cert.pem(), key.serialize_pem()))
 }
@@ -162,8 +222,7 @@ pub(super) fn fallback_rsa_certificate(own: &ServerCertificate) -> Option<&'stat
         let certificate = X509::from_der(base_cert_params("Server").self_signed(&pair).ok()?.der()).ok()?;
         Some(ServerCertificate { chain: vec![certificate], key })
     });
-    let is_for_tests = own.chain[0].issuer_name().entries().any(|it| it.data().as_slice() == AUTHORITY.as_bytes());
-    if is_for_tests { RSA.as_ref() } else { None }
+    if is_for_tests(&own.chain[0]) && own.key.id() != Id::RSA { RSA.as_ref() } else { None }
 }
 
 /// Reads the details of the first certificate in a listener's PEM file. `None` if the file has no certificate.
@@ -172,12 +231,14 @@ pub fn read_certificate_info(listener: &str, path: &Path) -> Option<Certificate>
     let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
     let milliseconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000;
     let names = certificate.subject_alternative_name().ok().flatten();
-    let names = names.into_iter().flat_map(|names| &names.value.general_names);
+    let mut names =
+        Vec::from_iter(names.into_iter().flat_map(|names| &names.value.general_names).filter_map(name_text));
+    names.dedup();
     Some(Certificate {
         listener: listener.to_owned(),
         file: path.display().to_string(),
         subject: certificate.subject().to_string(),
-        names: names.filter_map(name_text).collect(),
+        names,
         issuer: certificate.issuer().to_string(),
         not_before: milliseconds(certificate.validity().not_before),
         not_after: milliseconds(certificate.validity().not_after),

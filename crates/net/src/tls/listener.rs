@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use super::certificates::{ServerCertificate, read_chain};
 use super::client_auth::{ClientAuth, Verifier};
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::psk::PreSharedKeys;
 use super::suites::VersionsAndCiphers;
 use super::{openssl_config, rustls_config};
@@ -210,6 +211,18 @@ impl ListenerTls {
             return false;
         };
         last.is_some_and(|(own, _)| own.iter().map(|it| &it.chain).eq(current.iter().map(|it| &it.chain)))
+    }
+
+    /// Reads the ends of the certificates and CAs.
+    pub fn read_expiries(&self, user: &str) -> Vec<Expiry> {
+        let own = Vec::from_iter(self.certificates.iter().map(|(certfile, _)| certfile.as_path()));
+        Expiry::of_files(user, &own, self.cacertfile.as_deref(), self.client_auth.is_some())
+    }
+
+    /// Returns the ends of the revocation lists in use, and the addresses and issuers whose lists are missing.
+    pub fn list_expiries_and_missing(&self, user: &str) -> (Vec<Expiry>, Vec<String>) {
+        let verifier = self.last_valid.lock().0.as_ref().and_then(|(_, verifier)| verifier.clone());
+        verifier.map(|it| it.expiries_and_missing(user)).unwrap_or_default()
     }
 
     /// Returns all files that the settings name.

@@ -162,10 +162,13 @@ fn set_client_verification(context: &mut SslContextBuilder, verifier: Arc<Verifi
     context.set_cert_store(ffi::clone_store_ref(&verifier.store));
     context.set_verify_callback(mode, move |is_good, seen| {
         // The library checks the client's own certificate last, at depth 0.
-        if !is_good || seen.error_depth() > 0 {
-            return is_good;
+        let is_good = is_good
+            && (seen.error_depth() > 0
+                || verifier.check_listener_rules(seen).map_err(|why| seen.set_error(why)).is_ok());
+        if let Some(own) = seen.chain().and_then(|chain| chain.get(0)).filter(|_| !is_good) {
+            super::refusal::note(own, seen.current_cert());
         }
-        verifier.check_listener_rules(seen).map_err(|refusal| seen.set_error(refusal)).is_ok()
+        is_good
     });
     Ok(())
 }

@@ -37,6 +37,9 @@ impl Write for MemoryTransport {
 pub(crate) fn describe_failure(ssl: &SslRef, stop: &Error) -> String {
     match ssl.verify_result() {
         X509VerifyResult::OK => stop.ssl_error().map_or_else(|| stop.to_string(), openssl_error_text),
-        verdict => format!("invalid peer certificate: {verdict}"),
+        verdict => {
+            let subject = super::refusal::take().map(|subject| format!("; {subject}")).unwrap_or_default();
+            format!("invalid peer certificate: {verdict}{subject}")
+        }
     }
 }

@@ -31,7 +31,7 @@ pub static ROWS: &[ProblemKind] = &[
     problem_kind("node_evacuated", RefusesClients, "the node is evacuated"),
     problem_kind("listener_closed", RefusesClients, "a listener could not open"),
     problem_kind("listener_stopped", RefusesClients, "a listener is stopped"),
-    problem_kind("listener_full", RefusesClients, "a listener has reached max_connections"),
+    problem_kind("listener_full", RefusesClients, "a listener has reached max_connections, or the limit of open files"),
     problem_kind("sessions_memory_full", RefusesMessages, "the memory for persistent sessions is full"),
     problem_kind("sessions_disk_full", RefusesMessages, "the disk is nearly full"),
     problem_kind("disk_write_failed", RefusesMessages, "the disk cannot be written"),

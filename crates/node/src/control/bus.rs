@@ -8,6 +8,7 @@ use std::time::Duration;
 use cluster::Cause;
 use cluster::bus::handshake::{Handshake, HandshakeProgress, Peer};
 use config::ssl_dist;
+use net::tls::expiry::Expiry;
 use net::tls::installation::Certificate;
 use net::tls::{self, TlsFiles};
 use net::wire::Wire;
@@ -52,6 +53,19 @@ impl BusSettings {
     pub fn certificate(&self) -> Option<Certificate> {
         let (path, root) = self.tls.as_ref()?;
         net::tls::installation::read_certificate_info("cluster", &ssl_dist::read(path, root).ok()?.server.certfile?)
+    }
+
+    /// Reads the ends of the certificates and CAs of both directions.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        let both = self
+            .tls
+            .iter()
+            .filter_map(|(path, root)| ssl_dist::read(path, root).ok())
+            .flat_map(|it| [it.server, it.client]);
+        both.flat_map(|it| {
+            Expiry::of_files("cluster", it.certfile.as_deref().as_slice(), it.cacertfile.as_deref(), true)
+        })
+        .collect()
     }
 
     /// Checks that the certificate files are usable.

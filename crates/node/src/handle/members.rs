@@ -127,6 +127,10 @@ impl Node {
         self.dialer.bus.certificate()
     }
 
+    pub fn cluster_expiries(&self) -> Vec<net::tls::expiry::Expiry> {
+        self.dialer.bus.expiries()
+    }
+
     /// Connects to each of `targets` step by step, and returns what works and what does not.
     pub async fn diagnose_connections(&self, targets: Vec<String>) -> Vec<Finding> {
         let bus = &self.dialer.bus;

@@ -15,6 +15,9 @@ use super::tls::ListenerTlsState;
 use crate::listener::Listener;
 use crate::shard::message::{ShardCommand, ShardHandle};
 
+/// An address may come after the boot, such as that of a bridge or a tunnel.
+pub(super) const NO_ADDRESS: &str = "the host does not have this address";
+
 pub(super) struct ListenerEntry {
     pub listener: Arc<Listener>,
     pub tls: Option<Arc<ListenerTlsState>>,
@@ -66,7 +69,10 @@ impl ListenerEntry {
         };
         let state = match (bound, &listener.address) {
             (Ok(bound), _) => bad_files.unwrap_or(ListenerState::Bound(bound)),
-            (Err(why), ListenAddress::Socket(_)) if why.kind() == io::ErrorKind::AddrInUse || gateway.is_some() => {
+            (Err(why), ListenAddress::Socket(_))
+                if matches!(why.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
+                    || gateway.is_some() =>
+            {
                 ListenerState::PortTaken(describe_bind_error(&why, &listener.address))
             }
             (Err(why), address) => return Err(describe_bind_error(&why, address)),
@@ -200,6 +206,7 @@ pub fn describe_bind_error(why: &io::Error, address: &ListenAddress) -> String {
         ListenAddress::Socket(address) if why.kind() == io::ErrorKind::AddrInUse => {
             format!("port {} is in use", address.port())
         }
+        _ if why.kind() == io::ErrorKind::AddrNotAvailable => NO_ADDRESS.to_owned(),
         _ => why.to_string(),
     }
 }

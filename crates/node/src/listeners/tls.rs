@@ -6,6 +6,7 @@ use arc_swap::ArcSwapOption;
 use config::Protocol;
 use net::tls::TlsError;
 use net::tls::client_auth::RevocationLists;
+use net::tls::expiry::Expiry;
 use net::tls::installation::{self, Certificate};
 use net::tls::listener::{ListenerTls, ServerTls};
 use parking_lot::Mutex;
@@ -25,6 +26,8 @@ pub(super) struct ListenerTlsState {
     /// The configuration for new clients. Empty while the files are unusable.
     pub current: Arc<ArcSwapOption<ServerTls>>,
     pub certificates: Mutex<Vec<Certificate>>,
+    /// The ends of those certificates, of their chains and of the CAs.
+    pub expiries: Mutex<Vec<Expiry>>,
     /// The reason why old contents of a file are still in use.
     pub reload_fault: Mutex<Option<String>>,
 }
@@ -50,6 +53,7 @@ impl ListenerTlsState {
             first_files: FileVersions::from_paths(&settings.files()),
             current: Arc::default(),
             certificates: Mutex::new(certificates(&id, &settings)),
+            expiries: Mutex::default(),
             reload_fault: Mutex::default(),
             settings,
             id,
@@ -76,6 +80,7 @@ impl ListenerTlsState {
         }
         if fault.is_none() || settings.has_current_certificates() {
             *self.certificates.lock() = certificates(&self.id, &settings);
+            *self.expiries.lock() = settings.read_expiries(&self.id);
         }
         *self.reload_fault.lock() = fault.as_ref().filter(|_| self.current.load().is_some()).map(TlsError::to_string);
         fault.map_or(Ok(()), Err)

@@ -1,5 +1,5 @@
 //! Log lines for client connections that end: one line each, with client id, address and reason. The level is `error` for
-//! invalid packets, `info` for clients that the broker disconnects, and `debug` for all others.
+//! invalid packets, `notice` for other abnormal ends, `info` for those by an operator, and `debug` for all others.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,6 +9,7 @@ use mqtt::Reason;
 use mqtt::codec::announced_bytes;
 use mqtt::gateway::EndReason;
 use mqtt::packet::{Connect, kind};
+use platform::log::{NOTICE, admit_client_line};
 
 /// The fixed header of an invalid packet that causes its connection to be closed, for the log line.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +37,11 @@ pub(super) fn log_client_disconnected(
 ) {
     let (clientid, peer, reason) = (client.client_id, client.peer, cause.name());
     let name = packet.map(|packet| packet.name);
+    let abnormal = |message: &str| {
+        if admit_client_line((clientid, reason)) {
+            tracing::warn!(target: NOTICE, clientid, %peer, reason, "{message}");
+        }
+    };
     match cause {
         ConnectionEndCause::Refused(Reason::PacketTooLarge) => {
             let (bytes, limit) = (packet.and_then(|packet| packet.bytes), packet.map(|packet| packet.limit));
@@ -48,21 +54,18 @@ pub(super) fn log_client_disconnected(
             clientid, %peer, reason, packet = name,
             "a client was disconnected: it sent a packet that MQTT does not allow"
         ),
-        ConnectionEndCause::TakenOver | ConnectionEndCause::Discarded => tracing::info!(
-            clientid, %peer, reason,
-            "a client was disconnected: another connection uses the same client id"
-        ),
+        ConnectionEndCause::TakenOver | ConnectionEndCause::Discarded => {
+            abnormal("a client was disconnected: another connection uses the same client id")
+        }
         ConnectionEndCause::Gateway(kind, EndReason::TimedOut) if kind.properties().is_timeout_normal => {
             tracing::debug!(clientid, %peer, reason, "a client's connection has ended");
         }
         ConnectionEndCause::KeepAlive | ConnectionEndCause::Gateway(_, EndReason::TimedOut | EndReason::Overslept) => {
-            tracing::info!(
-                clientid, %peer, reason,
-                "a client was disconnected: it was silent for longer than its keep-alive allows"
-            )
+            abnormal("a client was disconnected: it was silent for longer than its keep-alive allows")
         }
-        ConnectionEndCause::NoQuorum => {
-            tracing::info!(clientid, %peer, reason, "a client was disconnected: this node reaches no quorum of disks")
+        ConnectionEndCause::NoQuorum => abnormal("a client was disconnected: this node reaches no quorum of disks"),
+        ConnectionEndCause::Lost | ConnectionEndCause::Gateway(_, EndReason::Lost) => {
+            abnormal("a client's connection has ended without a DISCONNECT")
         }
         ConnectionEndCause::Adopted => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected: its session moves to the disks of the cluster")
@@ -78,19 +81,22 @@ pub(super) fn log_client_disconnected(
             clientid, %peer, reason,
             "a client was disconnected, and its session deleted: the node is short of memory, see node.max_memory"
         ),
-        ConnectionEndCause::Refused(_)
-        | ConnectionEndCause::ListenerRemoved
-        | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
-            tracing::info!(clientid, %peer, reason, "a client was disconnected")
+        ConnectionEndCause::Refused(_) | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
+            abnormal("a client was disconnected")
         }
+        ConnectionEndCause::ListenerRemoved => tracing::info!(clientid, %peer, reason, "a client was disconnected"),
         ConnectionEndCause::Normal
-        | ConnectionEndCause::Lost
         | ConnectionEndCause::Stopping
         | ConnectionEndCause::Evacuated
         | ConnectionEndCause::Gateway(..) => {
             tracing::debug!(clientid, %peer, reason, "a client's connection has ended");
         }
     }
+}
+
+pub(super) fn log_idle_reader(client: &ClientIdentity<'_>) {
+    let (clientid, peer) = (client.client_id, client.peer);
+    tracing::warn!(clientid, %peer, reason = "send_timeout", "a client was disconnected: it has read nothing for send_timeout");
 }
 
 /// Logs a client whose CONNECT is valid and was refused.
@@ -124,6 +130,13 @@ pub(super) fn log_handshake_failure(peer: SocketAddr, listener: &str, error: &io
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     if !matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) {
         tracing::warn!(%peer, listener, %error, "a TLS handshake failed");
+    }
+}
+
+/// Logs a handshake that the client has left. Many devices do that without an alert if they do not trust the certificate.
+pub(super) fn log_unfinished_handshake(peer: SocketAddr, listener: &str, reason: &str) {
+    if admit_client_line((peer.ip(), listener)) {
+        tracing::warn!(target: NOTICE, %peer, listener, reason, "a TLS handshake failed: the client has not finished it");
     }
 }
 

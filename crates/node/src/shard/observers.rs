@@ -94,9 +94,9 @@ pub trait Observer: Any + Send {
     /// Called at the end of a loop iteration that had events. This is the time to hand a batch to another thread.
     fn end_turn(&mut self) {}
 
-    /// Returns the texts of [`Event::RuleRan`] for the observer's last event. Only called for message traces.
-    fn rule_trace_texts(&self) -> Vec<String> {
-        Vec::new()
+    /// Returns the texts and records of [`Event::RuleRan`] for the observer's last event. Only called for message traces.
+    fn rule_trace_texts(&self) -> (Vec<String>, Vec<u64>) {
+        Default::default()
     }
 
     /// True if the observer needs a unique creation time for each message. These times may be up to a second ahead of the
@@ -180,8 +180,9 @@ impl Observers {
                 && self.selection.wants_event_kind(EventKind::RuleRan)
                 && !self.selection.matching_observers(EventKind::RuleRan, None, Some(message)).is_empty()
             {
-                let texts: Vec<_> = selected.iter().flat_map(|at| self.list[*at].1.rule_trace_texts()).collect();
-                texts.iter().for_each(|text| self.notify(&Event::RuleRan { message, text }, now));
+                for (texts, records) in &Vec::from_iter(selected.iter().map(|at| self.list[*at].1.rule_trace_texts())) {
+                    texts.iter().for_each(|text| self.notify(&Event::RuleRan { message, text, records }, now));
+                }
             }
         }
     }

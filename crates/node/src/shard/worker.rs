@@ -142,8 +142,8 @@ pub struct Worker {
     /// True if some connection may have a deadline, because its client has not logged in or it is closing. Only the periodic
     /// sweep recomputes this, because scanning all connections costs more than a loop iteration.
     has_deadlines: bool,
-    /// Connections whose socket send buffer is full, with the time since when.
-    write_blocked: BTreeMap<u32, Now>,
+    /// Connections whose socket send buffer is full: since when they have taken nothing, and what was left for them then.
+    write_blocked: BTreeMap<u32, (Now, usize)>,
     /// Connections whose waiting input may have a PINGREQ, with the time since when.
     stalled: BTreeMap<u32, Now>,
     flapping: FlappingDetector,

@@ -1,73 +1,92 @@
-//! Alarms about certificates that expire soon or cannot be renewed: those of listeners and HTTP ports, and the one for connections between nodes.
+//! Alarms about certificates and revocation lists that expire soon, are missing or cannot be renewed: those of listeners and HTTP ports,
+//! and those for connections between nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use net::tls::installation::Certificate;
+use net::tls::expiry::{Dated, Expiry};
 use node::AlarmHandle;
 use platform::Clock;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Days before a certificate expires at which its alarm is activated, or activated again.
+/// Days before an end at which its alarm is activated, or activated again.
 const WARN_DAYS: [u64; 3] = [30, 7, 0];
 const DAY_MS: u64 = 86_400_000;
 
-/// Activates and deactivates the alarms about certificates, until the future is dropped.
-pub async fn watch(alarms: AlarmHandle, in_use: impl Fn() -> Vec<Certificate>) {
-    // For each certificate, the number of `WARN_DAYS` thresholds that it has reached so far.
-    let mut known: BTreeMap<String, usize> = BTreeMap::new();
-    loop {
-        let mut ends: BTreeMap<String, u64> = BTreeMap::new();
-        for certificate in in_use() {
-            let end = ends.entry(certificate.listener).or_insert(u64::MAX);
-            *end = certificate.not_after.min(*end);
-        }
-        for (user, end) in ends {
-            let due = warning_thresholds_reached(end, Clock::epoch().0);
-            if known.insert(user.clone(), due).unwrap_or(0) == due {
-                continue;
-            }
-            let name = format!("certificate_expires/{user}");
-            alarms.deactivate(&name);
-            if due > 0 {
-                alarms.activate(&name, json!({ "expires_at": end / 1000 }), expiry_message(&user, end, due));
-            }
-        }
-        tokio::time::sleep(CHECK_EVERY).await;
-    }
+/// The state of all ports. Each pair has the name of a port, and a text.
+pub struct TlsState {
+    pub expiries: Vec<Expiry>,
+    pub missing_lists: Vec<(String, String)>,
+    pub reload_faults: Vec<(String, String)>,
 }
 
-/// Keeps an alarm for each listener whose changed TLS files cannot be used, until the future is dropped.
-pub async fn watch_reloads(alarms: &AlarmHandle, faults: impl Fn() -> Vec<(String, String)>) {
-    let mut known: BTreeMap<String, String> = BTreeMap::new();
+/// The details and the message of an alarm, and the number of `WARN_DAYS` that it has reached.
+type Alarm = (Value, String, usize);
+
+/// Activates and deactivates the alarms, until the future is dropped.
+pub async fn watch(alarms: &AlarmHandle, look: impl Fn() -> TlsState) {
+    let mut known: BTreeMap<String, Alarm> = BTreeMap::new();
     loop {
-        let current = BTreeMap::from_iter(faults());
-        for id in known.keys().filter(|id| !current.contains_key(*id)) {
-            alarms.deactivate(&format!("tls_file_invalid/{id}"));
+        let current = alarms_of(look(), Clock::epoch().0);
+        for (name, _) in known.iter().filter(|(name, was)| current.get(*name).is_none_or(|is| is.2 != was.2)) {
+            alarms.deactivate(name);
         }
-        for (id, why) in current.iter().filter(|(id, why)| known.get(*id) != Some(why)) {
-            let message = format!("{id} still uses an old TLS file: {why}");
-            alarms.update(&format!("tls_file_invalid/{id}"), json!({ "error": why }), message);
+        for (name, (details, message, _)) in current.iter().filter(|(name, is)| known.get(*name) != Some(is)) {
+            alarms.update(name, details.clone(), message.clone());
         }
         known = current;
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 
-fn warning_thresholds_reached(end: u64, now: u64) -> usize {
-    WARN_DAYS.iter().filter(|days| end <= now + *days * DAY_MS).count()
+fn alarms_of(mut state: TlsState, now: u64) -> BTreeMap<String, Alarm> {
+    let mut all = BTreeMap::new();
+    // Of each port and kind, the earliest end counts.
+    state.expiries.sort_by_key(|expiry| expiry.end);
+    for expiry in &state.expiries {
+        let due @ 1.. = warning_thresholds_reached(expiry.end, expiry.notice, now) else { continue };
+        let suffix = match expiry.kind {
+            Dated::Chain => "",
+            Dated::Authority => "/ca",
+            Dated::List => "/crl",
+        };
+        let alarm =
+            || (json!({ "expires_at": expiry.end / 1000, "file": expiry.file }), expiry_message(expiry, due), due);
+        all.entry(format!("certificate_expires/{}{suffix}", expiry.user)).or_insert_with(alarm);
+    }
+    for (id, lists) in state.missing_lists {
+        let message = format!("{id} lacks the revocation list of {lists}. Clients that need a full list are refused");
+        all.insert(format!("crl_missing/{id}"), (json!({ "lists": lists }), message, 0));
+    }
+    for (id, why) in state.reload_faults {
+        let message = format!("{id} still uses an old TLS file: {why}");
+        all.insert(format!("tls_file_invalid/{id}"), (json!({ "error": why }), message, 0));
+    }
+    all
 }
 
-fn expiry_message(user: &str, end: u64, due: usize) -> String {
+fn warning_thresholds_reached(end: u64, notice: Duration, now: u64) -> usize {
+    WARN_DAYS.iter().filter(|days| end <= now + (*days * DAY_MS).min(notice.as_millis() as u64)).count()
+}
+
+fn expiry_message(Expiry { user, kind, file, name, end, .. }: &Expiry, due: usize) -> String {
     let verb = if due == WARN_DAYS.len() { "has expired" } else { "expires" };
-    let end = platform::format::local_time(end);
-    if user == "cluster" {
-        return format!(
-            "The certificate for connections between nodes {verb}: {end}. Replace the files that node.ssl_dist_optfile names"
-        );
+    let end = platform::format::local_time(*end);
+    match kind {
+        Dated::Chain if user == "cluster" => format!(
+            "The certificate for connections between nodes {verb}: {end}. Replace the files that node.ssl_dist_optfile names. The end is that of {name} in {file}"
+        ),
+        Dated::Chain => {
+            format!("The certificate of {user} {verb}: {end}. Replace its files. The end is that of {name} in {file}")
+        }
+        Dated::Authority => format!(
+            "A CA that {user} trusts {verb}: {end}. Renew or remove {name} in {file}, as its clients are refused from then on"
+        ),
+        Dated::List => format!(
+            "A revocation list of {user} {verb}: {end}. Renew {file}, as the clients of {name} are refused from then on"
+        ),
     }
-    format!("The certificate of {user} {verb}: {end}. Replace its files")
 }
 
 #[cfg(test)]
@@ -76,13 +95,16 @@ mod tests {
 
     #[test]
     fn a_certificate_is_reported_30_and_7_days_before_its_end_and_after_it() {
-        let now = 100 * DAY_MS;
+        let (now, notice) = (100 * DAY_MS, Duration::from_millis(30 * DAY_MS));
         for (days_left, due) in [(31, 0), (30, 1), (8, 1), (7, 2), (1, 2), (0, 3), (-1, 3)] {
-            assert_eq!(
-                warning_thresholds_reached(now.saturating_add_signed(days_left * DAY_MS as i64), now),
-                due,
-                "{days_left}"
-            );
+            let end = now.saturating_add_signed(days_left * DAY_MS as i64);
+            assert_eq!(warning_thresholds_reached(end, notice, now), due, "{days_left}");
         }
+    }
+
+    #[test]
+    fn a_list_with_a_short_life_is_reported_only_near_its_end() {
+        let due = [3_601_000, 3_600_000, 0].map(|left| warning_thresholds_reached(left, Duration::from_secs(3_600), 0));
+        assert_eq!(due, [0, 2, 3]);
     }
 }

@@ -2,14 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use node::listeners::Listeners;
 use node::{AlarmHandle, CongestedClient, Node};
+use platform::Clock;
 use platform::format::local_time;
 use serde_json::json;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Milliseconds for which a lack of file descriptors counts. A listener tries again more often.
+const FILES_MS: u64 = 5_000;
 
 /// The alarms of congested clients, by name: when the congestion was last seen, and how long it must be absent to end the
 /// alarm.
@@ -43,6 +47,15 @@ fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, alar
             full.insert(id.clone());
             let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
             alarms.activate(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
+        } else if is_open
+            && Clock::epoch().0.abs_diff(listener.counts.lacked_files_at.load(Ordering::Relaxed)) < FILES_MS
+        {
+            full.insert(id.clone());
+            let (_, max) = platform::host::open_descriptors_and_limit();
+            let message = format!(
+                "{id} accepts no clients, as the open files are used up. Raise their limit ({max}) by LimitNOFILE or `ulimit -n`"
+            );
+            alarms.activate(&format!("listener_full/{id}"), json!({ "max_open_files": max }), message);
         } else if (!is_open || current < max - max / 100) && full.remove(id) {
             alarms.deactivate(&format!("listener_full/{id}"));
         }

@@ -31,7 +31,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHan
             alarms.activate("store_damaged", details, describe_damage(&damage));
         }
         let mut write_error = disk.write_error();
-        let is_full = || rustix::fs::statvfs(&data_dir).is_ok_and(|fs| fs.f_bavail * fs.f_frsize < FULL_BYTES);
+        let is_full = || platform::host::disk_space(&data_dir).is_some_and(|(free, _)| free < FULL_BYTES);
         let mut sync_error = disk.take_sync_error();
         if sync_error.take_if(|_| is_full()).is_some() {
             write_error.get_or_insert_with(|| "No space left on device".into());

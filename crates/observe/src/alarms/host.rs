@@ -65,7 +65,7 @@ async fn watch_disk(data_dir: PathBuf, alarms: &AlarmHandle) {
         let dir = data_dir.clone();
         // A network disk that hangs must not block the control thread.
         let space = platform::task::spawn_blocking(move || host::disk_space(&dir)).await;
-        if let Ok(Ok((available, total))) = space {
+        if let Ok(Some((available, total))) = space {
             let reserve = (total / DISK_SHARE).min(DISK_RESERVE_MAX);
             if available < reserve {
                 alarms.activate(

@@ -2,10 +2,10 @@
 
 use mqtt::Now;
 
-use super::{Batch, Effects, InflightBatch, Pipeline, next_batch_due};
+use super::{Batch, Effects, InflightBatch, Pipeline, next_batch_due, note_fate};
 use crate::blame::{BadRecordVerdict, FailedAttempt, NextRetry, PATIENCE_MS, SLOW_MS};
 use crate::options::KeyOrdering;
-use crate::record::{Outcome, Record, Time};
+use crate::record::{Fate, Outcome, Record, Time};
 use crate::streams::{Phase, Stream, StreamId};
 
 /// A batch that has failed slowly is split into this many parts, because repeated halving would take too long.
@@ -179,6 +179,7 @@ impl Pipeline {
         }
         self.stats.count_delivery(time.age(record), time.epoch);
         self.finish_record(number, record, out);
+        note_fate(&mut self.fates, record, Fate::Delivered, "");
     }
 
     /// Finishes a record, or returns it to its stream.
@@ -256,6 +257,7 @@ impl Pipeline {
         } else {
             self.health.failing_since.get_or_insert(time.now);
             self.stats.retried += 1;
+            note_fate(&mut self.fates, &record, Fate::Retried, &cause);
             self.stats.record_error(cause, time.epoch);
             stream.insert(number, record);
         }

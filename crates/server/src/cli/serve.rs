@@ -261,7 +261,7 @@ fn prepare_and_run(
     for line in texts::settings_without_effect(&settings, |key| !settings.values.is_as_shipped(key)) {
         tracing::info!("{line}");
     }
-    make_certificates(&mut settings);
+    super::test_certificates::provide(&mut settings);
     let data_dir = settings.node.data_dir.clone();
     let ended = node(settings, ready.clone());
     if let Err(StartError(why)) = &ended {
@@ -272,35 +272,6 @@ fn prepare_and_run(
         stop_progress::confirm_end(&data_dir);
     }
     ended
-}
-
-/// Creates the certificates of the installation, if there are none. The node starts even if that fails: the listeners that
-/// need the files report it.
-fn make_certificates(settings: &mut Settings) {
-    let (usual, fallback) = (settings.root.join("etc/certs"), settings.node.data_dir.join("certs"));
-    let host = rustix::system::uname();
-    let names = [settings.node.host().to_owned(), host.nodename().to_string_lossy().into_owned()];
-    let mut dir = &usual;
-    // Do not create etc/ while the built-in configuration is in use, because an existing etc/ disables that configuration.
-    let made = if shipped::uses_built_in_config(&settings.root) {
-        Err(io::ErrorKind::NotFound.into())
-    } else if settings.all_listeners().flat_map(|it| &it.tls).any(|tls| !settings.missing_test_files(tls).is_empty()) {
-        Err(io::Error::other("etc/certs has only other files, and data/certs cannot be written"))
-    } else {
-        net::tls::installation::create_if_missing(&usual, &names)
-    };
-    let made = made.or_else(|error| {
-        // In a container, or for a user without rights, etc/ may be read-only. A directory of the operator is left alone.
-        let made = net::tls::installation::add_if_missing(&fallback, &names).map_err(|_| error)?;
-        settings.redirect_certificate_dir(&fallback);
-        dir = &fallback;
-        Ok::<_, io::Error>(made)
-    });
-    match made {
-        Ok(true) => tracing::info!(dir = %dir.display(), "certificates were made for this installation"),
-        Ok(false) => {}
-        Err(error) => tracing::warn!(dir = %dir.display(), %error, "certificates could not be made"),
-    }
 }
 
 /// Stops the running node and waits until its process has ended.

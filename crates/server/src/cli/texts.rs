@@ -102,9 +102,28 @@ A later run keeps the installations that exist, and adds those of new hosts.
   --drop-names a,b            leave these names out of new certificates
   --drop-hosts a,b            forget lost hosts, so that new ones do not wait for them
   --ipv6                      listen on IPv6 too; automatic for a host that is an IPv6 address
+  --rsa                       make RSA keys, for devices without elliptic curves. It holds for later runs too
   --cert FILE --key FILE      show this certificate to clients. {host} in a path stands for each host
   --cacert FILE               use it between the nodes too, and trust this CA instead of a new private one
   --cacert FILE --cakey FILE  sign the certificates with this CA. Its key is not copied",
+    },
+    CommandHelp {
+        words: "cert",
+        about: "issue certificates for clients, or renew the test certificates",
+        more: "emqx cert issue DIR [NAME...] [OPTIONS]
+
+Writes DIR/clients/NAME.pem and NAME.key for each name. The first run makes the CA of the clients, and prints the settings that it needs.
+DIR is that of `emqx init --secure`, or a new directory.
+
+  --names FILE                further names, one in each line
+  --days N                    their validity; 730 without this option
+  --renew                     also for names that have a certificate. The old files stay as NAME.pem.old1 and so on
+  --rsa                       make RSA keys
+  --cacert FILE --cakey FILE  sign with this CA instead
+
+emqx cert renew-test [--rsa]
+
+Replaces the test certificates that the first start has made, and keeps the old files. With --rsa the new ones have RSA keys.",
     },
     CommandHelp { words: "root_dir", about: "print the directory of the installation", more: "" },
     CommandHelp { words: "versions", about: "print the version and the commit", more: "" },

@@ -35,6 +35,8 @@ settings! {
             /// Address of a listener for DTLS, such as `0.0.0.0:5684`. Without a line there is none.
             "{coap,lwm2m}.bind.dtls.$number": Listen;
         };
+        /// Names under which `/api/v5` shows the listeners, in their order and each after its kind: `tcp:default,ws:web`.
+        _names: Vec<String> = list, ["{coap,lwm2m,stomp}.listener_names": Text; "mqtt.sn.listener_names": Text];
         /// Maximum number of clients of each listener.
         max_connections: usize = number, [
             "{coap,lwm2m}.max_connections": Integer = "1024000" @ NewConnections;
@@ -142,7 +144,7 @@ pub(super) fn rows() -> Vec<Row> {
 /// Reads the listeners of a gateway.
 pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, options: &mut Options) -> Vec<Listener> {
     let reader = reader.with_scope(&kind.key_prefix().split('.').collect::<Vec<_>>());
-    let Ports { all, max_connections, mut zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
+    let Ports { all, _names, max_connections, mut zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
         Ports::read(&reader, kind, zones);
     if let Options::Stomp(stomp) = options
         && reader.values.text("stomp.allow_anonymous") == Some("auto")

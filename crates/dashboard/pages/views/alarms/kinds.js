@@ -71,6 +71,12 @@ function kinds() {
       todo: t("Remove the cause, or raise the limit that it names."),
       more: drops,
     },
+    consumer_stalled: {
+      title: t("A consumer is stalled"),
+      text: t("It does not get past one message, so all later ones wait."),
+      todo: t("Mend the client, or remove that message."),
+      more: clients,
+    },
     sessions_diverged: {
       title: t("Copies of the sessions have diverged"),
       text: t("Acknowledged messages may be lost."),
@@ -214,7 +220,7 @@ function kinds() {
     },
     listener_full: {
       title: t("A listener is full"),
-      text: t("It has reached max_connections and refuses new clients."),
+      text: t("It has reached max_connections or the limit of open files, and refuses new clients."),
       todo: t("Raise the limit, or add a node."),
       more: listeners,
     },
@@ -247,6 +253,12 @@ function kinds() {
       title: t("A certificate expires"),
       text: t("Devices refuse the connection when it has expired."),
       todo: t("Replace its files. The node reads them by itself."),
+      more: listeners,
+    },
+    crl_missing: {
+      title: t("A revocation list is missing"),
+      text: t("The clients that need it are refused."),
+      todo: t("Provide the list that the alarm names. The node reads it by itself."),
       more: listeners,
     },
     tls_file_invalid: {

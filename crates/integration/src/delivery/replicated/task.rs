@@ -100,7 +100,9 @@ impl ConsumerTask {
     fn with_consumer<T>(&mut self, input: impl FnOnce(&mut Consumer, Time, &mut Vec<ConsumerEffect>) -> T) -> T {
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
         let mut effects = Vec::new();
-        let result = input(&mut self.shared.replicated.consumer.lock(), time, &mut effects);
+        let work = |consumer: &mut Consumer| input(consumer, time, &mut effects);
+        let result =
+            self.shared.traced(&mut *self.shared.replicated.consumer.lock(), |it| &mut it.pipeline, true, work);
         effects.into_iter().for_each(|effect| self.execute_effect(effect, time.now));
         result
     }

@@ -114,7 +114,7 @@ impl Directory {
         let existing = existing.filter(|path| path.is_dir()).ok_or(io::ErrorKind::NotADirectory)?;
         access(existing, Access::WRITE_OK | Access::EXEC_OK)?;
         let disk = statvfs(existing)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < self.free_bytes_min {
+        if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < self.free_bytes_min {
             return Err(io::Error::other("the disk has less free space than min_free_bytes"));
         }
         if disk.f_files > 0 && disk.f_favail < FREE_INODES_MIN {

@@ -97,11 +97,8 @@ impl Disk {
         let catalogs = self.catalogs.lock().clone();
         let copied = || catalogs.iter().flatten().map(|catalog| catalog.copied_bytes()).sum::<u64>();
         let copied_before = copied();
-        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| {
-            disk_capacity(
-                disk.f_blocks * disk.f_frsize,
-                disk.f_bavail * disk.f_frsize + ballast + copied().max(copied_before),
-            )
+        let capacity = platform::host::disk_space(&self.data_dir).map_or(Capacity::default(), |(free, total)| {
+            disk_capacity(total, free.saturating_add(ballast + copied().max(copied_before)))
         });
         let sizes = catalogs.map(|catalog| catalog.map_or(0, |catalog| catalog.bytes()));
         let (disk, journals) = &mut *self.state.lock();

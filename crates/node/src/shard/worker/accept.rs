@@ -37,6 +37,9 @@ impl Worker {
                 if !was_paused {
                     tracing::warn!(listener = %open.listener.id, %error, "cannot accept clients, trying again");
                 }
+                if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) {
+                    open.listener.counts.lacked_files_at.store(self.effects.epoch.0, Ordering::Relaxed);
+                }
                 open.paused = true;
                 false
             }
@@ -51,6 +54,7 @@ impl Worker {
         if let Socket::Unix(_) = socket {
             listener.set_socket_options(&socket);
         }
+        listener.set_tcp_keepalive(&socket);
         let stream = match listener.create_stream(socket) {
             Ok(stream) => stream,
             Err(error) => {

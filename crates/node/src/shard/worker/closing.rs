@@ -30,7 +30,10 @@ impl Worker {
             self.effects.metering.release(at, ConnectionEndCause::Lost);
             self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
-            if let (Some(pending), None) = (conn.pending(), output.ended) {
+            if let (ConnectionPhase::Pending(pending), None) = (&conn.phase, output.ended) {
+                if matches!(pending.step, PendingStep::Tls) && conn.stream.is_handshake_cut_off() {
+                    disconnects::log_unfinished_handshake(pending.peer, &conn.listener.id, cause);
+                }
                 disconnects::log_closed_before_login(pending.peer, &conn.listener.id, cause);
             }
             let cause = output.ended.map_or(cause, |ended| ended.name());
@@ -50,17 +53,28 @@ impl Worker {
         }
         self.close_overdue_disk_waits(now);
         self.answer_stalled_pings(now);
-        let conns = &self.conns;
-        let overdue = self.write_blocked.iter().filter(|(at, since)| {
-            let limit = conns.get(**at as usize).and_then(|conn| conn.listener.send_timeout);
-            limit.is_some_and(|limit| u128::from(now.since(**since)) >= limit.as_millis())
-        });
-        let overdue: Vec<u32> = overdue.map(|(at, _)| *at).collect();
-        for at in overdue {
-            self.drop_connection(at, "send_timeout", now);
-        }
+        self.close_idle_readers(now);
         for (at, _) in self.listeners.iter().filter(|(_, listener)| listener.paused) {
             self.pending_conns.add_listener(at);
+        }
+    }
+
+    /// Ends the connections that have taken no byte for `send_timeout`. The poll cannot tell that: it reports a socket as writable
+    /// only when a third of its buffer is free, which takes a slow reader minutes.
+    fn close_idle_readers(&mut self, now: Now) {
+        let mut overdue = Vec::new();
+        for (at, (since, untaken)) in &mut self.write_blocked {
+            let Some(conn) = self.conns.get_mut(*at as usize) else { continue };
+            let Some(limit) = conn.listener.send_timeout else { continue };
+            let left = conn.stream.socket().map_or(usize::MAX, |socket| socket.untaken_bytes());
+            if left < std::mem::replace(untaken, left) {
+                *since = now;
+            }
+            overdue.extend((u128::from(now.since(*since)) >= limit.as_millis()).then_some(*at));
+        }
+        for at in overdue {
+            self.shard.client_identity_at(ConnId(at)).iter().for_each(disconnects::log_idle_reader);
+            self.drop_connection(at, "send_timeout", now);
         }
     }
 

@@ -67,7 +67,7 @@ impl Worker {
         let conn = &mut self.conns[at as usize];
         let Listener { send_timeout, zone, .. } = &*conn.listener;
         if conn.write_blocked && (send_timeout.is_some() || zone.conn_congestion_alarm) {
-            self.write_blocked.entry(at).or_insert(now);
+            self.write_blocked.entry(at).or_insert((now, usize::MAX));
         }
         conn.slow_reader |= before > SLOW_BYTES;
         if conn.slow_reader && left < SLOW_BYTES / 2 {

@@ -4,6 +4,7 @@
 //! an interrupted run.
 
 mod certificates;
+pub(crate) mod clients;
 mod etc;
 mod files;
 mod host;
@@ -57,7 +58,7 @@ impl Plan {
         // A new host follows the edits of an installation that is still here.
         let model = state.hosts().map(|host| host.root(dir)).find(|root| root.join(etc::MAIN).exists());
         if let Some(model) = &model {
-            etc::adopt_secrets(model, &mut state.secrets);
+            etc::adopt_edits(model, &mut state);
         }
         let issuer = Issuer::new(options, &state)?;
         let mut hosts = Vec::new();
@@ -66,6 +67,7 @@ impl Plan {
             let (change, files) = if !files::exists(&root) {
                 let mut files = etc::files(host, &state, model.as_deref())?;
                 files.extend(issuer.first_files(host)?);
+                files.extend(clients::authority_for_new_host(dir));
                 // An installation that has moved to its host is written again for its new certificates.
                 (if options.renew && known.contains(host) { Change::Renewed } else { Change::Created }, files)
             } else if !root.join(etc::MAIN).exists() {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use net::tls::installation::KeyKind;
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::bn::BigNum;
 use openssl::ec::{EcGroup, EcKey};
@@ -12,6 +13,7 @@ use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
 use openssl::pkey::{Id, PKey, Private};
+use openssl::rsa::Rsa;
 use openssl::x509::extension::{
     AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAlternativeName, SubjectKeyIdentifier,
 };
@@ -26,7 +28,7 @@ use super::files;
 
 const AUTHORITY_DAYS: u32 = 20 * 365;
 /// Apple's systems refuse a server certificate that is valid for more than 825 days.
-const HOST_DAYS: u32 = 2 * 365;
+pub(super) const HOST_DAYS: u32 = 2 * 365;
 
 /// A private key with its certificate, which is the first of the chain.
 #[derive(Clone)]
@@ -54,16 +56,16 @@ impl Identity {
         let own = &authority.chain[0];
         // A root of version 1 has no extensions.
         let is_old_root = own.version() == 0 && own.issued(own) == X509VerifyResult::OK;
-        if !is_old_root && !own.to_text().is_ok_and(|text| String::from_utf8_lossy(&text).contains("CA:TRUE")) {
+        if !is_old_root && !has_text(own, "CA:TRUE") {
             return Err(format!("{} is no CA, as it lacks basicConstraints = CA:TRUE", certfile.display()));
         }
         Ok(authority)
     }
 
-    pub fn new_authority() -> Result<Identity, ErrorStack> {
+    pub fn new_authority(title: &str, kind: KeyKind) -> Result<Identity, ErrorStack> {
         // A client that trusts several clusters tells their CAs apart by name.
-        let name = subject(&format!("Cluster CA {:08x}", u32::from_ne_bytes(platform::random::bytes())))?;
-        let key = new_key()?;
+        let name = subject(&format!("{title} CA {:08x}", u32::from_ne_bytes(platform::random::bytes())))?;
+        let key = new_key(kind)?;
         let mut builder = begin_certificate(&name, &key, AUTHORITY_DAYS)?;
         builder.set_issuer_name(&name)?;
         builder.append_extension(BasicConstraints::new().critical().ca().build()?)?;
@@ -72,31 +74,56 @@ impl Identity {
         Ok(Identity { chain: vec![builder.build()], key })
     }
 
-    /// Signs a certificate for a host and its further names. Without `key` it gets a new one.
-    pub fn issue(&self, host: &str, names: &[&str], key: Option<PKey<Private>>) -> Result<Identity, ErrorStack> {
-        let (issuer, key) = (&self.chain[0], key.map_or_else(new_key, Ok)?);
-        // A common name has at most 64 characters.
-        let name = subject(host.get(..64).unwrap_or(host))?;
-        let mut builder = begin_certificate(&name, &key, HOST_DAYS)?;
-        if let Some(end) = self.early_end() {
-            builder.set_not_after(end)?;
-        }
-        builder.set_issuer_name(issuer.subject_name())?;
+    /// Signs a certificate for a host and its further names.
+    pub fn issue(&self, host: &str, names: &[&str], key: PKey<Private>) -> Result<Identity, ErrorStack> {
+        // A CA with name constraints permits no address as a DNS name.
+        let is_constrained = self.chain.iter().any(|it| has_text(it, "Name Constraints"));
         let mut alternatives = SubjectAlternativeName::new();
         for name in std::iter::once(host).chain(names.iter().copied().filter(|name| *name != host)) {
             match name.parse::<IpAddr>() {
+                // Mbed TLS before 3.5 compares an address only with the DNS names.
+                Ok(IpAddr::V4(_)) if !is_constrained => alternatives.ip(name).dns(name),
                 Ok(_) => alternatives.ip(name),
                 Err(_) => alternatives.dns(name),
             };
         }
+        // A common name has at most 64 characters.
+        self.sign(host.get(..64).unwrap_or(host), key, HOST_DAYS, Some(alternatives))
+    }
+
+    /// Signs a certificate that is valid only for a client.
+    pub fn issue_for_client(&self, name: &str, key: PKey<Private>, days: u32) -> Result<Identity, ErrorStack> {
+        self.sign(name, key, days, None)
+    }
+
+    fn sign(
+        &self,
+        name: &str,
+        key: PKey<Private>,
+        days: u32,
+        hosts: Option<SubjectAlternativeName>,
+    ) -> Result<Identity, ErrorStack> {
+        let (issuer, name) = (&self.chain[0], subject(name)?);
+        let mut builder = begin_certificate(&name, &key, days)?;
+        if let Some(end) = self.end_within(days) {
+            builder.set_not_after(end)?;
+        }
+        builder.set_issuer_name(issuer.subject_name())?;
+        let (mut usage, mut purposes) = (KeyUsage::new(), ExtendedKeyUsage::new());
+        if hosts.is_some() {
+            purposes.server_auth();
+        }
+        if key.id() == Id::RSA {
+            usage.key_encipherment();
+        }
         let context = builder.x509v3_context(Some(issuer), None);
-        let extensions = [
-            alternatives.build(&context)?,
+        let mut extensions = Vec::from_iter(hosts.map(|it| it.build(&context)).transpose()?);
+        extensions.extend([
             AuthorityKeyIdentifier::new().keyid(false).issuer(false).build(&context)?,
             BasicConstraints::new().critical().build()?,
-            KeyUsage::new().critical().digital_signature().build()?,
-            ExtendedKeyUsage::new().server_auth().client_auth().build()?,
-        ];
+            usage.critical().digital_signature().build()?,
+            purposes.client_auth().build()?,
+        ]);
         extensions.into_iter().try_for_each(|extension| builder.append_extension(extension))?;
         let digest = if self.key.id() == Id::ED25519 { MessageDigest::null() } else { MessageDigest::sha256() };
         builder.sign(&self.key, digest)?;
@@ -106,10 +133,14 @@ impl Identity {
 
     /// The end of this CA or of one above it, if that comes before the usual end of a new certificate.
     pub fn early_end(&self) -> Option<&Asn1TimeRef> {
+        self.end_within(HOST_DAYS)
+    }
+
+    fn end_within(&self, days: u32) -> Option<&Asn1TimeRef> {
         let issuer_of = |own: &&X509| self.chain.iter().find(|it| it != own && it.issued(own) == X509VerifyResult::OK);
         let path = std::iter::successors(self.chain.first(), issuer_of).take(self.chain.len());
         let end = path.map(|it| it.not_after()).reduce(|one, other| if other < one { other } else { one })?;
-        Asn1Time::days_from_now(HOST_DAYS).is_ok_and(|usual| end < usual).then_some(end)
+        Asn1Time::days_from_now(days).is_ok_and(|usual| end < usual).then_some(end)
     }
 
     pub fn key_as_pem(&self) -> Vec<u8> {
@@ -166,7 +197,14 @@ pub(super) fn as_pem(certificates: &[X509]) -> Vec<u8> {
     certificates.iter().flat_map(|it| it.to_pem().expect("a certificate in memory can be encoded")).collect()
 }
 
-fn new_key() -> Result<PKey<Private>, ErrorStack> {
+fn has_text(certificate: &X509, words: &str) -> bool {
+    certificate.to_text().is_ok_and(|text| String::from_utf8_lossy(&text).contains(words))
+}
+
+pub(super) fn new_key(kind: KeyKind) -> Result<PKey<Private>, ErrorStack> {
+    if kind == KeyKind::Rsa {
+        return PKey::from_rsa(Rsa::generate(2048)?);
+    }
     let curve = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1)?;
     PKey::from_ec_key(EcKey::generate(&curve)?)
 }

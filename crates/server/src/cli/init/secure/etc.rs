@@ -14,6 +14,7 @@ const LOGIN_KEY: &str = "etc/login.key";
 const COOKIE: &str = "node.cookie";
 const DASHBOARD_PASSWORD: &str = "dashboard.default_user.password";
 const API_SECRET: &str = "management.default_application.secret";
+const STRICT_MODE: [&str; 2] = ["mqtt.strict_mode", "zone.external.strict_mode"];
 
 /// These keys are left out, with all keys below them: the open zone, and the shipped secrets that need no replacement.
 const REMOVED: [&str; 7] = [
@@ -68,11 +69,14 @@ pub(super) fn files(host: &Host, state: &State, model: Option<&Path>) -> Result<
     shipped::FILES.iter().map(file).chain([Ok(key)]).collect()
 }
 
-/// Takes the secrets from the files of an installation, as the operator may have changed them there.
-pub(super) fn adopt_secrets(root: &Path, secrets: &mut Secrets) {
+/// Takes the secrets and `strict_mode` from the files of an installation, as the operator may have changed them there.
+pub(super) fn adopt_edits(root: &Path, state: &mut State) {
     let Ok(root) = std::path::absolute(root) else { return };
     let Ok(settings) = config::load(&root, &Environment::default()) else { return };
-    let Secrets { cookie, dashboard, api } = secrets;
+    let is_on = |key| settings.layers.files.text(key).map(|value| value == "true" || value == "on");
+    let of_node = is_on(STRICT_MODE[0]).unwrap_or(false);
+    state.strict_mode = [of_node, is_on(STRICT_MODE[1]).unwrap_or(of_node)];
+    let Secrets { cookie, dashboard, api } = &mut state.secrets;
     for (key, secret) in [(COOKIE, cookie), (DASHBOARD_PASSWORD, dashboard), (API_SECRET, api)] {
         let value = settings.layers.files.text(key);
         if let Some(value) = value.filter(|value| !["", "public", config::SHIPPED_COOKIE].contains(value)) {
@@ -110,6 +114,8 @@ fn values(path: &str, host: &Host, state: &State) -> Vec<(&'static str, String)>
             ("enable_acl", "on".into()),
             ("enable_ban", "on".into()),
             ("mqtt.session_owner", "username".into()),
+            (STRICT_MODE[0], state.strict_mode[0].to_string()),
+            (STRICT_MODE[1], state.strict_mode[1].to_string()),
             ("listener.tcp.external", local(1883)),
             ("listener.ws.external", local(8083)),
             ("listener.ssl.external", public(8883)),

@@ -12,28 +12,28 @@ pub(super) const STATE: &str = "cluster.json";
 
 /// A file that is not written yet. Its path is relative.
 pub(super) struct NewFile {
-    path: &'static str,
+    path: String,
     bytes: Vec<u8>,
     mode: u32,
 }
 
 impl NewFile {
-    pub fn private(path: &'static str, bytes: impl Into<Vec<u8>>) -> NewFile {
-        NewFile { path, bytes: bytes.into(), mode: 0o600 }
+    pub fn private(path: &str, bytes: impl Into<Vec<u8>>) -> NewFile {
+        NewFile { path: path.into(), bytes: bytes.into(), mode: 0o600 }
     }
 
-    pub fn public(path: &'static str, bytes: impl Into<Vec<u8>>) -> NewFile {
-        NewFile { path, bytes: bytes.into(), mode: 0o644 }
+    pub fn public(path: &str, bytes: impl Into<Vec<u8>>) -> NewFile {
+        NewFile { path: path.into(), bytes: bytes.into(), mode: 0o644 }
     }
 
     pub fn write(&self, dir: &Path) -> Result<(), String> {
-        let path = dir.join(self.path);
+        let path = dir.join(&self.path);
         self.write_by_rename(&path).map_err(|error| format!("{} cannot be written: {error}", path.display()))
     }
 
     /// Writes the file. A different one stays as `NAME.old1`, or with the next free number.
     pub fn replace_with_backup(&self, dir: &Path) -> Result<(), String> {
-        let path = dir.join(self.path);
+        let path = dir.join(&self.path);
         if path.exists() && !self.is_at(&path) {
             let mut names = (1..u32::MAX).map(|number| dir.join(format!("{}.old{number}", self.path)));
             let backup = names.find(|name| !exists(name)).expect("no directory has that many files");

@@ -5,9 +5,10 @@
 use std::path::{Path, PathBuf};
 
 use net::tls::pem::read_certificates;
+use openssl::pkey::Id;
 use openssl::x509::{X509, X509VerifyResult};
 
-use super::certificates::{Identity, as_pem, read_key};
+use super::certificates::{Identity, as_pem, new_key, read_key};
 use super::files::{self, CA_CERT, CA_KEY, NewFile};
 use super::host::Host;
 use super::options::Options;
@@ -59,7 +60,8 @@ impl<'a> Issuer<'a> {
             _ if is_in_use => read_certificates(&certfile)?,
             Some(given) => given.clone(),
             None => {
-                let new = Identity::new_authority().map_err(|why| format!("No CA can be made: {why}"))?;
+                let new = Identity::new_authority("Cluster", state.key_kind())
+                    .map_err(|why| format!("No CA can be made: {why}"))?;
                 new_files.push(NewFile::private(CA_KEY, new.key_as_pem()));
                 authority.insert(new).chain.clone()
             }
@@ -128,7 +130,10 @@ impl<'a> Issuer<'a> {
                 let names: Vec<&str> = self.state.names.iter().map(Host::as_str).chain(local).collect();
                 // A renewal keeps the key, so that a running node never reads a certificate with the wrong one.
                 let key = read_key(&host.root(&self.options.dir).join(FOR_NODES.key)).ok();
-                let issued = authority.issue(host.as_str(), &names, key);
+                let key = key
+                    .filter(|key| !self.state.rsa || key.id() == Id::RSA)
+                    .map_or_else(|| new_key(self.state.key_kind()), Ok);
+                let issued = key.and_then(|key| authority.issue(host.as_str(), &names, key));
                 (issued.map_err(|why| format!("No certificate can be made for {host}: {why}"))?, "")
             }
             (None, Some(given)) => (

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::host::Host;
 
-const FLAGS: [&str; 3] = ["--secure", "--renew", "--ipv6"];
+const FLAGS: [&str; 4] = ["--secure", "--renew", "--ipv6", "--rsa"];
 const WITH_VALUE: [&str; 8] =
     ["--hosts", "--names", "--drop-hosts", "--drop-names", "--cacert", "--cakey", "--cert", "--key"];
 
@@ -20,6 +20,7 @@ pub(super) struct Options {
     pub dropped_names: Vec<Host>,
     pub renew: bool,
     pub ipv6: bool,
+    pub rsa: bool,
     pub cacert: Option<PathBuf>,
     pub cakey: Option<PathBuf>,
     /// The paths of a certificate and its key, in which `{host}` stands for each host.
@@ -28,25 +29,7 @@ pub(super) struct Options {
 
 impl Options {
     pub fn parse(words: &[String]) -> Result<Options, String> {
-        let (mut dirs, mut values) = (Vec::new(), BTreeMap::new());
-        let mut words = words.iter().map(String::as_str).filter(|word| !word.is_empty());
-        while let Some(word) = words.next() {
-            let (name, attached) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
-            if !word.starts_with('-') {
-                dirs.push(word);
-            } else if FLAGS.contains(&word) {
-                values.insert(word, "");
-            } else if FLAGS.contains(&name) {
-                return Err(format!("{name} takes no value"));
-            } else if WITH_VALUE.contains(&name) {
-                let value = attached.or_else(|| words.next()).filter(|it| !it.is_empty() && !it.starts_with("--"));
-                if values.insert(name, value.ok_or_else(|| format!("{name} needs a value"))?).is_some() {
-                    return Err(format!("{name} is given twice"));
-                }
-            } else {
-                return Err(format!("emqx init --secure has no option `{name}`"));
-            }
-        }
+        let (dirs, values) = split_words("init --secure", words, &FLAGS, &WITH_VALUE)?;
         let [dir] = dirs[..] else {
             return Err("emqx init --secure takes one directory, and hosts with commas: DIR --hosts a,b,c".to_owned());
         };
@@ -64,11 +47,41 @@ impl Options {
             dropped_names: parse_hosts(value("--drop-names"))?,
             renew: value("--renew").is_some(),
             ipv6: value("--ipv6").is_some(),
+            rsa: value("--rsa").is_some(),
             cacert: value("--cacert").map(PathBuf::from),
             cakey: value("--cakey").map(PathBuf::from),
             cert_and_key: value("--cert").zip(value("--key")).map(|(cert, key)| [cert.to_owned(), key.to_owned()]),
         })
     }
+}
+
+/// Returns the plain words of a command, and its options with their values.
+pub(super) fn split_words<'a>(
+    command: &str,
+    words: &'a [String],
+    flags: &[&str],
+    with_value: &[&str],
+) -> Result<(Vec<&'a str>, BTreeMap<&'a str, &'a str>), String> {
+    let (mut plain, mut values) = (Vec::new(), BTreeMap::new());
+    let mut words = words.iter().map(String::as_str).filter(|word| !word.is_empty());
+    while let Some(word) = words.next() {
+        let (name, attached) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
+        if !word.starts_with('-') {
+            plain.push(word);
+        } else if flags.contains(&word) {
+            values.insert(word, "");
+        } else if flags.contains(&name) {
+            return Err(format!("{name} takes no value"));
+        } else if with_value.contains(&name) {
+            let value = attached.or_else(|| words.next()).filter(|it| !it.is_empty() && !it.starts_with("--"));
+            if values.insert(name, value.ok_or_else(|| format!("{name} needs a value"))?).is_some() {
+                return Err(format!("{name} is given twice"));
+            }
+        } else {
+            return Err(format!("emqx {command} has no option `{name}`"));
+        }
+    }
+    Ok((plain, values))
 }
 
 fn parse_hosts(list: Option<&str>) -> Result<Vec<Host>, String> {

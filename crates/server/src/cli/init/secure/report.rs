@@ -123,7 +123,7 @@ fn scp_target(host: &Host, path: &str) -> String {
 }
 
 /// Returns a path as one word of a shell.
-fn quoted(path: &Path) -> String {
+pub(super) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = text.chars().all(|it| it.is_alphanumeric() || "/._-:".contains(it));
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use net::tls::installation::KeyKind;
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, CA_CERT, CA_KEY, NewFile, STATE};
@@ -17,6 +18,11 @@ pub(super) struct State {
     #[serde(default)]
     dropped: Vec<Host>,
     pub ipv6: bool,
+    #[serde(default)]
+    pub rsa: bool,
+    /// `strict_mode` of the node and of the zone `external`. A cluster from release 0.5 has neither.
+    #[serde(default)]
+    pub strict_mode: [bool; 2],
     /// True if the certificates that clients see come from `--cert`.
     pub has_given_certificates: bool,
     pub secrets: Secrets,
@@ -59,12 +65,16 @@ impl State {
         }
         [CA_CERT, CA_KEY].iter().try_for_each(|name| require_free(&dir.join(name)))?;
         let secrets = Secrets { cookie: random_secret(), dashboard: random_secret(), api: random_secret() };
-        Ok(State { secrets, login_key: random_login_key(), ..State::default() })
+        Ok(State { secrets, login_key: random_login_key(), strict_mode: [true; 2], ..State::default() })
     }
 
     pub fn write(&self, dir: &Path) -> Result<(), String> {
         let text = serde_json::to_string_pretty(self).expect("the state has only lists, texts and flags");
         NewFile::private(STATE, text + "\n").write(dir)
+    }
+
+    pub fn key_kind(&self) -> KeyKind {
+        if self.rsa { KeyKind::Rsa } else { KeyKind::Elliptic }
     }
 
     pub fn hosts(&self) -> impl Iterator<Item = &Host> {
@@ -100,6 +110,7 @@ impl State {
         // Options that no installation gets in this run must not change later ones.
         if !new.is_empty() || options.renew {
             self.ipv6 |= options.ipv6;
+            self.rsa |= options.rsa;
             self.has_given_certificates |= options.cert_and_key.is_some();
             let added = Vec::from_iter(options.names.iter().filter(|name| !self.names.contains(name)).cloned());
             self.names.extend(added);

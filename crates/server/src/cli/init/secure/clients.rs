@@ -1,0 +1,141 @@
+//! `emqx cert issue`: certificates with which clients log in (ADR 0150).
+//!
+//! They have a CA of their own, so that no device has a certificate which the cluster port accepts.
+
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
+use std::path::Path;
+
+use net::tls::installation::KeyKind;
+
+use super::certificates::{HOST_DAYS, Identity, as_pem, new_key};
+use super::files::{self, NewFile};
+use super::options::split_words;
+use super::report::quoted;
+use super::state::State;
+
+const CA_CERT: &str = "client-ca.pem";
+const CA_KEY: &str = "client-ca.key";
+const CA_IN_NODE: &str = "etc/certs/client-ca.pem";
+const FOLDER: &str = "clients";
+/// The limit of a common name (RFC 5280, appendix A).
+const NAME_BYTES_MAX: usize = 64;
+const DAYS_MAX: u32 = 20 * 365;
+const SETTINGS: [&str; 4] =
+    ["verify=verify_peer", "peer_cert_as_username=cn", "certificate_is_login=true", "fail_if_no_peer_cert=true"];
+
+/// Runs the command, and returns its report. A name that has a certificate keeps it, so the same command completes an interrupted run.
+///
+/// # Errors
+/// The text for standard error.
+pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
+    let refused = |why: String| format!("{why}. Nothing was done.");
+    let (plain, options) =
+        split_words("cert issue", words, &["--renew", "--rsa"], &["--names", "--days", "--cacert", "--cakey"])
+            .map_err(refused)?;
+    let (dir, given) =
+        plain.split_first().ok_or_else(|| refused("Name a directory and the clients: DIR pump-7".into()))?;
+    let (dir, names) = (Path::new(dir), read_names(given, options.get("--names").copied()).map_err(refused)?);
+    let days = options
+        .get("--days")
+        .map_or(Some(HOST_DAYS), |text| text.parse().ok().filter(|days| (1..=DAYS_MAX).contains(days)));
+    let days = days.ok_or_else(|| refused(format!("--days is a number from 1 to {DAYS_MAX}")))?;
+    let own = match (options.get("--cacert"), options.get("--cakey")) {
+        (Some(cert), Some(key)) => Some(Identity::read_authority(Path::new(cert), Path::new(key)).map_err(refused)?),
+        (None, None) => None,
+        _ => return Err(refused("--cacert and --cakey need each other".into())),
+    };
+    let state = State::read_or_create(dir).map_err(refused)?;
+    let kind = if options.contains_key("--rsa") { KeyKind::Rsa } else { state.key_kind() };
+    let _lock = files::lock_dir(dir).map_err(refused)?;
+    let (is_private, is_first) = (own.is_none(), !files::exists(&dir.join(FOLDER)));
+    let authority = own.map_or_else(|| private_authority(dir, kind, is_first), Ok).map_err(refused)?;
+    files::create_private_dir(&dir.join(FOLDER))
+        .map_err(|error| format!("{} cannot be written: {error}", dir.display()))?;
+    let wanted = Vec::from_iter(
+        names.iter().filter(|name| options.contains_key("--renew") || !files::exists(&dir.join(certfile(name)))),
+    );
+    for (done, name) in wanted.iter().enumerate() {
+        if done % 500 == 499 && io::stderr().is_terminal() {
+            eprintln!("{} of {} certificates", done + 1, wanted.len());
+        }
+        let issued = new_key(kind).and_then(|key| authority.issue_for_client(name, key, days));
+        let issued = issued.map_err(|why| format!("No certificate can be made for {name}: {why}"))?;
+        NewFile::private(&format!("{FOLDER}/{name}.key"), issued.key_as_pem()).replace_with_backup(dir)?;
+        NewFile::public(&certfile(name), as_pem(&issued.chain)).replace_with_backup(dir)?;
+    }
+    let (issued, kept, folder) = (wanted.len(), names.len() - wanted.len(), dir.join(FOLDER));
+    let mut lines = vec![format!("Issued {issued} in {}, as NAME.pem and NAME.key.", folder.display())];
+    lines.extend(
+        (kept > 0).then(|| format!("Kept {kept} that exist. --renew replaces them, and the old ones stay valid.")),
+    );
+    if is_private {
+        lines.extend(install_authority(dir, &state, &authority, is_first)?);
+    }
+    Ok(lines.join("\n"))
+}
+
+fn certfile(name: &str) -> String {
+    format!("{FOLDER}/{name}.pem")
+}
+
+/// A file has one name in each line.
+fn read_names(given: &[&str], file: Option<&str>) -> Result<BTreeSet<String>, String> {
+    let read = |file| {
+        config::text_file::read(Path::new(file), Some('#')).map_err(|error| format!("{file} cannot be read: {error}"))
+    };
+    let text = file.map(read).transpose()?.unwrap_or_default();
+    let lines = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+    let mut names = BTreeSet::new();
+    for (name, line) in given.iter().map(|name| (*name, 0)).chain(lines) {
+        let is_plain = name.chars().all(|it| it.is_alphanumeric() || "-_.:@=".contains(it));
+        if !is_plain || name.len() > NAME_BYTES_MAX || name.starts_with(['.', '-']) {
+            let (place, shown) = (
+                if line > 0 { format!(" in line {line}") } else { String::new() },
+                String::from_iter(name.chars().take(80)),
+            );
+            return Err(format!(
+                "`{}`{place} is no name of up to {NAME_BYTES_MAX} letters, digits and -_.:@=",
+                shown.escape_debug()
+            ));
+        }
+        names.insert(name.to_owned());
+    }
+    if names.is_empty() { Err("Name the clients, or a file of them with --names".into()) } else { Ok(names) }
+}
+
+fn private_authority(dir: &Path, kind: KeyKind, is_first: bool) -> Result<Identity, String> {
+    if !is_first || files::exists(&dir.join(CA_CERT)) {
+        return Identity::read(&dir.join(CA_CERT), &dir.join(CA_KEY));
+    }
+    let new = Identity::new_authority("Client", kind).map_err(|why| format!("No CA can be made: {why}"))?;
+    NewFile::private(CA_KEY, new.key_as_pem()).write(dir)?;
+    NewFile::public(CA_CERT, as_pem(&new.chain)).write(dir)?;
+    Ok(new)
+}
+
+/// Gives the CA to the installations that are here, and returns the lines about the remaining steps.
+fn install_authority(dir: &Path, state: &State, authority: &Identity, is_first: bool) -> Result<Vec<String>, String> {
+    for root in state.hosts().map(|host| host.root(dir)).filter(|root| root.join("etc/certs").is_dir()) {
+        NewFile::public(CA_IN_NODE, as_pem(&authority.chain)).replace_with_backup(&root)?;
+    }
+    let cacertfile = format!("cacertfile={CA_IN_NODE}");
+    let settings = Vec::from_iter(
+        [cacertfile.as_str()].into_iter().chain(SETTINGS).map(|it| format!("listener.ssl.external.{it}")),
+    );
+    let steps = [
+        format!(
+            "\nKeep {} secret. Each node needs {} as {CA_IN_NODE}. Then let the clients log in:",
+            dir.join(CA_KEY).display(),
+            quoted(&dir.join(CA_CERT))
+        ),
+        format!("  emqx_ctl conf set {}", settings.join(" ")),
+        "Leave out the last setting if other clients of that port have only a password.".to_owned(),
+    ];
+    Ok(if is_first { steps.into() } else { Vec::new() })
+}
+
+/// The file of a new installation that lets it verify the clients, if there are any.
+pub(super) fn authority_for_new_host(dir: &Path) -> Option<NewFile> {
+    Some(NewFile::public(CA_IN_NODE, files::read(&dir.join(CA_CERT)).ok()?))
+}

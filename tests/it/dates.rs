@@ -1,0 +1,130 @@
+//! Each end of a CA or a revocation list is announced, and test certificates renew themselves.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+use crate::devices::{ACCEPTED, EC, LIBRARIES, answer, authority, issue, listener, openssl};
+use crate::node::{Node, until};
+use crate::revocation::{index, serve};
+
+fn alarm(node: &Node, name: &str) -> String {
+    let all = crate::rules::get(node, "nodes/self/alarms/activated");
+    let found = all.as_array().unwrap().iter().find(|alarm| alarm["name"] == name);
+    found.and_then(|alarm| alarm["message"].as_str()).unwrap_or_default().to_owned()
+}
+
+/// Writes a list of `ca.pem` that revokes one serial number.
+fn write_list(folder: &Path, file: &str, serial: u8, options: &str, extensions: &str) {
+    index(folder, "R", serial);
+    let conf = format!("[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncrl_extensions=more\n[more]\n{extensions}\n");
+    fs::write(folder.join("ca.cnf"), conf).unwrap();
+    let list = openssl(folder, &format!("ca -gencrl -config ca.cnf -cert ca.pem -keyfile ca.key -md sha256 {options}"));
+    fs::write(folder.join(file), list).unwrap();
+}
+
+#[test]
+fn the_ends_of_a_chain_a_trusted_ca_and_a_list_are_announced_with_their_files() {
+    let mut node = Node::new();
+    let folder = authority(&node);
+    openssl(&folder, "req -new -x509 -days 900 -keyout root.key -out root.pem -nodes -subj /CN=Root");
+    issue(&folder, "middle", EC, "root", "-days 5", "basicConstraints=CA:TRUE");
+    issue(&folder, "server", EC, "middle", "-days 400", "");
+    let chain = ["server.pem", "middle.pem"].map(|file| fs::read_to_string(folder.join(file)).unwrap());
+    fs::write(folder.join("chain.pem"), chain.concat()).unwrap();
+    write_list(&folder, "list.pem", 9, "-crl_lastupdate 20200101000000Z -crldays 3", "");
+    let files =
+        [("certfile", "chain.pem"), ("keyfile", "server.key"), ("cacertfile", "ca.pem"), ("crlfile", "list.pem")];
+    files.into_iter().for_each(|(key, file)| listener(&node, &[(key, &format!("etc/own/{file}"))]));
+    listener(&node, &[("verify", "verify_peer")]);
+    node.start();
+    let about = |suffix: &str| alarm(&node, &format!("certificate_expires/mqtt:ssl:external{suffix}"));
+    for (suffix, name, file) in
+        [("", "CN=middle", "chain.pem"), ("/ca", "CN=Authority", "ca.pem"), ("/crl", "CN=Authority", "list.pem")]
+    {
+        until(file, || about(suffix).contains(name) && about(suffix).contains(file));
+    }
+    write_list(&folder, "list.pem", 9, "-crldays 3", "");
+    until("a fresh list has no alarm, however short its life", || about("/crl").is_empty());
+}
+
+#[test]
+fn a_missing_list_has_an_alarm_and_a_delta_list_counts() {
+    let mut node = Node::new();
+    let folder = authority(&node);
+    let [full, delta] = ["full", "delta"].map(|name| {
+        let (socket, file) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder.join(name));
+        let url = format!("URI:HTTP://{}/{name}", socket.local_addr().unwrap());
+        std::thread::spawn(move || serve(&socket, &file));
+        url
+    });
+    for (name, serial) in [("good", 1), ("stolen", 2)] {
+        issue(
+            &folder,
+            name,
+            EC,
+            "ca",
+            &format!("-days 9 -set_serial {serial}"),
+            &format!("crlDistributionPoints={full}"),
+        );
+    }
+    listener(
+        &node,
+        &[
+            ("cacertfile", "etc/own/ca.pem"),
+            ("verify", "verify_peer"),
+            ("enable_crl_check", "true"),
+            ("crl_from_certificates", "true"),
+        ],
+    );
+    node.start();
+    let gets_in = |name: &str| answer(&folder, node.port(2), &format!("-cert {name}.pem -key {name}.key")) == ACCEPTED;
+    assert!(!gets_in("good"));
+    until("the alarm names the list", || alarm(&node, "crl_missing/distribution_points").contains("/full"));
+    write_list(&folder, "delta", 2, "-crldays 1", "2.5.29.27=critical,ASN1:INTEGER:1");
+    write_list(&folder, "full", 9, "-crldays 9", &format!("freshestCRL={delta}"));
+    until("the list is fetched", || gets_in("good"));
+    assert!(!gets_in("stolen"));
+    node.logs("CN=stolen");
+    until("the alarm is over", || alarm(&node, "crl_missing/distribution_points").is_empty());
+}
+
+#[test]
+fn a_refused_certificate_is_logged_with_its_subject() {
+    let mut node = Node::new();
+    let folder = authority(&node);
+    openssl(&folder, "req -new -x509 -days 9 -keyout other.key -out other.pem -nodes -subj /CN=Other");
+    listener(&node, &[("cacertfile", "etc/own/ca.pem"), ("verify", "verify_peer")]);
+    node.start();
+    drop(std::net::TcpStream::connect(("127.0.0.1", node.port(2))).unwrap());
+    for (at, library) in LIBRARIES.iter().enumerate() {
+        issue(&folder, &format!("pump-{at}"), EC, "other", "-days 9", "");
+        assert!(answer(&folder, node.port(2), &format!("-cert pump-{at}.pem -key pump-{at}.key {library}")).is_empty());
+        node.logs(&format!("CN=pump-{at}"));
+    }
+    assert_eq!(node.console().matches("handshake").count(), LIBRARIES.len(), "{}", node.console());
+}
+
+#[test]
+fn expired_test_certificates_are_replaced_at_a_start_and_others_are_not() {
+    for (issuer, is_replaced) in [("FlockMQ installation", true), ("Company", false)] {
+        let mut node = Node::new();
+        let folder = node.root.join("etc/certs");
+        fs::create_dir_all(&folder).unwrap();
+        let authority = crate::authority::Authority::ending_in(&folder, issuer, 2020);
+        let pair = authority
+            .issue_with("Server", &["localhost"], |params| params.not_after = rcgen::date_time_ymd(2020, 1, 1));
+        for (from, to) in [(authority.file(), "cacert.pem"), (pair.cert(), "cert.pem"), (pair.key(), "key.pem")] {
+            fs::rename(from, folder.join(to)).unwrap();
+        }
+        let read = |file: &str| fs::read(folder.join(file)).ok();
+        let old = ["cacert.pem", "cert.pem", "key.pem"].map(|file| (file, read(file)));
+        node.start();
+        for (file, content) in old {
+            assert_eq!(read(file) != content, is_replaced, "{file}");
+            assert_eq!(read(&format!("{file}.old1")) == content, is_replaced, "{file}");
+        }
+        let verified = answer(&folder, node.port(2), "-CAfile cacert.pem -verify_return_error");
+        assert_eq!(verified == ACCEPTED, is_replaced);
+    }
+}
