@@ -109,7 +109,11 @@ clients() {
 }
 
 # A TLS library of small devices, and a provider for single sign-on.
-peers() { apt libmbedtls-dev liblemonldap-ng-portal-perl curl jq; }
+peers() {
+	apt libmbedtls-dev curl jq liblemonldap-ng-portal-perl
+	# Its portal needs these, and only recommends them.
+	apt lib{gd-securityimage,image-magick,email-sender,io-string,crypt-openssl-bignum,mime-tools,string-random,unicode-string}-perl
+}
 
 # python_package FOLDER MODULE REQUIREMENT : installs a package into a folder of cargo's target directory.
 python_package() {
