@@ -14,6 +14,8 @@ connects() { "$nodes/device" 127.0.0.1 "$tls" "$@"; }
 
 connects "$certs/cacert.pem"
 "$node/bin/emqx" cert renew-test --rsa
+# The keys keep their kind.
+"$node/bin/emqx" cert renew-test
 "$node/bin/emqx_ctl" pem_cache clean all
 for suite in "${rsa_suites[@]}"; do connects "$certs/cacert.pem" "$suite"; done
 ! connects "$certs/cacert.pem.old1" || die "the old CA still verifies the node"

@@ -420,7 +420,12 @@ fn every_path_answers_as_the_document_says() {
     stalled.acknowledge_by_hand();
     stalled.subscribe("stalls", 1);
     node.client("sender").publish("stalls", "x", 1);
-    call(&format!("DELETE clients/stalled/inflight_messages/{}", stalled.message().id));
+    stalled.message();
+    let listed = ask("GET /api/v4/clients/stalled/inflight_messages", "").json();
+    call(&format!(
+        "DELETE clients/stalled/inflight_messages/{}",
+        listed["data"]["messages"][0]["msgid"].as_str().unwrap()
+    ));
     stalled.close();
     [CHANGES, REMOVALS].into_iter().for_each(&mut call);
     call(r#"POST messages/watches {"topic":"a"}"#);

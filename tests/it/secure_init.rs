@@ -364,7 +364,8 @@ fn one_command_issues_the_certificates_with_which_clients_log_in() {
     let command = said.has("Issued 3").ok().lines().find_map(|line| line.trim().strip_prefix("emqx_ctl ")).unwrap();
     node.ctl(&Vec::from_iter(command.split(' '))).ok();
     let first = station.read("clients/pump-1.pem");
-    issue(&["pump-1", "pump-4"]).has("Issued 1").has("Kept 1").ok();
+    fs::remove_file(station.path("clients/pump-2.key")).unwrap();
+    issue(&["pump-1", "pump-2", "pump-4"]).has("Issued 2").has("Kept 1").ok();
     assert_eq!(station.read("clients/pump-1.pem"), first);
     let gets_in = |name: &str| {
         let files = format!("-cert {name}.pem -key {name}.key");
@@ -383,5 +384,7 @@ fn an_absent_client_is_not_judged_by_a_guess() {
     explain(&[]).has("unknown: ").has("--username");
     explain(&["--username", "ann"]).has("allow: ").has("ann");
     explain(&["qos1", "--anonymous"]).has("deny: ");
+    explain(&["--username", "bob"]).has("add --address");
+    explain(&["--username", "bob", "--address", "10.0.0.7"]).has("deny: ").has("the address 10.0.0.7");
     node.ctl(&["conf", "get", "zone.external.strict_mode"]).has("true");
 }

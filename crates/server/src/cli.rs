@@ -94,8 +94,8 @@ fn cert(install: &Installation, words: &[String]) -> Result<String, String> {
     };
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
         ["issue", ..] => init::secure::clients::issue(&words[1..]),
-        ["renew-test"] => renew(KeyKind::Elliptic),
-        ["renew-test", "--rsa"] => renew(KeyKind::Rsa),
+        ["renew-test"] => renew(None),
+        ["renew-test", "--rsa"] => renew(Some(KeyKind::Rsa)),
         _ => Err("emqx cert has the commands issue and renew-test. `emqx cert --help` lists their options.".to_owned()),
     }
 }

@@ -8,12 +8,12 @@ fn alarm_of(node: &Node, id: &str) -> Value {
     all.as_array().unwrap().iter().find(is_meant).cloned().unwrap_or_default()
 }
 
-/// Waits for the alarm, and returns the packet identifier in it.
+/// Waits for the alarm, and returns the id of its message.
 fn named(node: &Node, id: &str, cause: &str) -> String {
     until("the alarm is active", || !alarm_of(node, id).is_null());
     let details = alarm_of(node, id)["details"].take();
     assert_eq!([&details["cause"], &details["topic"], &details["from_clientid"]], [cause, "jobs/bad", "sender"]);
-    details["packet_id"].to_string()
+    details["msgid"].as_str().unwrap().to_owned()
 }
 
 #[test]
@@ -35,15 +35,15 @@ fn a_full_window_that_does_not_move_is_named_and_freed() {
     assert_eq!([healthy.message().topic, healthy.message().topic], ["jobs/bad", "jobs/good"]);
     for (id, client, qos) in &mut stuck {
         let bad = client.message();
-        assert_eq!(named(&nodes[0], id, "window"), bad.id.to_string());
-        nodes[1].ctl(&["queues", "remove", id, "999"]).has("no message in flight").fails();
-        nodes[1].ctl(&["queues", "remove", id, &bad.id.to_string()]).ok();
+        let msgid = named(&nodes[0], id, "window");
+        nodes[1].ctl(&["queues", "remove", id, &msgid]).ok();
         if *qos == 2 {
             assert!(matches!(client.packet(), Packet::Pubrel { id, .. } if id == bad.id));
             client.ack(0x70, bad.id);
         }
         let good = client.message();
         assert_eq!(good.topic, "jobs/good");
+        nodes[1].ctl(&["queues", "remove", id, &msgid]).has("has that message in flight").fails();
         client.ack(if *qos == 2 { 0x50 } else { 0x40 }, good.id);
         if *qos == 2 {
             client.packet();
@@ -54,24 +54,58 @@ fn a_full_window_that_does_not_move_is_named_and_freed() {
     assert!(alarm_of(&nodes[0], "healthy").is_null());
 }
 
+/// Queues two messages for `worker`, which then closes three times at the first.
+fn close_at_a_message(node: &Node, filter: &str) -> String {
+    let mut first = device(node, "worker");
+    first.subscribe(filter, 1);
+    first.close();
+    let has_left = || node.ctl(&["clients", "show", "worker"]).out.contains("connected=false");
+    until("it has left", has_left);
+    ["jobs/bad", "jobs/good"].into_iter().for_each(|topic| node.client("sender").publish(topic, "x", 1));
+    for _ in 0..3 {
+        assert!(alarm_of(node, "worker").is_null());
+        assert_eq!(closes_at(node), "jobs/bad");
+    }
+    named(node, "worker", "ends")
+}
+
+/// Connects `worker`, and returns the topic of the first message, which it does not acknowledge.
+fn closes_at(node: &Node) -> String {
+    let mut worker = device(node, "worker");
+    worker.acknowledge_by_hand();
+    let topic = worker.message().topic;
+    worker.reset();
+    until("it has left", || node.ctl(&["clients", "show", "worker"]).out.contains("connected=false"));
+    topic
+}
+
 #[test]
 fn a_message_at_which_a_client_always_closes_is_named_and_removed_while_it_is_away() {
-    for is_replicated in [true, false] {
+    for (is_replicated, filter) in
+        [(true, "jobs/#"), (false, "jobs/#"), (true, "$share/g/jobs/#"), (false, "$share/g/jobs/#")]
+    {
         let nodes = if is_replicated { quorum_with(1, |_| ()) } else { cluster_with(1, sessions_of_4_4) };
-        let (node, mut first) = (&nodes[0], device(&nodes[0], "worker"));
-        first.subscribe("jobs/#", 1);
-        first.close();
-        ["jobs/bad", "jobs/good"].into_iter().for_each(|topic| node.client("sender").publish(topic, "x", 1));
-        for _ in 0..3 {
-            assert!(alarm_of(node, "worker").is_null());
-            let mut worker = device(node, "worker");
-            worker.acknowledge_by_hand();
-            assert_eq!(worker.message().topic, "jobs/bad");
-            worker.reset();
-            until("it has left", || node.ctl(&["clients", "show", "worker"]).out.contains("connected=false"));
-        }
-        node.ctl(&["queues", "remove", "worker", &named(node, "worker", "ends")]).ok();
-        assert_eq!(device(node, "worker").message().topic, "jobs/good");
+        let node = &nodes[0];
+        node.ctl(&["queues", "remove", "worker", &close_at_a_message(node, filter)]).ok();
+        // A group that has taken the message back loses it at the next end.
+        assert!(
+            closes_at(node) == "jobs/good" || (filter.starts_with('$') && closes_at(node) == "jobs/good"),
+            "{filter}"
+        );
         until("the alarm is over", || alarm_of(node, "worker").is_null());
     }
+}
+
+#[test]
+fn the_alarm_ends_when_the_client_gets_past_its_message_on_another_node() {
+    let nodes = quorum_with(2, |_| ());
+    let msgid = close_at_a_message(&nodes[0], "jobs/#");
+    assert_eq!(nodes[1].json(&["queues", "inflight", "worker"]).to_string().matches(&msgid).count(), 1);
+    let mut mended = device(&nodes[1], "worker");
+    mended.acknowledge_by_hand();
+    let bad = mended.message();
+    mended.ack(0x40, bad.id);
+    until("the alarm is over", || alarm_of(&nodes[0], "worker").is_null());
+    nodes[0].ctl(&["queues", "remove", "worker", &msgid]).fails();
+    nodes[1].ctl(&["queues", "inflight", "worker"]).has("jobs/good");
 }

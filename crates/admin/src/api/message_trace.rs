@@ -60,10 +60,10 @@ pub struct TracedMessages {
     pub untraced_nodes: Vec<String>,
     /// The oldest first.
     pub messages: Vec<TracedMessage>,
-    /// The fingerprints of the records of each message, by its id. Only nodes tell each other.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    /// The fingerprints of the records of each message, by its id. Only nodes tell each other, and none of release 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
-    records: BTreeMap<String, BTreeSet<u64>>,
+    records: Option<BTreeMap<String, BTreeSet<u64>>>,
 }
 
 impl TracedMessages {
@@ -82,13 +82,15 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     }
     // Sorts this node's reply first, so that its trace settings win over those of nodes that started the trace later.
     answers.sort_by_key(|(node, _)| *node != admin.node.name());
-    let records = BTreeMap::from_iter(answers.iter_mut().flat_map(|(_, answer)| std::mem::take(&mut answer.records)));
+    let knowing = Vec::from_iter(answers.iter().filter(|(_, it)| it.records.is_some()).map(|(node, _)| node.clone()));
+    let records = BTreeMap::from_iter(answers.iter_mut().filter_map(|(_, answer)| answer.records.take()).flatten());
     let mut all = merge(answers, clock_skew_ms);
     correct_clock_skews(&mut all.clock_skew_ms, admin.node.name(), &all.messages);
     let wanted = BTreeSet::from_iter(records.values().flatten().copied());
     let mut fates = BTreeMap::<u64, Vec<TracedStep>>::new();
     if !wanted.is_empty() {
-        for (record, step) in query::ask_cluster(admin, ListRecords(wanted)).await?.into_iter().flatten() {
+        let outcomes = query::query_nodes_outcomes(admin, knowing, query::TIMEOUT, ListRecords(wanted)).await;
+        for (record, step) in outcomes.into_iter().filter_map(|(_, outcome)| outcome?.ok()).flatten() {
             fates.entry(record).or_default().push(step);
         }
     }
@@ -211,6 +213,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
             topic: last.wanted.topic.clone(),
             clientid: last.wanted.clientid.clone(),
             lost_steps: last.trace.lost_steps(),
+            records: Some(BTreeMap::new()),
             ..TracedMessages::default()
         };
         (answer, last.trace.clone())
@@ -246,7 +249,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
         if bytes > REPLY_BYTES_MAX {
             break;
         }
-        answer.records.extend((!records.is_empty()).then(|| (message.id.clone(), records)));
+        answer.records.get_or_insert_default().extend((!records.is_empty()).then(|| (message.id.clone(), records)));
         answer.messages.push(message);
     }
     answer.truncated = bytes > REPLY_BYTES_MAX || answer.messages.len() == MESSAGES_MAX;

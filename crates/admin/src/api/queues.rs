@@ -1,25 +1,24 @@
 //! The messages that wait for a client or a shared group.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker::queue_view::QueueName;
 use broker::routing::routes::split_shared_filter;
 
 use crate::queues::message::MessageFormat;
 use crate::queues::page::{PARAMETERS, PageRequest, QueuePage};
-use crate::queues::reader::{QueueReader, QueueSize, remove_inflight};
-use crate::queues::save;
+use crate::queues::reader::{QueueReader, QueueSize};
+use crate::queues::{removal, save};
 use crate::rest::answer::Done;
 use crate::rest::schema::JsonLines;
-use crate::rest::{Answer, Code, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
+use crate::rest::{Answer, Endpoint, Namespace, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/clients/{clientid}/mqueue" [Tenants] size, "Returns the size and the limits of a client's queue, and the age of its oldest message." -> QueueSize;
     GET "/api/v4/clients/{clientid}/mqueue_messages" [Tenants] queued, "Lists the queued messages of a client, and consumes none. `position` is that of the previous page." -> QueuePage where PARAMETERS;
     GET "/api/v4/clients/{clientid}/inflight_messages" [Tenants] inflight, "Lists the messages that a client has not acknowledged." -> QueuePage where PARAMETERS;
-    DELETE "/api/v4/clients/{clientid}/inflight_messages/{packet_id}" [Tenants] remove, "Gives up a message that a client does not acknowledge. The alarm `consumer_stalled` has its packet identifier." -> Done;
+    DELETE "/api/v4/clients/{clientid}/inflight_messages/{msgid}" [Tenants] remove, "Gives up a message that a client does not acknowledge. The alarm `consumer_stalled` has its `msgid`." -> Done;
     GET "/api/v4/clients/{clientid}/mqueue_download" [Tenants] download, "Streams the in-flight and queued messages of a client as JSON Lines." -> JsonLines where ["payload"];
     GET "/api/v4/shared/{filter}/mqueue" [Tenants] size, "Returns the size of the backlog of a shared group, such as `$share/workers/jobs`." -> QueueSize;
     GET "/api/v4/shared/{filter}/mqueue_messages" [Tenants] queued, "Lists the backlog of a shared group." -> QueuePage where PARAMETERS;
@@ -63,24 +62,7 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     save::start(admin, queue_of(&request)?, MessageFormat::new(&request.namespace, request.query("payload"))?).await
 }
 
-/// A client that reconnects in a loop may be between a shard and the Raft log at any try. So the removal repeats until the message is gone.
 async fn remove(admin: &Admin, request: Request) -> Result<Answer> {
-    const TRIES_MAX: usize = 25;
-    const MISSES_MAX: usize = 3;
-    let (id, text) = (request.client_id(), request.path_part("packet_id"));
-    let packet_id = text.parse().map_err(|_| Refusal::bad_parameter(format!("{text} is no packet identifier")))?;
-    let (mut was_found, mut misses) = (false, 0);
-    for _ in 0..TRIES_MAX {
-        let outcome = remove_inflight(admin, &id, packet_id).await;
-        let is_found = if was_found { outcome.unwrap_or(false) } else { outcome? };
-        (was_found, misses) = (was_found || is_found, if is_found { 0 } else { misses + 1 });
-        if misses == MISSES_MAX {
-            return Answer::ok_if(
-                was_found,
-                Refusal::not_found(format!("the client has no message in flight with the packet identifier {text}")),
-            );
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    Err(Refusal::new(Code::Unreachable, "not_confirmed", "the Raft log has not confirmed the removal yet"))
+    removal::remove_inflight(admin, &request.client_id(), &request.path_part("msgid")).await?;
+    Answer::ok()
 }

@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "acl del clientid <Clientid> <Topic>" => |call| delete(call, "clientid"), "Delete clientid acl";
     "acl del username <Username> <Topic>" => |call| delete(call, "username"), "Delete username acl";
     "acl del _all <Topic>" => |call| delete(call, "$all"), "Delete $all acl";
-    "acl explain <ClientId> publish <Topic> [Options]" => |call| explain(call, "publish"), "Say whether a client may publish, and why. Options: qos1,retained; for an absent client --username NAME or --anonymous";
+    "acl explain <ClientId> publish <Topic> [Options]" => |call| explain(call, "publish"), "Say whether a client may publish, and why. Options: qos1,retained; for an absent client --username NAME or --anonymous, and --address IP";
     "acl explain <ClientId> subscribe <Topic> [Options]" => |call| explain(call, "subscribe"), "Say whether a client may subscribe, and why";
     "acl explain <ClientId> receive <Topic> [Options]" => |call| explain(call, "receive"), "Say whether a client may receive a message, and why";
     "acl cache-clean all" => clear_cache, "Clears acl cache on all nodes";
@@ -92,15 +92,20 @@ fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 }
 
 fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
-    const LAST_OPTION: &str = "the last option is --username NAME or --anonymous";
+    const LAST_OPTIONS: &str = "the last options are --username NAME or --anonymous, and --address IP";
     let (client, topic) = (percent_encode(&call.arg(0)), percent_encode(&call.arg(1)));
     let mut identity = String::new();
     if let Some(at) = call.args.iter().skip(2).position(|word| word.starts_with("--")) {
-        identity = match call.args.split_off(2 + at)[..] {
-            ["--username", name] => format!("&username={}", percent_encode(name)),
-            ["--anonymous"] => "&anonymous=true".to_owned(),
-            _ => return Err(Failure::message("bad_parameter", LAST_OPTION, format!("Error: {LAST_OPTION}\n"))),
-        };
+        let mut options = call.args.split_off(2 + at).into_iter();
+        while let Some(option) = options.next() {
+            let parameter = match option {
+                "--username" => options.next().map(|name| format!("&username={}", percent_encode(name))),
+                "--address" => options.next().map(|address| format!("&ip_address={}", percent_encode(address))),
+                _ => (option == "--anonymous").then(|| "&anonymous=true".to_owned()),
+            };
+            identity += &parameter
+                .ok_or_else(|| Failure::message("bad_parameter", LAST_OPTIONS, format!("Error: {LAST_OPTIONS}\n")))?;
+        }
     }
     let Restriction { qos, retain } = parse_restriction(call, 2)?;
     let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
@@ -116,7 +121,11 @@ fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
     let address = ip_address.as_ref().map_or("no address".to_owned(), |address| format!("the address {address}"));
     let origin = if *has_session { "Its session has" } else { "It has no session, and was judged with" };
     text += &escape_control_characters(&format!("{origin} {user}, {address} and the zone {zone}."));
-    text += if explained.result == "unknown" { " Add --username NAME, or --anonymous.\n" } else { "\n" };
+    text += match ip_address {
+        _ if explained.result == "unknown" => " Add --username NAME, or --anonymous.\n",
+        None if !has_session => " So no rule for an address has applied: add --address IP for those.\n",
+        _ => "\n",
+    };
     call.print(&explained, text)
 }
 

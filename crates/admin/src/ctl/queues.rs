@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "queues show <Queue> [Options]" => show, "List the queued messages of a client id or of $share/GROUP/FILTER: --limit, --position";
     "queues inflight <ClientId> [Options]" => inflight, "List the messages that a client has not acknowledged";
     "queues save <Queue> <File>" => save, "Save all messages of a queue as JSON Lines";
-    "queues remove <ClientId> <PacketId>" => remove, "Give up the message that the alarm consumer_stalled names";
+    "queues remove <ClientId> <MsgId>" => remove, "Give up the message that the alarm consumer_stalled names";
 };
 
 const OPTIONS: [Parameter; 2] = [Parameter::long("limit", "--limit"), Parameter::long("position", "--position")];

@@ -45,6 +45,14 @@ pub struct QueuedMessage {
     pub payload: Option<String>,
 }
 
+pub(super) fn msgid(created: u64, checksum: u64) -> String {
+    format!("{:016X}{checksum:016X}", created.saturating_mul(1_000))
+}
+
+pub(super) fn checksum_of_msgid(text: &str) -> Option<u64> {
+    u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32).map(|both| both as u64)
+}
+
 /// The form in which a caller gets messages.
 #[derive(Clone)]
 pub struct MessageFormat {
@@ -76,7 +84,7 @@ impl MessageFormat {
         };
         let sum = raw.checksum.unwrap_or_else(|| checksum(&raw.bytes));
         Ok(QueuedMessage {
-            msgid: format!("{:016X}{sum:016X}", created.saturating_mul(1_000)),
+            msgid: msgid(created, sum),
             topic: self.namespace.show(message.topic),
             qos: raw.placement.qos,
             retain: raw.placement.retain,

@@ -6,5 +6,6 @@ mod local;
 pub mod message;
 pub mod page;
 pub mod reader;
+pub mod removal;
 pub mod save;
 pub mod stalls;

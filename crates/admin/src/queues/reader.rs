@@ -20,15 +20,9 @@ use crate::state::Admin;
 query_table! {
     "QueueParts1" ListParts(range: QueueRange) -> Vec<LocalPart> = |admin| local::parts(&admin.node, range).await;
     "ReadQueue1" ReadPart(place: Place, range: QueueRange, skipped: usize) -> Reading = |admin| local::read(&admin.node, place, range, skipped).await;
-    "RemoveInflight1" RemoveInflight(id: String, packet_id: u16) -> bool = |admin| {
-        admin.stalls.forget(&id, packet_id);
-        admin.node.remove_inflight(&id, packet_id).await
+    "RemoveInflight1" RemoveInflight(id: String, sum: u64) -> bool = |admin| {
+        admin.node.remove_inflight(&id, sum).await | admin.stalls.forget(&id, sum)
     };
-}
-
-/// Gives up a message in flight, on whatever node its session is. Returns false if there is none.
-pub async fn remove_inflight(admin: &Admin, id: &str, packet_id: u16) -> Result<bool> {
-    query::change_client(admin, crate::rest::Scope::Cluster, RemoveInflight(id.to_owned(), packet_id)).await
 }
 
 pub const RESPONDERS: &[Responder] = QUERIES;
@@ -195,8 +189,13 @@ impl QueueReader {
             bytes: all().map(|it| it.bytes).sum(),
             max_count: limit(|it| it.count_max),
             max_bytes: limit(|it| it.bytes_max),
-            oldest_age_ms: all().filter_map(|it| it.oldest).min().map(|at| self.opened_at.saturating_sub(at)),
+            oldest_age_ms: self.oldest().map(|at| self.opened_at.saturating_sub(at)),
         }
+    }
+
+    /// The publication of the message that has waited longest.
+    pub(super) fn oldest(&self) -> Option<u64> {
+        self.parts.iter().filter_map(|part| part.summary.oldest).min()
     }
 
     pub(super) fn first(&self) -> Option<Cursor> {

@@ -235,11 +235,11 @@ impl Replicas {
     }
 
     /// Like [`crate::Shard::remove_inflight`], for an absent client.
-    pub fn remove_inflight(&mut self, id: &str, packet_id: u16) -> bool {
+    pub fn remove_inflight(&mut self, id: &str, sum: u64) -> bool {
         let replica = self.participant_for_mut(id);
-        let qos = replica.find_listed_session(id).and_then(|listed| listed.session.queue().qos_in_flight(packet_id));
-        let change = |qos| if qos == 2 { SessionUpdate::Received(packet_id) } else { SessionUpdate::Taken(packet_id) };
-        replica.propose_offline_change(id, qos.map(change))
+        let found = replica.find_listed_session(id).and_then(|listed| listed.session.queue().find_in_flight(sum));
+        let change = |(id, qos)| if qos == 2 { SessionUpdate::Received(id) } else { SessionUpdate::Taken(id) };
+        replica.propose_offline_change(id, found.map(change))
     }
 }
 

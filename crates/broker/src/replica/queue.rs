@@ -422,9 +422,10 @@ impl QueueContents {
         self.window.partition_point(|item| item.position < position)
     }
 
-    /// The QoS of the message in the window that has this packet identifier, unless only its PUBREL is left.
-    pub fn qos_in_flight(&self, id: u16) -> Option<u8> {
-        self.find_by_packet_id(id).map(|at| &self.window[at]).filter(|item| item.stored.is_some()).map(QueueItem::qos)
+    /// The packet identifier and the QoS of the message in the window that has this checksum.
+    pub fn find_in_flight(&self, sum: u64) -> Option<(u16, u8)> {
+        let item = self.window.iter().find(|item| item.stored.is_some_and(|it| it.blob.sum == sum))?;
+        Some((packet_id(item.position), item.qos()))
     }
 
     fn find_by_packet_id(&self, id: u16) -> Option<usize> {

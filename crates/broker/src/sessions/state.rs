@@ -38,6 +38,8 @@ pub(crate) struct ShardSessions {
     pub(super) spared: BTreeMap<u32, ShortageAllowance>,
     /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
     pub(super) eviction_order: Vec<(u64, u32)>,
+    /// The client ids and checksums of the messages that operators have removed last.
+    pub(super) given_up: std::collections::VecDeque<(Box<str>, u64)>,
 }
 
 impl ShardSessions {
@@ -56,6 +58,7 @@ impl ShardSessions {
             owner_checks: OwnerChecks::default(),
             unreported_bytes: BTreeMap::new(),
             spared: BTreeMap::new(),
+            given_up: Default::default(),
             eviction_order: Vec::new(),
         }
     }

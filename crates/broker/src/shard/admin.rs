@@ -147,11 +147,6 @@ impl Shard {
         }
     }
 
-    /// The client with this id, as observers see it.
-    pub fn profile(&self, client_id: &str) -> Option<Profile<'_>> {
-        self.find_resident_client(client_id).map(Profile)
-    }
-
     /// The clients in these slots, and whether higher slots remain.
     pub fn profiles(&self, slots: Range<u32>) -> (impl Iterator<Item = Profile<'_>>, bool) {
         let has_more = slots.end < self.clients.slot_end();

@@ -63,7 +63,7 @@ function OneKind({ group: { kind, alarms }, reload }) {
   if (may("operator")) {
     /** @param {Alarm} one */
     const removal = (one) =>
-      one.details?.packet_id && html`<button onClick=${() => askRemoval(one, reload)}>${t("Remove the message")}</button> `;
+      one.details?.msgid && html`<button onClick=${() => askRemoval(one, reload)}>${t("Remove the message")}</button> `;
     columns.push({
       title: "",
       cell: (one) => html`${removal(one)}<button onClick=${() => askEnd(one, reload)}>${t("End")}</button>`,
@@ -126,7 +126,7 @@ const askRemoval = ({ details = {} }, then) =>
     yes: t("Remove the message"),
     isDanger: true,
     action: async () => {
-      await request("DELETE", `clients/${segment(details.clientid)}/inflight_messages/${details.packet_id}`);
+      await request("DELETE", `clients/${segment(details.clientid)}/inflight_messages/${details.msgid}`);
       then();
     },
   });

@@ -2,6 +2,7 @@
 /** Chinese of the descriptions of settings and API paths, in the order of docs/reference. */
 
 export const descriptions = {
+  "Returns the retained message of `topic`, which may be too long for a path.": "返回 `topic` 的保留消息；该主题可能过长而无法放入路径。",
   "Lets people log in to the dashboard through an OpenID Connect provider. Local accounts go on working.":
     "允许通过 OpenID Connect 提供方登录 Dashboard。本地账号仍然可用。",
   "Issuer URL of the provider, exactly as its tokens have it. It needs `https`, except on this host.":
@@ -24,8 +25,8 @@ export const descriptions = {
     "TCP 保活，格式为 `IDLE,INTERVAL,PROBES`，时间以秒计。它也会断开未设置 MQTT 保活的失效客户端。",
   "Names under which `/api/v5` shows the listeners, in their order and each after its kind: `tcp:default,ws:web`.":
     "监听器在 `/api/v5` 中显示的名称，按顺序排列，各自写在类型之后：`tcp:default,ws:web`。",
-  "Gives up a message that a client does not acknowledge. The alarm `consumer_stalled` has its packet identifier.":
-    "放弃客户端未确认的一条消息。告警 `consumer_stalled` 含有其报文标识符。",
+  "Gives up a message that a client does not acknowledge. The alarm `consumer_stalled` has its `msgid`.":
+    "放弃客户端未确认的一条消息。告警 `consumer_stalled` 含有其 `msgid`。",
   "Claim whose values give the role. Dots lead into objects, as in `realm_access.roles`.":
     "决定角色的声明。用点号进入对象，如 `realm_access.roles`。",
   "Values of the role claim that make an administrator, separated by commas.": "角色声明中对应管理员的值，以逗号分隔。",
@@ -1017,8 +1018,8 @@ export const descriptions = {
   "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache.":
     "列出任一节点上某客户端的缓存判定。适用于所有主题的规则无需缓存。",
   "Clears the ACL cache of one client, on any node.": "清空任一节点上某客户端的 ACL 缓存。",
-  "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing.":
-    "说明客户端能否连接、发布、订阅或接收，以及起决定作用的规则。参数：action（connect、publish、subscribe、receive）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。",
+  "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing. Without one, a denial is `unknown` unless there is a username or anonymous=true.":
+    "说明客户端能否连接、发布、订阅或接收，以及起决定作用的规则。参数：action（connect、publish、subscribe、receive）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。没有会话时，除非给出 username 或 anonymous=true，拒绝的结果为 `unknown`。",
   "Lists the applications that may use the HTTP API.": "列出可使用 HTTP API 的应用。",
   "Returns one application.": "返回一个应用。",
   "Changes an application. Fields: name, desc, status, expired, role, secret.":

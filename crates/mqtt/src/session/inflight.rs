@@ -126,16 +126,13 @@ impl InflightState {
         }
     }
 
-    /// Gives up a message, like [`super::Session::withdraw`]. Returns false if none has this packet identifier.
-    pub fn withdraw(&mut self, id: u16) -> bool {
-        let Some(at) = self.entries.iter().position(|entry| entry.id == id && entry.message.is_some()) else {
-            return false;
-        };
-        match self.entries[at].qos {
-            QoS::ExactlyOnce => self.entries[at].message = None,
-            _ => drop(self.entries.remove(at)),
+    /// Gives up a message, like [`super::Session::withdraw`].
+    pub fn withdraw(&mut self, id: u16) {
+        match self.entries.iter().position(|entry| entry.id == id) {
+            Some(at) if self.entries[at].qos == QoS::ExactlyOnce => self.entries[at].message = None,
+            Some(at) => drop(self.entries.remove(at)),
+            None => {}
         }
-        true
     }
 
     /// Appends the encoded state.

@@ -52,9 +52,9 @@ impl Node {
         self.change_session(id, command).await
     }
 
-    /// Gives up a message that a client has not acknowledged. Returns false if it has none with this packet identifier.
-    pub async fn remove_inflight(&self, id: &str, packet_id: u16) -> bool {
-        self.change_session(id, |client, reply| ClientCommand::RemoveInflight { client, packet_id, reply }).await
+    /// Gives up a message that a client has not acknowledged. Returns false if it has none with this checksum.
+    pub async fn remove_inflight(&self, id: &str, sum: u64) -> bool {
+        self.change_session(id, |client, reply| ClientCommand::RemoveInflight { client, sum, reply }).await
     }
 
     /// Changes the limits of a client until it connects again. Returns false if the client is not connected here.

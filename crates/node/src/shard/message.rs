@@ -184,7 +184,7 @@ pub enum ClientCommand {
     /// Removes a subscription of a client; `false` if there is none.
     Unsubscribe { client: String, filter: String, reply: Reply<bool> },
     /// Gives up a message in flight; `false` if there is none.
-    RemoveInflight { client: String, packet_id: u16, reply: Reply<bool> },
+    RemoveInflight { client: String, sum: u64, reply: Reply<bool> },
     /// Changes the limits of a connected client. Replies `false` if the client is not on this shard.
     Limit { client: String, limits: ClientLimitOverride, reply: Reply<bool> },
     /// Clears the ACL cache of one client or of all. Replies `false` if the given client is not on this shard.

@@ -45,15 +45,16 @@ fn replace_if_expired(dir: &Path, names: &[String]) {
     }
 }
 
-/// Runs the command, and returns its report.
+/// Runs the command, and returns its report. Without a `kind` the keys keep theirs.
 ///
 /// # Errors
 /// The text for standard error.
-pub(super) fn renew(settings: &Settings, kind: KeyKind) -> Result<String, String> {
+pub(super) fn renew(settings: &Settings, kind: Option<KeyKind>) -> Result<String, String> {
     let dirs = [settings.root.join("etc/certs"), settings.node.data_dir.join("certs")];
-    let dir = dirs.iter().find(|dir| installation::test_certificate_in(dir).is_some());
-    let dir = dir.ok_or("This installation has no test certificates. Its first start makes them. Nothing was done.")?;
-    installation::renew(dir, &host_names(settings), kind)
+    let found = dirs.iter().find_map(|dir| Some((dir, installation::test_certificate_in(dir)?.0)));
+    let (dir, present) = found
+        .ok_or("This installation has no test certificates: it has others, or has never started. Nothing was done.")?;
+    installation::renew(dir, &host_names(settings), kind.unwrap_or(present))
         .map_err(|error| format!("{} cannot be written: {error}", dir.display()))?;
     Ok(format!(
         "Renewed the test certificates in {}. Give the new cacert.pem to the clients. A running node uses them within 10 s.",

@@ -123,7 +123,7 @@ DIR is that of `emqx init --secure`, or a new directory.
 
 emqx cert renew-test [--rsa]
 
-Replaces the test certificates that the first start has made, and keeps the old files. With --rsa the new ones have RSA keys.",
+Replaces the test certificates that the first start has made, and keeps the old files. With --rsa they have RSA keys from then on.",
     },
     CommandHelp { words: "root_dir", about: "print the directory of the installation", more: "" },
     CommandHelp { words: "versions", about: "print the version and the commit", more: "" },

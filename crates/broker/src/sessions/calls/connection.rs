@@ -75,6 +75,7 @@ impl Shard {
     ) {
         debug_assert!(self.clients[slot].is_connected(), "a connection ends once");
         forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
+        self.drop_given_up(slot);
         let (outbox, client) = (&mut self.sessions.outbox, &self.clients[slot]);
         let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping, fx);
         let staged = outbox.staged_count;

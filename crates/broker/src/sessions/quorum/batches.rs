@@ -96,7 +96,7 @@ impl RaftOutbox {
     }
 
     /// Requests [`SessionUpdate::Taken`] for each of these packet identifiers.
-    pub(super) fn push_taken(&mut self, slot: u32, ids: &[u16]) {
+    pub(in crate::sessions) fn push_taken(&mut self, slot: u32, ids: &[u16]) {
         let Some(&Attachment { group, handle, backlog, is_member, .. }) = self.attachment(slot) else { return };
         let Some(outbox) = self.open_batch_after_staged(group) else { return };
         outbox.is_urgent |= backlog.len > 0 || is_member;

@@ -172,12 +172,9 @@ impl Worker {
                 let is_done = shard.unsubscribe_for_client(&client, &filter, fx);
                 send_reply(reply, is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)));
             }
-            ClientCommand::RemoveInflight { client, packet_id, reply } => {
-                let is_done = shard.remove_inflight(&client, packet_id, now, fx);
-                send_reply(
-                    reply,
-                    is_done || replica.is_some_and(|replica| replica.remove_inflight(&client, packet_id)),
-                );
+            ClientCommand::RemoveInflight { client, sum, reply } => {
+                let is_done = shard.remove_inflight(&client, sum, now, fx);
+                send_reply(reply, is_done || replica.is_some_and(|replica| replica.remove_inflight(&client, sum)));
             }
             ClientCommand::Limit { client, limits, reply } => {
                 send_reply(reply, self.set_client_limits(&client, limits, now))

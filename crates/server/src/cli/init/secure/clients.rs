@@ -24,7 +24,7 @@ const DAYS_MAX: u32 = 20 * 365;
 const SETTINGS: [&str; 4] =
     ["verify=verify_peer", "peer_cert_as_username=cn", "certificate_is_login=true", "fail_if_no_peer_cert=true"];
 
-/// Runs the command, and returns its report. A name that has a certificate keeps it, so the same command completes an interrupted run.
+/// Runs the command, and returns its report. A name that has a valid certificate keeps it, so the same command completes an interrupted run.
 ///
 /// # Errors
 /// The text for standard error.
@@ -52,9 +52,8 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
     let authority = own.map_or_else(|| private_authority(dir, kind, is_first), Ok).map_err(refused)?;
     files::create_private_dir(&dir.join(FOLDER))
         .map_err(|error| format!("{} cannot be written: {error}", dir.display()))?;
-    let wanted = Vec::from_iter(
-        names.iter().filter(|name| options.contains_key("--renew") || !files::exists(&dir.join(certfile(name)))),
-    );
+    let wanted =
+        Vec::from_iter(names.iter().filter(|name| options.contains_key("--renew") || !has_valid_files(dir, name)));
     for (done, name) in wanted.iter().enumerate() {
         if done % 500 == 499 && io::stderr().is_terminal() {
             eprintln!("{} of {} certificates", done + 1, wanted.len());
@@ -67,12 +66,16 @@ pub(in crate::cli) fn issue(words: &[String]) -> Result<String, String> {
     let (issued, kept, folder) = (wanted.len(), names.len() - wanted.len(), dir.join(FOLDER));
     let mut lines = vec![format!("Issued {issued} in {}, as NAME.pem and NAME.key.", folder.display())];
     lines.extend(
-        (kept > 0).then(|| format!("Kept {kept} that exist. --renew replaces them, and the old ones stay valid.")),
+        (kept > 0).then(|| format!("Kept {kept} that are valid. --renew replaces them, and the old ones stay valid.")),
     );
     if is_private {
         lines.extend(install_authority(dir, &state, &authority, is_first)?);
     }
     Ok(lines.join("\n"))
+}
+
+fn has_valid_files(dir: &Path, name: &str) -> bool {
+    Identity::read(&dir.join(certfile(name)), &dir.join(format!("{FOLDER}/{name}.key"))).is_ok()
 }
 
 fn certfile(name: &str) -> String {
@@ -125,7 +128,7 @@ fn install_authority(dir: &Path, state: &State, authority: &Identity, is_first: 
     );
     let steps = [
         format!(
-            "\nKeep {} secret. Each node needs {} as {CA_IN_NODE}. Then let the clients log in:",
+            "\nThis directory had no CA for clients, so they have a new one. If you meant another directory, stop here.\nKeep {} secret. Each node needs {} as {CA_IN_NODE}. Then let the clients log in:",
             dir.join(CA_KEY).display(),
             quoted(&dir.join(CA_CERT))
         ),
