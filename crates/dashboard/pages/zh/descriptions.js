@@ -2,7 +2,8 @@
 /** Chinese of the descriptions of settings and API paths, in the order of docs/reference. */
 
 export const descriptions = {
-  "Returns the retained message of `topic`, which may be too long for a path.": "返回 `topic` 的保留消息；该主题可能过长而无法放入路径。",
+  "Returns the retained message of `topic`, which may be too long for a path.":
+    "返回 `topic` 的保留消息；该主题可能过长而无法放入路径。",
   "Lets people log in to the dashboard through an OpenID Connect provider. Local accounts go on working.":
     "允许通过 OpenID Connect 提供方登录 Dashboard。本地账号仍然可用。",
   "Issuer URL of the provider, exactly as its tokens have it. It needs `https`, except on this host.":

@@ -18,8 +18,18 @@ impl World {
         self.last_id += 1;
         let (attempt, connect) = (self.last_id, connect(self.last_id));
         let run = self.hosts[host].run;
-        let (greeting, last_arrival, unanswered) = Default::default();
-        let stream = ClientStream { zone, host, run, shard: None, greeting, info: None, last_arrival, unanswered };
+        let (greeting, last_arrival, unanswered, is_break_pending) = Default::default();
+        let stream = ClientStream {
+            zone,
+            host,
+            run,
+            shard: None,
+            greeting,
+            info: None,
+            last_arrival,
+            is_break_pending,
+            unanswered,
+        };
         self.client_streams.insert(attempt, stream);
         if self.hosts[host].process.is_none() {
             return self.break_client_stream(attempt);
@@ -71,6 +81,7 @@ impl World {
         for key in self.events_of(attempt) {
             self.events.remove(&key);
         }
+        self.client_streams.entry(attempt).and_modify(|stream| stream.is_break_pending = true);
         self.push(at, Event::ToNode { attempt, bytes: Vec::new(), end: true });
         self.push(at, Event::ToClient { attempt, bytes: Vec::new(), end: true });
     }
@@ -84,8 +95,9 @@ impl World {
     }
 
     pub(super) fn node_receives(&mut self, attempt: u64, bytes: &[u8], end: bool) {
-        let Some(stream) = self.client_streams.get(&attempt) else { return };
-        let host = stream.host;
+        let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
+        stream.is_break_pending &= !end;
+        let (host, stream) = (stream.host, &self.client_streams[&attempt]);
         if !self.runs(host, stream.run) {
             return;
         }
@@ -309,7 +321,7 @@ impl World {
         if self.client_streams.contains_key(&attempt) {
             self.reports.push_back(Report::Arrived { attempt, bytes: bytes.to_vec(), is_end: end });
         }
-        if end {
+        if end && !self.client_streams.get(&attempt).is_some_and(|stream| stream.is_break_pending) {
             self.client_streams.remove(&attempt);
         }
     }

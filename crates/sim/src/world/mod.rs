@@ -53,6 +53,8 @@ struct ClientStream {
     info: Option<broker::ConnInfo>,
     /// Arrival times of the last bytes at the node and at the client.
     last_arrival: [u64; 2],
+    /// True until the node has learned that the connection is broken. A paused node does so after the client.
+    is_break_pending: bool,
     /// The payloads of the messages of MQTT 5.0 that the node has read and not answered, by packet identifier.
     unanswered: BTreeMap<u16, Vec<u8>>,
 }
