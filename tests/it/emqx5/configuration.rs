@@ -259,6 +259,21 @@ fn the_check_passes_with_an_empty_main_file_and_without_test_certificates() {
 }
 
 #[test]
+fn a_listener_that_a_load_adds_to_a_gateway_keeps_its_name() {
+    let mut node = installation::new();
+    node.start();
+    let added = format!(r#"gateway.stomp.listeners.tcp.default.bind = "127.0.0.1:{}""#, node.port(6));
+    fs::write(node.root.join("added.hocon"), added).unwrap();
+    node.ctl(&["conf", "load", "added.hocon"]).ok();
+    for _ in 0..2 {
+        until("STOMP listens", || is_open(&node, 6));
+        node.ctl(&["conf", "show", "gateway"]).has("default {");
+        node.stop();
+        node.start();
+    }
+}
+
+#[test]
 fn a_gateway_keeps_its_settings_when_it_is_loaded_later_and_when_its_display_is_loaded() {
     let mut node = installation::new();
     let (stomp, coap) = (node.port(6), node.port(7));

@@ -10,6 +10,8 @@ fn the_defaults_of_mosquitto_replace_ours() {
          zone.port1.session_expiry_interval = 4294967295s
          zone.port1.max_session_expiry_interval = -
          zone.port1.max_inflight = 20
+         zone.port1.strict_mode = true
+         zone.port2.strict_mode = true
          mqtt.max_topic_levels = 201
          mqtt.max_topic_alias = 10
          zone.port1.mqueue_store_qos0 = false

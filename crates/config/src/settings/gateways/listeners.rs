@@ -36,7 +36,11 @@ settings! {
             "{coap,lwm2m}.bind.dtls.$number": Listen;
         };
         /// Names under which `/api/v5` shows the listeners, in their order and each after its kind: `tcp:default,ws:web`.
-        _names: Vec<String> = list, ["{coap,lwm2m,stomp}.listener_names": Text; "mqtt.sn.listener_names": Text];
+        _names: Vec<String> = list, [
+            "{coap,lwm2m,stomp}.listener_names": Text;
+            /// Names under which `/api/v5` shows the listeners, in their order and each after its kind: `tcp:default,ws:web`.
+            "mqtt.sn.listener_names": Text
+        ];
         /// Maximum number of clients of each listener.
         max_connections: usize = number, [
             "{coap,lwm2m}.max_connections": Integer = "1024000" @ NewConnections;
