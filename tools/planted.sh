@@ -71,7 +71,7 @@ build() {
 	old=$(sums "$1") new=$(sums "$stage")
 	(cd "$1" && only_in "$old" "$new" | xargs -rd '\n' rm && find . -mindepth 1 -type d -empty -delete)
 	(cd "$stage" && only_in "$new" "$old" | xargs -rd '\n' cp --parents -t "$1")
-	$CARGO build --locked --manifest-path "$1/Cargo.toml" --target-dir "$target" -p flockmq-sim --example planted ${JOBS:+-j "$JOBS"}
+	$CARGO build --keep-going --locked --manifest-path "$1/Cargo.toml" --target-dir "$target" -p flockmq-sim --example planted ${JOBS:+-j "$JOBS"}
 }
 
 # simulate FAULT SEED : prints the outcome without the trace.
