@@ -339,6 +339,17 @@ POST cluster/join {"node":"OTHER"}
 POST cluster/force-leave {"node":"OTHER"}
 "##;
 
+/// Leaves a client with a message in flight, and returns the request that removes it.
+fn removal_of_a_message(node: &Node) -> String {
+    let mut stalled = node.connect("stalled").keep().open();
+    stalled.acknowledge_by_hand();
+    stalled.subscribe("stalls", 1);
+    node.client("sender").publish("stalls", "x", 1);
+    stalled.message();
+    let listed = send(node, DASHBOARD, "admin:public", "GET /api/v4/clients/stalled/inflight_messages", "").json();
+    format!("DELETE clients/stalled/inflight_messages/{}", listed["data"]["messages"][0]["msgid"].as_str().unwrap())
+}
+
 #[test]
 fn every_path_answers_as_the_document_says() {
     let (mut node, mut other) = (Node::new(), Node::new());
@@ -416,17 +427,7 @@ fn every_path_answers_as_the_document_says() {
         export["data"]["filename"]
     ));
     call(VIEWS);
-    let mut stalled = node.client("stalled");
-    stalled.acknowledge_by_hand();
-    stalled.subscribe("stalls", 1);
-    node.client("sender").publish("stalls", "x", 1);
-    stalled.message();
-    let listed = ask("GET /api/v4/clients/stalled/inflight_messages", "").json();
-    call(&format!(
-        "DELETE clients/stalled/inflight_messages/{}",
-        listed["data"]["messages"][0]["msgid"].as_str().unwrap()
-    ));
-    stalled.close();
+    call(&removal_of_a_message(&node));
     [CHANGES, REMOVALS].into_iter().for_each(&mut call);
     call(r#"POST messages/watches {"topic":"a"}"#);
     let watch = ask("POST /api/v4/messages/watches", r#"{"topic":"b"}"#).json();
