@@ -358,7 +358,8 @@ fn the_acl_at_delivery_follows_changes_of_rules_and_settings() {
     for (filter, code, verdict) in
         [("$share/g/secret/#", 0x87, "deny: "), ("$share/g/secret/a", 0x87, "deny: "), ("$share/g/x/#", 1, "allow: ")]
     {
-        assert_eq!(node.client("worker").subscribe_code(filter, 1, vec![]), code);
+        let mut worker = node.client("worker");
+        assert_eq!(worker.subscribe_code(filter, 1, vec![]), code);
         node.ctl(&["acl", "explain", "worker", "subscribe", filter]).has(verdict);
     }
     node.ctl(&["broker", "metrics"]).has("delivery.dropped.not_authorized");

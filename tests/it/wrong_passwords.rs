@@ -24,13 +24,14 @@ fn a_guesser_that_does_not_wait_is_logged_and_gets_no_quick_answer() {
     node.connect("c").login("guessed-user", "secret").open().close();
     let guesses = Vec::from_iter((0..400).map(|_| node.connect("c").login("guessed-user", "wrong").send()));
     assert_eq!(node.connect("d").login("other", "typo").refused(), BAD_LOGIN);
+    let metric = |name: &str| {
+        send(&node, API, "admin:public", "GET /api/v4/metrics", "").json()["data"][0]["metrics"][name].take()
+    };
+    // A connection that ends before its CONNECT is read has no check, and so no failure.
+    until("all guesses are judged", || metric("client.auth.unhashed_refusals").as_u64() >= Some(400));
     drop(guesses);
     node.logs("its connection ended before the refusal");
-    let failures = || {
-        send(&node, API, "admin:public", "GET /api/v4/metrics", "").json()["data"][0]["metrics"]["client.auth.failure"]
-            .take()
-    };
-    until("each wrong password is counted once", || failures() == 401);
+    until("each wrong password is counted once", || metric("client.auth.failure") == 401);
     assert_eq!(node.connect("c").login("guessed-user", "wrong").refused(), BAD_LOGIN);
     let began = Instant::now();
     node.connect("c").login("guessed-user", "secret").open().close();

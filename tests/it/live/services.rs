@@ -14,9 +14,10 @@ fn the_log_takes_a_new_level_format_directory_and_rotation() {
     node.env("EMQX_LOG__TO", "both");
     node.start();
     let read = |file: &str| fs::read_to_string(node.root.join(file)).unwrap_or_default();
-    // A takeover has a line of the level `info`.
+    // A kick has a line of the level `info`.
     let logged = |id: &str, file: &str| {
-        let _both = [node.client(id), node.client(id)];
+        let _client = node.client(id);
+        node.ctl(&["clients", "kick", id]).ok();
         until(&format!("{file} has {id}"), || {
             read(file).split_inclusive('\n').any(|it| it.contains(id) && it.ends_with('\n'))
         });
