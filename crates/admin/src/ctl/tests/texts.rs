@@ -119,6 +119,8 @@ const CASES: &[(&str, u8, &str)] = &[
     ("clients show c1", 0, CLIENT_LINE),
     ("clients show c9", 1, "Not Found.\n"),
     ("clients show ''", 1, "Not Found.\n"),
+    ("clients history c9", 0, "No node has an event of this client id. A restart forgets them, but log/emqx.log has the abnormal ends.\n"),
+    ("queues remove c1 0A", 0, "ok\n"),
     ("clients kick c1", 0, "ok\n"),
     ("clients kick c9", 1, "Not Found.\n"),
     ("routes list", 0, "t/# -> emqx@s1.emqx.io\nt/# -> emqx@s2.emqx.io\nu -> emqx@s1.emqx.io\n"),
