@@ -27,12 +27,15 @@ done
 step "the time is too short for $gone"
 says "" ctl $first conf set node.stop_timeout 2s
 shows "node.stop_timeout is 2 s" ctl $first cluster doctor || fail "the doctor does not warn"
+# A fast machine would copy a group within that time.
+for h in $gone; do $NET rate "$h" 16000; done
 stops=()
 for h in $gone; do "$DIR/$h/bin/emqx" stop & stops+=($!); done
 failures=0
 for stop in "${stops[@]}"; do wait "$stop" || failures=$((failures + 1)); done
 ((failures > 0)) || fail "no stop has failed"
 await_end $gone
+for h in $gone; do $NET rate "$h" off; done
 expect_trouble sessions_data_needed $staying
 says "Keep the data of emqx@" ctl $first alarms list
 start_nodes $gone
