@@ -4,7 +4,7 @@
 use mqtt::session::InflightEntry;
 
 use crate::access::SessionRights;
-use crate::clients::client::{Client, State};
+use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
@@ -13,7 +13,7 @@ use crate::observers::profile::OwnedProfile;
 use crate::replica::SessionGroup;
 use crate::replica::item::{Delivery, QueueItem};
 use crate::replica::notice::{BacklogSummary, FetchPurpose};
-use crate::replica::queue::{HORIZON, packet_id, position_of};
+use crate::replica::queue::{packet_id, position_of};
 use crate::replica::request::{Extension, SessionUpdate};
 use crate::routing::assignments::Via;
 use crate::routing::frame::PublicationId;
@@ -136,13 +136,11 @@ impl Shard {
             self.sessions.outbox.fetches.end_feed();
         }
         let (unread, holds_qos0) = feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
-        // No acknowledgement may come that lets the Raft log renumber the messages in flight. A report of the position does too.
-        let is_blocked = backlog.len > 0 && unread == 0 && holds_next_packet_id(&self.clients[slot], fed, backlog);
         let mailbox = &mut self.clients[slot].mailbox;
         mailbox.set_raft_log_backlog(unread + backlog.len as usize, holds_qos0);
         let Some(attachment) = self.sessions.outbox.attachment_mut(slot) else { return };
         attachment.feed = feed;
-        if (!mailbox.has_qos0_in_memory() && std::mem::take(&mut attachment.has_qos0)) || is_blocked {
+        if !mailbox.has_qos0_in_memory() && std::mem::take(&mut attachment.has_qos0) {
             let passed = Extension::Passed(attachment.handle, fed);
             self.sessions.outbox.push_extension(group, &passed);
         }
@@ -427,12 +425,4 @@ impl RaftOutbox {
             _ => self.push_session_change(slot, SessionUpdate::Taken(packet_id(item.position))),
         }
     }
-}
-
-/// True if a client has been sent all before the position `fed`, and a message in flight has the packet identifier of the next one.
-fn holds_next_packet_id(client: &Client, fed: u64, backlog: BacklogSummary) -> bool {
-    let State::Connected { session, .. } = &client.state else { return false };
-    let end_of_cycle = |entry: &InflightEntry| position_of(entry.packet_id(), fed.saturating_sub(HORIZON)) + HORIZON;
-    client.mailbox.is_empty()
-        && session.inflight_entries().any(|entry| end_of_cycle(entry) + backlog.len <= backlog.end)
 }
