@@ -124,13 +124,21 @@ await step("a customer logs in in Chinese, until the tenant is deleted", async (
   });
 });
 
-await step("people without a role, a tenant or a verified address stay out", async () => {
-  for (const name of ["roleless", "tenantless", "unverified"]) {
+await step("people without a role or a tenant stay out", async () => {
+  for (const name of ["roleless", "tenantless"]) {
     await signOn(name);
     await isRefused("Your account has no access", "你的账号无权访问");
   }
   await signOn("unknown");
   await isRefused("has refused the login", "拒绝了此次登录");
+});
+
+await step("a person without a verified address gets in, but not under that address", async () => {
+  await signOn("unverified");
+  await heading("Clients").waitFor();
+  await shows("sso:");
+  assert.equal(await page.getByText(/sso:.*@/).count(), 0);
+  await click("Log out");
 });
 
 await step("keys are rotated in the middle of a login", async () => {
