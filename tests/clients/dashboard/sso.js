@@ -136,8 +136,8 @@ await step("people without a role or a tenant stay out", async () => {
 await step("a person without a verified address gets in, but not under that address", async () => {
   await signOn("unverified");
   await heading("Clients").waitFor();
-  await shows("sso:");
-  assert.equal(await page.getByText(/sso:.*@/).count(), 0);
+  assert.equal(await page.getByText("sso:ann@example.com").count(), 0);
+  await shows("sso:unverified");
   await click("Log out");
 });
 
