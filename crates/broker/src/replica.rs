@@ -16,7 +16,7 @@
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `sweep` | walks through all queues: for checkpoints and snapshots, imports, maintenance |
 //! | `instance`, `route_feed`, `standing`, `listing`, `queue_view` | the machine on one node: towards shards, `Interest`, members and operators |
-//! | `admission`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
+//! | `admission`, `census`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
 //! | `rezoning`, `readers` | new limits and read rules for absent sessions |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
@@ -28,6 +28,7 @@ pub(crate) mod admission;
 mod backlog;
 mod buffer_query;
 mod buffers;
+mod census;
 mod copies;
 pub(crate) mod division;
 mod ended;

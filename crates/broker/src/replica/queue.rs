@@ -11,7 +11,7 @@ use super::request::BacklogSize;
 pub(super) const PACKET_IDS: u64 = 65_535;
 /// Maximum distance in positions between the oldest and the newest message of a window, so that no two share a packet
 /// identifier.
-const HORIZON: u64 = PACKET_IDS;
+pub(crate) const HORIZON: u64 = PACKET_IDS;
 /// Maximum bytes of a client's inflight messages. In addition, a connection prefetches up to `AHEAD` messages and
 /// `AHEAD_BYTES` bytes, so that it can keep sending while acknowledgements pass through the Raft log.
 const IN_FLIGHT_BYTES: u64 = 32 << 20;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use consensus::{Machine, Now, Shortage, StateSize};
 
-use super::SessionGroup;
 use super::admission::{FilterSums, StalledBacklogs};
 use super::backlog::Backlog;
+use super::census::{Causes, TenantName};
 use super::queue::{Queue, SHORTENED_MAX};
 use super::relay::{RelayLimit, target_of};
 use super::request::{BacklogSize, Extension};
@@ -20,14 +20,14 @@ use crate::routing::routes::split_shared_filter;
 use crate::timing::replica::{EFFECT_MS, QUEUES_PER_MS, RELIEF_PAUSE_MS};
 
 /// Shortening the queues during a shortage frees this fraction (1/N) of all backlogs.
-const FREED_SHARE: u64 = 4;
+pub(super) const FREED_SHARE: u64 = 4;
 /// A backlog counts as large above this fraction (1/N) of the size to which queues are cut, or of the room that is left.
-const LARGE_SHARE: u64 = 16;
+pub(super) const LARGE_SHARE: u64 = 16;
 /// Maximum number of topic filters that are recorded for large backlogs. If unrecorded backlogs use up the reserve of disk
 /// or memory, all messages are refused.
 const FILTERS_MAX: usize = 10_000;
 /// Number of queues that one step visits.
-const STEP_QUEUES: usize = 8_192;
+pub(super) const STEP_QUEUES: usize = 8_192;
 
 /// The current shortage of disk or memory in the cluster, and whether this node may shorten queues to relieve it.
 #[derive(Clone, Copy)]
@@ -49,7 +49,8 @@ pub(super) struct ReliefConditions {
     pub node_items: BacklogItems,
     /// True while no replica has to use its reserve of memory.
     pub has_free_memory: bool,
-    pub disk_reserve: u64,
+    /// True if the shortage is that of another node, whose victim may be small in the groups of this one.
+    pub has_other_view: bool,
 }
 
 /// The items of some backlogs, as of the last round of a memory shortage.
@@ -87,14 +88,9 @@ pub(super) struct ShortageRelief {
     /// Whether a node has asked for a cut at the last turn, and the time until which the previous cut may lack its effect.
     overflows: bool,
     effect_at: u64,
-    /// The smallest size of each tenant's backlogs in this shortage, since the last cut.
-    least: BTreeMap<TenantName, u64>,
-    /// True if the last round has found tenants, and none that grows.
-    pub is_at_rest: bool,
+    /// The victim, and the smallest size of its backlogs since the last cut.
+    least: Option<(TenantName, u64)>,
 }
-
-/// The name of a tenant. It is empty for all queues outside the tenants.
-type TenantName = Box<str>;
 
 /// The backlogs of one tenant.
 #[derive(Default)]
@@ -103,7 +99,6 @@ struct TenantBacklogs {
     largest_bytes: u64,
     /// The total size of the backlogs that may lose their oldest messages.
     droppable: u64,
-    growth: u64,
 }
 
 struct ReliefRound {
@@ -151,7 +146,7 @@ impl ShortageRelief {
     }
 
     pub fn cancel_round(&mut self) {
-        (self.round, self.items, self.largest_bytes, self.overflows, self.least, self.is_at_rest) = Default::default();
+        (self.round, self.items, self.largest_bytes, self.overflows, self.least) = Default::default();
     }
 
     /// Records whether a node asks for a cut. Returns true if it does so within [`EFFECT_MS`] of the previous cut.
@@ -180,6 +175,7 @@ impl ShortageRelief {
         &mut self,
         sessions: &Sessions,
         need: ReliefConditions,
+        causes: Option<&Causes>,
         now: Now,
         out: &mut Vec<u8>,
     ) -> Option<StalledBacklogs> {
@@ -213,40 +209,11 @@ impl ShortageRelief {
                 }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
             } else {
-                round.findings = Some(self.end_first_pass(&mut round, sessions, need, now));
+                round.findings = Some(self.end_first_pass(&mut round, sessions, need, causes, now));
             }
         }
         self.round = Some(round);
         None
-    }
-
-    /// Returns the tenant to cut: of those that grow, the largest. A few messages beside a flood are no growth.
-    fn choose_victim(&mut self, round: &mut ReliefRound) -> Option<TenantName> {
-        let is_first_round = self.largest_bytes.is_none();
-        let mut least = BTreeMap::new();
-        for (name, own) in &mut round.tenants {
-            let before = self.least.get(name).copied().unwrap_or(if is_first_round { own.sizes.total } else { 0 });
-            own.growth = own.sizes.total.saturating_sub(before);
-            least.insert(name.clone(), before.min(own.sizes.total));
-        }
-        self.least = least;
-        let growth: u64 = round.tenants.values().map(|own| own.growth).sum();
-        // A flood may have been stopped before two rounds could compare. In a divided cluster it may be in another group.
-        let has_no_choice = round.tenants.keys().all(|name| name.is_empty())
-            || (growth == 0 && round.need.node_usage == 0 && (!is_first_round || round.tenants.len() == 1));
-        let grows = |own: &TenantBacklogs| has_no_choice || own.growth > growth / LARGE_SHARE;
-        let growing = round.tenants.iter().filter(|(_, own)| grows(own));
-        // The reserves have room for queues whose cut would free next to nothing.
-        let total: u64 = round.tenants.values().map(|own| own.sizes.total).sum();
-        let negligible = (total.max(round.need.node_usage / SessionGroup::SUBGROUPS as u64) / LARGE_SHARE).min(
-            if matches!(round.need.shortage, Shortage::Disk(_)) {
-                round.need.disk_reserve / FREED_SHARE
-            } else {
-                u64::MAX
-            },
-        );
-        let matters = has_no_choice || growing.clone().map(|(_, own)| own.sizes.total).sum::<u64>() > negligible;
-        growing.max_by_key(|(_, own)| own.sizes.total).filter(|_| matters).map(|(name, _)| name.clone())
     }
 
     fn end_first_pass(
@@ -254,32 +221,29 @@ impl ShortageRelief {
         round: &mut ReliefRound,
         sessions: &Sessions,
         need: ReliefConditions,
+        causes: Option<&Causes>,
         now: Now,
     ) -> SecondPassResults {
-        let (victim, total) =
-            (self.choose_victim(round), round.tenants.values().map(|own| own.sizes.total).sum::<u64>());
-        let fast =
-            round.tenants.iter().filter(|(_, own)| own.growth > total / LARGE_SHARE).map(|(name, _)| name.clone());
-        let causes = fast.chain(victim.clone()).collect();
-        self.is_at_rest = victim.is_none() && !round.tenants.is_empty();
-        let has_others = round.tenants.len() > 1;
+        let has_others = causes.is_some_and(|causes| causes.has_choice);
+        let (victim, total) = (round.victim(causes), round.tenants.values().map(|own| own.sizes.total).sum::<u64>());
+        let causes = causes.into_iter().flat_map(|causes| causes.fast.clone()).chain(victim.clone()).collect();
+        let is_at_rest = victim.is_none() && !round.tenants.is_empty();
         let own = victim.as_ref().and_then(|name| round.tenants.remove(name)).unwrap_or_default();
+        let least = self.least.take().filter(|(name, _)| Some(name) == victim.as_ref());
+        let growth = least.map_or(0, |(_, least)| own.sizes.total.saturating_sub(least));
         self.largest_bytes = Some(own.largest_bytes);
         // Delayed or inflight messages may cause the shortage instead of the backlogs.
         round.need.is_shortening &= 2 * total >= resource_usage(sessions.size(), round.need.shortage);
-        let may_cut = round.need.is_shortening && need.may_cut && round.need.may_cut && !self.is_at_rest;
+        let may_cut = round.need.is_shortening && need.may_cut && round.need.may_cut && !is_at_rest;
         let cuts = may_cut && self.begin_cut_if_due(total, round.need, now);
-        if cuts {
-            self.least.extend(round.tenants.iter().map(|(name, other)| (name.clone(), other.sizes.total)));
-            self.least.extend(victim.clone().map(|name| (name, own.sizes.total)));
-        }
+        self.least = victim.clone().map(|name| (name, own.sizes.total - if cuts { 0 } else { growth }));
         // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their sizes.
         let (in_group, on_node) = match round.need.shortage {
             Shortage::Disk(_) => (own.sizes.largest, if has_others { 0 } else { round.need.largest_bytes }),
             Shortage::Memory(_) => (0, 0),
         };
         // A quarter of a small tenant may be less than it has just added.
-        let level = own.sizes.target_backlog_size(if has_others { own.growth } else { 0 }).max(after_cut(in_group));
+        let level = own.sizes.target_backlog_size(if has_others { growth } else { 0 }).max(after_cut(in_group));
         let large = match round.need.shortage {
             // Cuts free the memory of those that cause this shortage, so only the very largest backlogs have to stop.
             Shortage::Memory(_) if round.need.is_shortening && own.droppable > after_cut(own.sizes.total) => {
@@ -303,6 +267,17 @@ impl ShortageRelief {
 }
 
 impl ReliefRound {
+    /// Returns the tenant to cut, if it has backlogs in this group.
+    fn victim(&self, causes: Option<&Causes>) -> Option<TenantName> {
+        let Some(causes) = causes.filter(|causes| causes.has_choice) else {
+            // A tenant that is new since the last census waits for the next one.
+            let is_known = |name: &&TenantName| name.is_empty() || causes.is_some_and(|it| it.growing.contains(name));
+            return self.tenants.keys().next().filter(|name| self.tenants.len() == 1 && is_known(name)).cloned();
+        };
+        let candidates = if self.need.has_other_view { causes.growing.len() } else { 1 };
+        causes.growing.iter().take(candidates).find(|name| self.tenants.contains_key(*name)).cloned()
+    }
+
     fn visit_current_queue(&mut self, sessions: &Sessions, out: &mut Vec<u8>) {
         let Some((owner, (name, queue))) = self.last.as_ref().and_then(|it| Some((it, sessions.queue_of(it)?))) else {
             return;
@@ -317,8 +292,7 @@ impl ReliefRound {
         } else {
             size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
         };
-        let qualified = if session.is_some() { Some(name) } else { mqtt::tenant::reserved_target(name) };
-        let tenant = qualified.and_then(mqtt::tenant::of).unwrap_or_default();
+        let tenant = owner.tenant(name);
         let is_shortened = self.need.is_shortening && !is_buffer && !queue.limits.refuses;
         let Some(findings) = &mut self.findings else {
             if size > 0 {
@@ -366,7 +340,7 @@ pub(super) fn after_cut(size: u64) -> u64 {
     size - size / FREED_SHARE
 }
 
-fn backlog_usage(backlog: &Backlog, shortage: Shortage) -> u64 {
+pub(super) fn backlog_usage(backlog: &Backlog, shortage: Shortage) -> u64 {
     match shortage {
         Shortage::Memory(_) => backlog.len,
         Shortage::Disk(_) => backlog.bytes,

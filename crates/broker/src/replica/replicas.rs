@@ -29,6 +29,7 @@ use consensus::{
 };
 
 use super::buffer_query::{BufferAnswer, BufferQuery};
+use super::census::Census;
 use super::copies::{DelayedCopyAnswer, DelayedCopyQuery};
 use super::instance::{Replica, ReplicaMetrics};
 use super::notice::{Notices, WantedEvents};
@@ -88,6 +89,8 @@ pub struct Replicas {
     queue_limit_source: Option<QueueLimitSource>,
     capacity: Capacity,
     growth: QueueGrowth,
+    /// One for each resource that can be short.
+    censuses: [Census; 2],
     budget: ReplicaBudget,
     may_found: bool,
     is_stopping: bool,
@@ -124,6 +127,7 @@ impl Replicas {
             queue_limit_source: None,
             capacity: Capacity::default(),
             growth: QueueGrowth::default(),
+            censuses: Default::default(),
             budget: ReplicaBudget::default(),
             may_found: true,
             is_stopping: false,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use consensus::{Capacity, DiskUse, Machine, Now, Shortage, StateSize};
 
 use super::admission::{DiskShare, FilterSums, ShortageRefusal, StalledBacklogs, WEIGHT_MIN_OF_SUBGROUP, WeightLimits};
+use super::census::Causes;
 use super::notice::Notice;
 use super::relief::{BacklogItems, ReliefConditions, ShortageRelief, after_cut, resource_usage};
 use crate::base::session_group::SessionGroup;
@@ -22,6 +23,10 @@ pub(super) struct ShortageState {
     allowance: Option<WeightLimits>,
     weights_at: u64,
     disk_share: Option<DiskShare>,
+    /// The shortage that the last turn has worked on.
+    pub current: Option<Shortage>,
+    /// The results of the node's censuses, by [`resource_index`].
+    pub causes: [Option<Arc<Causes>>; 2],
     pub relief: ShortageRelief,
     /// A lower bound for the index of the entry with this node's last request to shorten queues.
     cut_index: u64,
@@ -37,7 +42,7 @@ pub(super) struct ParticipantLoad {
     size: StateSize,
     delayed: StateSize,
     disk: DiskUse,
-    /// The largest [`StateSize::backlog`] of a group that can be cut.
+    /// The largest [`StateSize::backlog`] of a group.
     group_memory_max: u64,
     /// The largest queue of the last sweep, with its messages in flight.
     largest_queue_bytes: u64,
@@ -67,6 +72,12 @@ impl std::ops::Add for ParticipantLoad {
     }
 }
 
+const MEMORY: usize = 0;
+
+pub(super) fn resource_index(shortage: Shortage) -> usize {
+    if let Shortage::Memory(_) = shortage { MEMORY } else { 1 }
+}
+
 impl ShortageState {
     pub fn is_short(&self) -> bool {
         self.scarcity.as_ref().is_some_and(ShortageRefusal::is_active)
@@ -93,7 +104,7 @@ impl Replica {
             size,
             delayed: self.sessions().delayed.add_to_size(StateSize::default()),
             disk: self.group.disk_use(),
-            group_memory_max: if self.shortages.relief.is_at_rest { 0 } else { size.backlog },
+            group_memory_max: size.backlog,
             largest_queue_bytes: self.largest_queue_bytes().min(size.blobs),
             largest_backlog_bytes: self.shortages.relief.largest_bytes.unwrap_or(size.blobs),
             items: self.shortages.relief.items,
@@ -109,14 +120,18 @@ impl Replica {
 
     /// Gives a subgroup its share of the node's capacity. `all` is the load of all subgroups, to which the limits for queued
     /// messages apply. For the disk the largest backlogs have to shrink, in whichever subgroup they are. For the memory the
-    /// largest subgroups have to, and the others stop growing when it is used up.
-    pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: ParticipantLoad) {
+    /// largest subgroups have to, or those with most of a tenant that is the victim. The others stop growing when it is used up.
+    pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: ParticipantLoad, position: usize) {
+        let causes = self.shortages.causes[MEMORY].as_ref().filter(|causes| causes.has_choice);
+        let has_victim = causes.map(|causes| causes.has_much_of_victim(position));
+        capacity.has_grown_in_memory &= has_victim != Some(false);
         let size = self.sessions().size();
         let others = all.size.backlog.saturating_sub(size.backlog);
         capacity.is_crowded_out =
             capacity.memory_free == 0 && capacity.backlog_max.is_some_and(|max| all.size.backlog > max);
         // A guest needs the limit to decide whether a replica fits.
-        let is_limited = 2 * size.backlog >= all.group_memory_max.max(1) || self.group.is_guest();
+        let is_limited =
+            2 * size.backlog >= all.group_memory_max.max(1) || has_victim == Some(true) || self.group.is_guest();
         capacity.backlog_max = capacity.backlog_max.filter(|_| is_limited).map(|max| max.saturating_sub(others));
         capacity.other_groups = all.disk.combine(self.group.disk_use(), u64::saturating_sub);
         capacity.has_grown_on_disk &= self.shortages.relief.largest_bytes >= Some(after_cut(all.largest_backlog_bytes));
@@ -135,9 +150,10 @@ impl Replica {
             .or_else(|| self.group.coming_shortage())
             .filter(|_| !self.is_guest())
         else {
-            self.shortages.backlogs = None;
+            (self.shortages.backlogs, self.shortages.current) = (None, None);
             return self.shortages.relief.cancel_round();
         };
+        self.shortages.current = Some(shortage);
         let is_leader = self.group.leader(now) == Some(self.node);
         let is_cutting = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Shorten));
         let may_cut = overflow.is_some() && is_leader && !is_cutting;
@@ -152,9 +168,11 @@ impl Replica {
             node_delayed_usage: resource_usage(node.delayed, shortage),
             node_items: node.items,
             has_free_memory: self.group.memory_free(now) > 0,
-            disk_reserve: self.group.disk_reserve(),
+            has_other_view: !matches!(shortage, Shortage::Disk(it) | Shortage::Memory(it) if it == self.node)
+                && (1..SessionGroup::SUBGROUPS as u64).contains(&node.replicas),
         };
-        if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, now, &mut requests) {
+        let causes = self.shortages.causes[resource_index(shortage)].as_deref();
+        if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, causes, now, &mut requests) {
             self.shortages.backlogs = Some(Arc::new(backlogs));
         }
         if !requests.is_empty() {

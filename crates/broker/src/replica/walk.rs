@@ -37,6 +37,12 @@ impl QueueOwner {
         if let QueueOwner::Session(slot) = self { Some(*slot) } else { None }
     }
 
+    /// Returns the tenant of the owner with this client id or group key. It is empty outside the tenants.
+    pub fn tenant<'a>(&self, name: &'a str) -> &'a str {
+        let qualified = if self.slot().is_some() { Some(name) } else { mqtt::tenant::reserved_target(name) };
+        qualified.and_then(mqtt::tenant::of).unwrap_or_default()
+    }
+
     /// Returns the owner's client id or group key, and its queue.
     pub fn name_and_queue<'a>(
         &'a self,

@@ -187,6 +187,8 @@ pub(crate) const SCRUB_PAUSE_MS: u64 = 6 * 3_600_000;
 pub(crate) const RELIEF_PAUSE_MS: u64 = 50;
 /// Number of queues that add one millisecond to that pause.
 pub(crate) const QUEUES_PER_MS: u64 = 500;
+/// Time after which the growth of a tenant counts half, when the cause of a shortage is sought.
+pub(crate) const GROWTH_HALF_LIFE_MS: u64 = 1_000;
 /// Time until shortened queues show in the use of disk and memory. Meanwhile they are cut again only if they have grown back.
 pub(crate) const EFFECT_MS: u64 = 5_000;
 /// Number of filters that add one millisecond to the pause between two lists of admission weights.

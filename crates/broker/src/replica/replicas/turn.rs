@@ -6,8 +6,9 @@ use super::envelope::{self, Envelopes};
 use super::{Replicas, ReplicasOutput, position};
 use crate::base::session_group::{SessionGroup, SessionGroups};
 use crate::replica::buffers::share_buffer_sizes;
+use crate::replica::census::Census;
 use crate::replica::instance::{Replica, ReplicaOutput};
-use crate::replica::shortage::ParticipantLoad;
+use crate::replica::shortage::{ParticipantLoad, resource_index};
 use crate::routing::routes::Change;
 
 /// The inputs of a subgroup since its last turn.
@@ -176,7 +177,13 @@ impl Replicas {
     /// The time at which a turn has to follow if no input arrives.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_input = self.is_divided() && self.inputs.iter().any(|input| input.is_due);
-        if has_input || self.routes.is_due() || !self.out.notices.is_empty() || !self.out.effects.is_empty() {
+        let is_counting = self.censuses.iter().any(Census::is_in_progress);
+        if has_input
+            || is_counting
+            || self.routes.is_due()
+            || !self.out.notices.is_empty()
+            || !self.out.effects.is_empty()
+        {
             return Some(now.at);
         }
         let division = self.division.needs_turn.then_some(now.at);
@@ -185,6 +192,7 @@ impl Replicas {
 
     fn turn_undivided(&mut self, now: Now) -> ReplicasOutput {
         self.growth.update(&self.participants, self.capacity);
+        self.take_censuses(now);
         self.participants[0].set_capacity(self.growth.apply_to(self.capacity));
         self.update_budget(now);
         let ReplicaOutput { mut effects, mut notices, routes, imported } = self.participants[0].turn(now);
@@ -201,6 +209,7 @@ impl Replicas {
     fn prepare_subgroups(&mut self, now: Now) -> SessionGroups {
         self.placement.update(self.participants.iter_mut().map(|participant| &mut participant.group), now);
         self.growth.update(&self.participants, self.capacity);
+        self.take_censuses(now);
         self.update_budget(now);
         let memory_promised = self.budget.memory_promised();
         let (mut due, mut load) = (SessionGroups::NONE, None);
@@ -218,11 +227,27 @@ impl Replicas {
                 let load = *load.get_or_insert_with(sum);
                 let capacity =
                     self.growth.apply_to(Capacity { journal_bytes, is_writable, memory_promised, ..self.capacity });
-                self.participants[at].share_capacity(capacity, load);
+                self.participants[at].share_capacity(capacity, load, at);
                 due.insert(group);
             }
         }
         due
+    }
+
+    /// Goes on with the census of each resource that is short, and gives the participants its result.
+    fn take_censuses(&mut self, now: Now) {
+        for (resource, census) in self.censuses.iter_mut().enumerate() {
+            let mut shortages = self.participants.iter().filter_map(|participant| participant.shortages.current);
+            if let Some(shortage) = shortages.find(|it| resource_index(*it) == resource) {
+                let groups = Vec::from_iter(self.participants.iter().map(|participant| participant.sessions()));
+                census.step(&groups, shortage, self.capacity.disk_reserve, now);
+            } else if census.causes.is_some() || census.is_in_progress() {
+                *census = Census::default();
+            } else {
+                continue;
+            }
+            self.participants.iter_mut().for_each(|it| it.shortages.causes[resource].clone_from(&census.causes));
+        }
     }
 
     fn update_budget(&mut self, now: Now) {

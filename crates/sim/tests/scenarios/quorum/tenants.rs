@@ -27,7 +27,14 @@ fn absent_of(node: &Node, tenant: &str, topic: &str) {
 
 /// The one queue of `bolt` is longer than each of `acme`, and goes on growing slowly. Message `n` is `payload(n)`.
 fn spares_the_neighbour(seed: u64, (waiting, flood): (u32, u32), payload: fn(u32) -> String, limit: fn(&Node)) {
-    let (mut random, nodes) = (StdRng::seed_from_u64(seed), quorum_with(3, |config| config.log_bytes = 1 << 20));
+    // In the last run each node has only half of the twelve groups.
+    let nodes = quorum_with(if seed == 3 { 6 } else { 3 }, |config| {
+        config.log_bytes = 1 << 20;
+        if seed == 3 {
+            config.divided();
+        }
+    });
+    let mut random = StdRng::seed_from_u64(seed);
     let topics = Vec::from_iter((0..random.random_range(30..60)).map(|n| format!("device-{n}")));
     topics.iter().for_each(|topic| absent_of(&nodes[0], "acme", topic));
     absent_of(&nodes[0], "bolt", "archive");
@@ -52,12 +59,12 @@ fn spares_the_neighbour(seed: u64, (waiting, flood): (u32, u32), payload: fn(u32
 
 #[test]
 fn a_tenant_that_fills_the_disk_costs_another_one_nothing() {
-    (0..3).for_each(|seed| spares_the_neighbour(seed, (24, 400), large, |node| node.limit_disk(40_000_000)));
+    (0..4).for_each(|seed| spares_the_neighbour(seed, (24, 400), large, |node| node.limit_disk(40_000_000)));
 }
 
 #[test]
 fn a_tenant_that_fills_the_memory_costs_another_one_nothing() {
-    (0..3).for_each(|seed| {
+    (0..4).for_each(|seed| {
         spares_the_neighbour(seed, (600, 10_000), |n| n.to_string(), |node| node.limit_memory(100_000))
     });
 }
