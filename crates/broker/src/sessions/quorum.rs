@@ -11,7 +11,7 @@
 //! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |
 //! | `qos0` | QoS 0 messages change between the direct path and the Raft log |
 //! | `relay_state`, `relay_pump`, `relay_order` | messages on their way from one session group to another |
-//! | `fetch`, `feed`, `errands`, `work_queues`, `acks`, `pings` | messages on their way out, and the answers of their clients |
+//! | `fetch`, `feed`, `errands`, `work_queues`, `acks`, `pings`, `used_up_ids` | messages on their way out, and the answers of their clients |
 //! | `adopt`, `switch_back`, `switch_back_state` | sessions move from memory into the Raft log, and back |
 
 mod acks;
@@ -44,6 +44,7 @@ mod staged;
 mod staging;
 mod switch_back;
 pub(super) mod switch_back_state;
+mod used_up_ids;
 pub(super) mod wait;
 pub(super) mod will_copies;
 mod work_queues;

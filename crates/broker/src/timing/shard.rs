@@ -61,6 +61,8 @@ const _: () = {
 
 // Replicated sessions.
 
+/// Time that a client has to acknowledge a message whose packet identifier the next one needs.
+pub(crate) const USED_UP_IDS_MS: u64 = 5_000;
 /// Time that requests to the Raft log may stay unsent, for batching, if no client waits for them.
 pub(crate) const LAZY_MS: u64 = 20;
 /// Interval at which the deadlines of all waits are checked, so that a wait needs no timer of its own.

@@ -151,6 +151,7 @@ impl Shard {
                 }
             }
             self.answer_pings(now, fx);
+            self.report_used_up_ids(now);
             self.send_will_copies(now, fx);
             self.sweep_path_changes(now, fx);
             self.start_next_adoptions(now, fx);

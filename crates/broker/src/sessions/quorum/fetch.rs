@@ -13,7 +13,7 @@ use crate::observers::profile::OwnedProfile;
 use crate::replica::SessionGroup;
 use crate::replica::item::{Delivery, QueueItem};
 use crate::replica::notice::{BacklogSummary, FetchPurpose};
-use crate::replica::queue::{packet_id, position_of};
+use crate::replica::queue::{HORIZON, packet_id, position_of};
 use crate::replica::request::{Extension, SessionUpdate};
 use crate::routing::assignments::Via;
 use crate::routing::frame::PublicationId;
@@ -136,6 +136,9 @@ impl Shard {
             self.sessions.outbox.fetches.end_feed();
         }
         let (unread, holds_qos0) = feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
+        if backlog.len > 0 && backlog.end > HORIZON && unread == 0 {
+            self.watch_for_used_up_ids(slot, serial, fed);
+        }
         let mailbox = &mut self.clients[slot].mailbox;
         mailbox.set_raft_log_backlog(unread + backlog.len as usize, holds_qos0);
         let Some(attachment) = self.sessions.outbox.attachment_mut(slot) else { return };

@@ -89,6 +89,8 @@ pub(crate) struct RaftOutbox {
     pub wills: WillCopies,
     /// Slots of the clients whose mailbox must be refilled from their [`DeliveryFeed`].
     pub touched: Vec<u32>,
+    /// The connections whose packet identifiers are used up, by client slot.
+    pub(super) blocked: BTreeMap<u32, super::used_up_ids::BlockedConnection>,
     /// The replicated sessions of connected clients, by client slot.
     attachments: Slots<Attachment, 64>,
     /// Sessions that are attached but not opened yet, by the serial number of the [`ConnAddress`].
@@ -316,7 +318,8 @@ impl RaftOutbox {
         let is_any_ready = || self.groups().iter().any(|group| self[group].is_ready());
         let adopts = (self.has_unadopted || self.adopting_from.is_some()) && is_any_ready();
         let own = earlier(
-            (adopts || !self.pings.is_empty() || self.paths.needs_sweep()).then_some(self.sweep_at),
+            (adopts || !self.pings.is_empty() || !self.blocked.is_empty() || self.paths.needs_sweep())
+                .then_some(self.sweep_at),
             self.switch_back_at(),
         );
         let own = earlier(own, self.undivided.wake_at(self.sweep_at));

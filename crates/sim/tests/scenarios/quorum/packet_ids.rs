@@ -160,3 +160,28 @@ fn a_resume_on_another_node_waits_for_the_commit_of_the_message_that_it_repeats(
     new.begin_exchange(id, true, "t", "1");
     assert_eq!(relays::drain(&mut subscribers), ["1", "1"], "each gets it once");
 }
+
+#[test]
+fn two_messages_that_are_never_acknowledged_do_not_stop_the_consumer_of_a_survivor() {
+    let nodes = pair();
+    nodes[1].kill();
+    goes_on_alone(&nodes[0]);
+    let (mut consumer, mut publisher) = (device(&nodes[0], "device"), nodes[0].client("publisher"));
+    consumer.subscribe("u", 1).acknowledge_by_hand();
+    publisher.publish("u", "poison", 1);
+    let poison = consumer.message().id;
+    for first in (0..66_000).step_by(250) {
+        assert_eq!(publisher.publish_burst("u", first..=first + 249), [Reason::Success; 250]);
+        for number in first..first + 250 {
+            let message = consumer.message();
+            assert!(message.text == number.to_string() && message.id != poison, "{message:?}");
+            // The last message of the cycle of identifiers stays in flight too.
+            if message.id % u16::MAX + 1 != poison {
+                consumer.ack(AckKind::Puback, message.id);
+            }
+            if number == 65_532 {
+                nodes.wait(1_000);
+            }
+        }
+    }
+}

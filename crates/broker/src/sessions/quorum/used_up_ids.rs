@@ -1,0 +1,55 @@
+//! A message in flight may hold the packet identifier that the next one needs. The Raft log renumbers it at the next acknowledgement.
+//! If none comes, a report of the position does the same.
+//!
+//! That report waits, because after a fork the client may still hold the identifiers that the next messages then get (ADR 0034).
+
+use mqtt::Now;
+use mqtt::session::InflightEntry;
+
+use crate::clients::client::State;
+use crate::replica::queue::{HORIZON, position_of};
+use crate::replica::request::Extension;
+use crate::shard::Shard;
+use crate::timing::shard::USED_UP_IDS_MS;
+
+/// A connection that has been sent all before the position `fed`, and can get nothing more.
+pub(crate) struct BlockedConnection {
+    serial: u64,
+    fed: u64,
+    /// `None` until a sweep has seen it.
+    report_at: Option<Now>,
+}
+
+impl Shard {
+    /// Watches a connection that has been sent all before the position `fed`, if it holds the identifier of the next message.
+    pub(super) fn watch_for_used_up_ids(&mut self, slot: u32, serial: u64, fed: u64) {
+        let known = self.sessions.outbox.blocked.get(&slot).is_some_and(|it| (it.serial, it.fed) == (serial, fed));
+        if !known && self.holds_next_packet_id(slot, serial, fed) {
+            self.sessions.outbox.blocked.insert(slot, BlockedConnection { serial, fed, report_at: None });
+        }
+    }
+
+    /// Reports the positions of the connections that have stayed blocked.
+    pub(super) fn report_used_up_ids(&mut self, now: Now) {
+        for (slot, mut blocked) in std::mem::take(&mut self.sessions.outbox.blocked) {
+            if *blocked.report_at.get_or_insert(now.plus(USED_UP_IDS_MS)) > now {
+                self.sessions.outbox.blocked.insert(slot, blocked);
+            } else if self.holds_next_packet_id(slot, blocked.serial, blocked.fed)
+                && let Some(attachment) = self.sessions.outbox.attachment_mut(slot)
+            {
+                let (group, passed) = (attachment.group, Extension::Passed(attachment.handle, blocked.fed));
+                self.sessions.outbox.push_extension(group, &passed);
+            }
+        }
+    }
+
+    fn holds_next_packet_id(&self, slot: u32, serial: u64, fed: u64) -> bool {
+        let attachment = self.sessions.outbox.attachment(slot).filter(|it| (it.serial, it.received) == (serial, fed));
+        let (Some(attachment), Some(client)) = (attachment, self.clients.get(slot)) else { return false };
+        let (State::Connected { session, .. }, backlog) = (&client.state, attachment.backlog) else { return false };
+        let end_of_cycle = |it: &InflightEntry| position_of(it.packet_id(), fed.saturating_sub(HORIZON)) + HORIZON;
+        backlog.len > 0
+            && client.mailbox.is_empty()
+            && session.inflight_entries().any(|entry| end_of_cycle(entry) + backlog.len <= backlog.end)
+    }
+}
