@@ -59,7 +59,9 @@ fn only_a_client_that_takes_no_byte_is_closed_for_send_timeout() {
 #[test]
 fn the_keep_alive_of_tcp_is_on_only_if_the_zone_asks_for_it() {
     let mut node = Node::new();
+    node.set("zone.external.tcp_keepalive", "240,30");
     node.start();
+    node.logs("zone.external.tcp_keepalive has no effect");
     // The sixth column has the kind of the pending timer, and 2 is that of the keep-alive.
     let with_timer = || {
         let (table, own) =
@@ -68,7 +70,6 @@ fn the_keep_alive_of_tcp_is_on_only_if_the_zone_asks_for_it() {
         rows.filter(|row| row[1] == own && row[5].starts_with("02:")).count()
     };
     let mut before = node.client("before");
-    node.ctl(&["conf", "set", "zone.external.tcp_keepalive", "240,30"]).has("IDLE,INTERVAL,PROBES").fails();
     node.ctl(&["conf", "set", "zone.external.tcp_keepalive", "240,30,5"]).ok();
     before.ping();
     assert_eq!(with_timer(), 0);

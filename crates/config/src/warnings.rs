@@ -22,6 +22,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
         lines.push(format!("Some variables are those of EMQX 5. {}", emqx5::MODE_ADVICE));
     }
     lines.extend(crate::settings::rule_engine::warnings(values));
+    lines.extend(crate::settings::zone::warnings(values));
     for key in ["auth_order", "acl_order"] {
         if values.entry(key).is_some_and(|(list, _)| split_source_list(list).any(|word| source_name(word).is_none())) {
             lines.push(format!("{key} has a name that is none of {}", known_sources().join(", ")));

@@ -45,7 +45,7 @@ settings! {
         /// Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.
         server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer @ NewConnections];
         /// Keep-alive of TCP as `IDLE,INTERVAL,PROBES`, with times in seconds. It also ends dead clients that have none in MQTT.
-        tcp_keepalive: Option<[u16; 3]> = |it| it.parse(parse_tcp_keepalive).flatten(), ["zone.$name.tcp_keepalive": Text = "none" @ NewConnections];
+        tcp_keepalive: Option<[u16; 3]> = |it| it.text().and_then(parse_tcp_keepalive), ["zone.$name.tcp_keepalive": Text = "none" @ NewConnections];
         /// Longest keep-alive in seconds for MQTT 5.0 clients. It replaces a longer one, and none at all; 0 is no limit.
         max_keepalive: Option<u16> = nonzero(number), ["zone.$name.max_keepalive": Integer = "0" @ NewConnections where check_between::<0, 65_535>];
         /// A connection is closed after 2 × this factor × its keep-alive without a packet.
@@ -495,14 +495,22 @@ fn queue_limit(text: &str) -> Result<QueueLimit, String> {
 }
 
 /// Returns the idle time, the interval and the number of probes, within the bounds of Linux.
-fn parse_tcp_keepalive(text: &str) -> Result<Option<[u16; 3]>, String> {
+fn parse_tcp_keepalive(text: &str) -> Option<[u16; 3]> {
     let numbers =
         text.trim_matches('"').split(',').map(|it| it.trim().parse().ok().filter(|it| (1..=32_767).contains(it)));
-    match numbers.collect::<Option<Vec<u16>>>().as_deref() {
-        Some(&[idle, interval, probes @ ..=127]) => Ok(Some([idle, interval, probes])),
-        _ if ["none", "off", "false", "0"].contains(&text) => Ok(None),
-        _ => Err(format!("\"{text}\" is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5")),
+    match numbers.collect::<Option<Vec<u16>>>()?[..] {
+        [idle, interval, probes @ ..=127] => Some([idle, interval, probes]),
+        _ => None,
     }
+}
+
+/// Returns a warning for each invalid `tcp_keepalive`. It is no error, because releases without its effect accept any text.
+pub(crate) fn warnings(values: &Values) -> Vec<String> {
+    let is_invalid = |text: &str| !["none", "off", "false", "0"].contains(&text) && parse_tcp_keepalive(text).is_none();
+    let keys = values.names_under_prefix("zone").into_iter().map(|zone| format!("zone.{zone}.tcp_keepalive"));
+    keys.filter(|key| values.text(key).is_some_and(is_invalid))
+        .map(|key| format!("{key} has no effect: it is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5"))
+        .collect()
 }
 
 /// Settings of EMQ X 4.4 without an effect.
