@@ -71,7 +71,7 @@ impl Provider {
             token_request::exchange(&self.transport, endpoint.url(), offers_basic, attempt, &callback.code).await?;
         let id_token = self.verify(&tokens.id_token).await?;
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        check_id_token(&id_token, settings, attempt.nonce().secret(), now).map_err(invalid)?;
+        check_id_token(&id_token, settings, attempt.nonce().secret(), now).map_err(|why| invalid(&why))?;
         let mut claims = Claims { id_token, user_info: Value::Null };
         let is_needed = lacks_claim_of_access(settings, &claims);
         if let Some(endpoint) = self.metadata.userinfo_endpoint()

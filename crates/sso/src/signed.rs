@@ -61,12 +61,7 @@ impl Signed<'_> {
 }
 
 /// Checks the verified claims of an ID token (OpenID Connect Core, 3.1.3.7). `now` is in seconds since 1970.
-pub(crate) fn check_id_token(
-    claims: &Value,
-    settings: &SingleSignOn,
-    nonce: &str,
-    now: f64,
-) -> Result<(), &'static str> {
+pub(crate) fn check_id_token(claims: &Value, settings: &SingleSignOn, nonce: &str, now: f64) -> Result<(), String> {
     let audiences = match &claims["aud"] {
         Value::Array(all) => Vec::from_iter(all.iter().map(Value::as_str)),
         one => vec![one.as_str()],
@@ -75,12 +70,16 @@ pub(crate) fn check_id_token(
     let is_trusted =
         |it: &Option<&str>| *it == own || settings.trusted_audiences.iter().any(|trusted| Some(&**trusted) == *it);
     let time = |name: &str| claims[name].as_f64().or_else(|| claims[name].as_str()?.parse().ok());
+    let named = format!("its audience is {}", claims["aud"]);
     let checks = [
         (claims["iss"] == settings.issuer, "it is from another issuer"),
-        (audiences.contains(&own) && (!has_party || claims["azp"].as_str() == own), "it was issued to another client"),
+        (
+            audiences.contains(&own) && (!has_party || claims["azp"].as_str() == own),
+            &format!("it was issued to another client: {named}"),
+        ),
         (
             has_party || audiences.iter().all(is_trusted),
-            "it has a further audience, which dashboard.sso.trusted_audiences lacks",
+            &format!("{named}, which has more than dashboard.sso.trusted_audiences"),
         ),
         (time("exp").is_some_and(|end| now < end), "it has expired"),
         (
@@ -90,7 +89,7 @@ pub(crate) fn check_id_token(
         (claims["nonce"] == nonce, "it belongs to another login"),
         (claims["sub"].as_str().is_some_and(|it| !it.is_empty()), "it names no person"),
     ];
-    checks.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, why)| Err(why))
+    checks.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, why)| Err(why.to_owned()))
 }
 
 #[cfg(test)]
@@ -113,7 +112,7 @@ mod tests {
             (json!({"aud": ["other", "mq"], "azp": "mq"}), ""),
             (json!({"aud": ["mq", "other"]}), "trusted_audiences"),
             (json!({"aud": ["mq", "api"], "azp": "api"}), "another client"),
-            (json!({"aud": "api", "azp": "mq"}), "another client"),
+            (json!({"aud": "api", "azp": "mq"}), "another client: its audience is \"api\""),
             (json!({"aud": null}), "another client"),
             (json!({"iss": "i/"}), "another issuer"),
             (json!({"exp": 1_000}), "expired"),

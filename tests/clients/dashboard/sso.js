@@ -200,7 +200,7 @@ await step("logins have crossed nodes, and no log has a token", async () => {
   const steps = [...balancer.matchAll(/^(\S+) POST \S+sso\/(login|callback)/gm)];
   assert.ok(steps.some(([, node, name], at) => name === "callback" && steps[at - 1][2] === "login" && steps[at - 1][1] !== node));
   const logs = ["a", "b", "c"].flatMap((node) => readdirSync(`${process.env.NODES}/${node}/log`).map((file) => read(`${node}/log/${file}`))).join();
-  assert.match(logs, /it was issued to another client/);
+  assert.match(logs, /it was issued to another client: its audience is .*another-application/);
   assert.match(logs, /invalid_grant/);
   for (const { code, tokens } of provider.secrets)
     assert.ok(!logs.includes(code) && ![...tokens, "s3cr3t"].some((secret) => (logs + balancer).includes(secret)));
