@@ -7,11 +7,18 @@ use std::path::Path;
 use crate::devices::{ACCEPTED, EC, LIBRARIES, answer, authority, issue, listener, openssl};
 use crate::node::{Node, until};
 use crate::revocation::{index, serve};
+use crate::rules::active_alarm;
 
 fn alarm(node: &Node, name: &str) -> String {
-    let all = crate::rules::get(node, "nodes/self/alarms/activated");
-    let found = all.as_array().unwrap().iter().find(|alarm| alarm["name"] == name);
-    found.and_then(|alarm| alarm["message"].as_str()).unwrap_or_default().to_owned()
+    active_alarm(node, name)["message"].as_str().unwrap_or_default().to_owned()
+}
+
+/// Serves a file of the folder by HTTP. Returns its URL without the scheme.
+fn published(folder: &Path, name: &str) -> String {
+    let (socket, file) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder.join(name));
+    let place = format!("{}/{name}", socket.local_addr().unwrap());
+    std::thread::spawn(move || serve(&socket, &file));
+    place
 }
 
 /// Writes a list of `ca.pem` that revokes one serial number.
@@ -52,12 +59,7 @@ fn the_ends_of_a_chain_a_trusted_ca_and_a_list_are_announced_with_their_files() 
 fn a_missing_list_has_an_alarm_and_a_delta_list_counts() {
     let mut node = Node::new();
     let folder = authority(&node);
-    let [full, delta] = ["full", "delta"].map(|name| {
-        let (socket, file) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder.join(name));
-        let url = format!("URI:HTTP://{}/{name}", socket.local_addr().unwrap());
-        std::thread::spawn(move || serve(&socket, &file));
-        url
-    });
+    let [full, delta] = ["full", "delta"].map(|name| format!("URI:HTTP://{}", published(&folder, name)));
     for (name, serial) in [("good", 1), ("stolen", 2)] {
         issue(
             &folder,
@@ -87,6 +89,31 @@ fn a_missing_list_has_an_alarm_and_a_delta_list_counts() {
     assert!(!gets_in("stolen"));
     node.logs("CN=stolen");
     until("the alarm is over", || alarm(&node, "crl_missing/distribution_points").is_empty());
+}
+
+#[test]
+fn a_delta_list_counts_in_a_file_and_at_a_configured_address() {
+    for has_file in [true, false] {
+        let mut node = Node::new();
+        let folder = authority(&node);
+        issue(&folder, "good", EC, "ca", "-days 9 -set_serial 1", "");
+        issue(&folder, "stolen", EC, "ca", "-days 9 -set_serial 2", "");
+        write_list(&folder, "full", 9, "-crldays 9", "");
+        write_list(&folder, "delta", 2, "-crldays 1", "2.5.29.27=critical,ASN1:INTEGER:1");
+        listener(&node, &[("cacertfile", "etc/own/ca.pem"), ("verify", "verify_peer")]);
+        if has_file {
+            crate::revocation::join(&folder, "both", &["full", "delta"]);
+            listener(&node, &[("crlfile", "etc/own/both")]);
+        } else {
+            let urls = ["delta", "full"].map(|name| format!("http://{}", published(&folder, name)));
+            listener(&node, &[("enable_crl_check", "true")]);
+            listener(&node, &[("crl_cache_urls", &urls.join(","))]);
+        }
+        node.start();
+        let gets_in = |name| answer(&folder, node.port(2), &format!("-cert {name}.pem -key {name}.key")) == ACCEPTED;
+        until("both lists count", || gets_in("good") && !gets_in("stolen"));
+        node.logs("CN=stolen");
+    }
 }
 
 #[test]

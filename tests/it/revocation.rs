@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::devices::{ACCEPTED, EC, LIBRARIES, answer, authority, issue, listener, openssl};
 use crate::node::{Node, until};
 
-fn join(folder: &Path, file: &str, parts: &[&str]) {
+pub fn join(folder: &Path, file: &str, parts: &[&str]) {
     let parts = parts.iter().map(|part| fs::read_to_string(folder.join(part)).unwrap());
     fs::write(folder.join(file), parts.collect::<String>()).unwrap();
 }

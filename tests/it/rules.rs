@@ -36,6 +36,12 @@ pub fn get(node: &Node, path: &str) -> Value {
     data(node, &format!("GET {path}"), Value::Null)
 }
 
+/// The active alarm of this name, or null.
+pub fn active_alarm(node: &Node, name: &str) -> Value {
+    let all = get(node, "nodes/self/alarms/activated");
+    all.as_array().unwrap().iter().find(|alarm| alarm["name"] == name).cloned().unwrap_or_default()
+}
+
 /// Waits until `read` returns the expected value.
 #[track_caller]
 pub fn becomes(expected: Value, mut read: impl FnMut() -> Value) {

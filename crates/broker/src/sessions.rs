@@ -21,7 +21,7 @@
 //! | `state`, `durability`, `transit`, `step` | the state of a shard, of a client, and of a session that moves |
 //! | `takeover`, `claims`, `ownership`, `owner_checks`, `resumed_rights` | the right of a connection to its client id |
 //! | `queue`, `wills`, `will_rights` | the mailbox and the will of a session; the right to publish that will |
-//! | `queue_view` | the view of operators into the queues in memory |
+//! | `queue_view`, `removal` | the view of operators into the queues in memory; their removal of a message in flight |
 //! | `bulk`, `evict`, `shortage`, `allowance` | inputs of the driver for many sessions: a stop, an evacuation, a shortage of memory |
 
 mod allowance;
@@ -37,6 +37,7 @@ mod ownership;
 mod queue;
 mod queue_view;
 mod quorum;
+mod removal;
 mod resumed_rights;
 mod shortage;
 mod state;

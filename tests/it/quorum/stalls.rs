@@ -3,9 +3,7 @@
 use super::*;
 
 fn alarm_of(node: &Node, id: &str) -> Value {
-    let all = crate::rules::get(node, "nodes/self/alarms/activated");
-    let is_meant = |alarm: &&Value| alarm["name"] == format!("consumer_stalled/{id}");
-    all.as_array().unwrap().iter().find(is_meant).cloned().unwrap_or_default()
+    crate::rules::active_alarm(node, &format!("consumer_stalled/{id}"))
 }
 
 /// Waits for the alarm, and returns the id of its message.

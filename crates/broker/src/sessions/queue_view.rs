@@ -1,22 +1,19 @@
-//! The view of operators into the queues in the memory of a shard (ADR 0137), and their removal of a message.
+//! The view of operators into the queues in the memory of a shard (ADR 0137).
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use mqtt::packet::{Ack, AckKind};
+use mqtt::Message;
 use mqtt::session::InflightEntry;
-use mqtt::{Message, Now, QoS, Reason};
 
 use crate::base::queue_view::{
-    Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, checksum, resume,
+    Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume,
 };
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::replica::queue::position_of;
 use crate::routing::group_backlog;
 use crate::routing::groups::stable_hash;
-use crate::sessions::Changed;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::shard::Shard;
 
@@ -24,8 +21,6 @@ use crate::shard::Shard;
 const CHUNK: usize = 64;
 /// Number of messages in a mailbox among which those from the Raft log are looked for. A usual window is smaller.
 const PREFETCHED_MAX: usize = 8_192;
-/// Number of removals that a shard remembers.
-const GIVEN_UP_MAX: usize = 32;
 /// The rank of the QoS 0 messages behind a backlog. It follows those of all priorities.
 const HELD_RANK: u64 = 1 << 33;
 
@@ -97,41 +92,6 @@ impl Shard {
         (firsts.map(|message| message.view().created.0).min(), keys.next().is_some())
     }
 
-    /// Gives up the message in flight with this [`checksum`], as if its client had received it. Returns false if there is none.
-    pub fn remove_inflight(&mut self, client_id: &str, sum: u64, now: Now, fx: &mut impl Effects) -> bool {
-        let given_up = &mut self.sessions.given_up;
-        if !given_up.iter().any(|(client, other)| (&**client, *other) == (client_id, sum)) {
-            given_up.truncate(GIVEN_UP_MAX - 1);
-            given_up.push_front((client_id.into(), sum));
-        }
-        let Some(slot) = self.clients.find(client_id) else { return false };
-        let Some((id, qos)) = find_inflight(&self.clients[slot], sum) else { return false };
-        if let State::Disconnected(kept) = &mut self.clients[slot].state {
-            kept.inflight.withdraw(id);
-            self.session_changed(slot, Changed::State);
-        } else {
-            let kind = if qos == QoS::ExactlyOnce { AckKind::Pubrec } else { AckKind::Puback };
-            self.session_acknowledged(slot, Ack::new(kind, id, Reason::Success), &[], now, fx);
-        }
-        true
-    }
-
-    /// A shared group takes its QoS 1 messages back when a connection ends. One that an operator has given up meanwhile must not return.
-    pub(super) fn drop_given_up(&mut self, slot: u32) {
-        let client = &mut self.clients[slot];
-        let own = Vec::from_iter(self.sessions.given_up.iter().filter(|(id, _)| **id == *client.id).map(|it| it.1));
-        for sum in own {
-            if let (Some((id, QoS::AtLeastOnce)), State::Connected { session, .. }) =
-                (find_inflight(client, sum), &mut client.state)
-            {
-                session.withdraw(id);
-                if client.is_replicated() {
-                    self.sessions.outbox.push_taken(slot, &[id]);
-                }
-            }
-        }
-    }
-
     fn resident_slot(&self, id: &str) -> Option<u32> {
         self.clients.find(id).filter(|slot| self.clients[*slot].is_here())
     }
@@ -178,7 +138,7 @@ fn oldest_queued(client: &Client) -> Option<u64> {
 }
 
 /// The messages in flight. A session no longer has a QoS 2 message after its PUBREC.
-fn inflight(client: &Client) -> impl Iterator<Item = (&InflightEntry, &Message)> {
+pub(super) fn inflight(client: &Client) -> impl Iterator<Item = (&InflightEntry, &Message)> {
     let (connected, kept) = match &client.state {
         State::Connected { session, .. } => (Some(session.inflight_entries()), None),
         State::Disconnected(kept) => (None, Some(kept.inflight.entries())),
@@ -191,12 +151,6 @@ fn inflight(client: &Client) -> impl Iterator<Item = (&InflightEntry, &Message)>
 fn fingerprint(message: &Message) -> u64 {
     let buffer = message.as_bytes().as_ptr().addr() as u64 & 0xfff_ffff;
     stable_hash(&((message.view().created.0 << 28) | buffer).to_le_bytes())
-}
-
-/// Returns the packet identifier and the QoS of the message in flight with this [`checksum`].
-fn find_inflight(client: &Client, sum: u64) -> Option<(u16, QoS)> {
-    let (entry, _) = inflight(client).find(|(_, message)| checksum(message.as_bytes()) == sum)?;
-    Some((entry.packet_id(), entry.options().qos))
 }
 
 fn read_mailbox(client: &Client, held: &VecDeque<(u64, QueuedMessage)>, range: &QueueRange) -> Result<Step, usize> {

@@ -102,3 +102,53 @@ pub(super) fn milliseconds(time: &Asn1TimeRef) -> u64 {
     let since = Asn1Time::from_unix(0).and_then(|start| start.diff(time));
     since.ok().and_then(|it| u64::try_from(i64::from(it.days) * 86_400 + i64::from(it.secs)).ok()).unwrap_or(0) * 1_000
 }
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyIdMethod, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    fn authority() -> CertifiedIssuer<'static, KeyPair> {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    }
+
+    fn list_of(authority: &CertifiedIssuer<KeyPair>, revoked: u64) -> X509Crl {
+        let since = date_time_ymd(2020, 1, 1);
+        let params = rcgen::CertificateRevocationListParams {
+            this_update: since,
+            next_update: date_time_ymd(2999, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: vec![rcgen::RevokedCertParams {
+                serial_number: revoked.into(),
+                revocation_time: since,
+                reason_code: None,
+                invalidity_date: None,
+            }],
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        X509Crl::from_der(params.signed_by(authority).unwrap().der()).unwrap()
+    }
+
+    #[test]
+    fn only_the_first_certificate_of_an_issuer_pays_for_the_signature_of_the_whole_list() {
+        let ca = authority();
+        let look_up = |set: &ListSet, serial: u64| {
+            let mut params = CertificateParams::default();
+            params.serial_number = Some(serial.into());
+            params.distinguished_name.push(rcgen::DnType::CommonName, format!("device-{serial}"));
+            let device = params.signed_by(&KeyPair::generate().unwrap(), &ca).unwrap();
+            let [device, ca] = [device.der(), ca.der()].map(|der| X509::from_der(der).unwrap());
+            set.look_up(&device, &ca).map_err(|why| why.as_raw())
+        };
+        let mut set = ListSet::new(vec![list_of(&ca, 9)]);
+        assert_eq!([1, 9].map(|serial| look_up(&set, serial)), [Ok(()), Err(sys::X509_V_ERR_CERT_REVOKED)]);
+        // The signature of this list is wrong, which only a new set finds out.
+        set.lists = vec![list_of(&authority(), 9)];
+        assert_eq!(look_up(&set, 2), Ok(()));
+        assert!(look_up(&ListSet::new(set.lists), 2).is_err());
+    }
+}
