@@ -43,7 +43,7 @@ pub use broker::access::{AclAnswer, Grant};
 pub use explain::{DecisionSource, DecisionStep};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
 pub use lists::{
-    AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, ListChange, Lists, TENANT, Tenant,
+    AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, ListChange, Lists, StoredUser, TENANT, Tenant,
     TenantLimits, TenantRecord, TenantState, User, ban_file, is_valid_name, user_file,
 };
 pub use membership::Membership;

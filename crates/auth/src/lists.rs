@@ -17,6 +17,7 @@ pub mod user_file;
 mod users;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use broker::access::rules::{Operations, Topics, filter_covers};
 use broker::access::{AclSubject, Operation, ReadRules, Verdict};
@@ -38,7 +39,7 @@ pub use table::FileError;
 pub use tenant_records::TenantRecord;
 use tenants::Tenants;
 pub use tenants::{TENANT, Tenant, TenantLimits, TenantState};
-pub use users::User;
+pub use users::{StoredUser, User};
 use users::{USER, Users};
 
 /// Operation that an ACL entry allows or denies.
@@ -277,7 +278,12 @@ impl Lists {
 
     /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<ListChange> {
-        let text = std::str::from_utf8(key).ok()?;
+        self.apply_shared(&key.into(), value.map(Arc::from).as_ref())
+    }
+
+    /// Like [`Lists::apply`]. Users and their digests keep these buffers instead of copies.
+    pub fn apply_shared(&mut self, key: &Arc<[u8]>, shared: Option<&Arc<[u8]>>) -> Option<ListChange> {
+        let (text, value) = (std::str::from_utf8(key).ok()?, shared.map(|value| &**value));
         let words: Vec<&str> = text.split('\0').collect();
         let [record, kind, name, rest @ ..] = words.as_slice() else { return None };
         let kind = Kind::parse(kind)?;
@@ -297,7 +303,7 @@ impl Lists {
             }
             (USER, [] | [_]) if rest != [""] => {
                 let group = rest.first().copied().unwrap_or_default();
-                self.users.set(group, kind, name, decode_json_value(value));
+                self.users.set(group, kind, key, shared);
                 self.review_digest(group, kind, name);
                 None
             }

@@ -66,9 +66,6 @@ impl Sources {
     /// The exchange does not know the client id, so it cannot admit a user that is bound to one.
     fn scram_user(&self, group: &str, name: &str) -> Option<User> {
         let lists = self.lists.read();
-        lists
-            .user_in(group, Kind::Username, name)
-            .filter(|user| user.scram.is_some() && user.client_id.is_none())
-            .cloned()
+        lists.user_in(group, Kind::Username, name).filter(|user| user.scram.is_some() && user.client_id.is_none())
     }
 }

@@ -76,7 +76,7 @@ impl<W: Write> ExportWriter<W> {
         self.write_rows(
             "auth_mnesia",
             // Older readers would admit a bound user with any client id.
-            lists.users().into_iter().filter(|(.., user)| user.client_id.is_none()).map(|(kind, name, user)| {
+            lists.users().filter(|(.., user)| user.client_id.is_none()).map(|(kind, name, user)| {
                 let password = BASE64_STANDARD.encode(passwords::export_hash(&user.hash));
                 json!({"login": name, "type": kind.as_str(), "password": password, "created_at": user.created_at})
             }),
@@ -110,10 +110,8 @@ impl<W: Write> ExportWriter<W> {
 
     /// Writes the data that 4.4 and release 0.3 do not have. Empty fields are left out.
     fn write_own_fields(&mut self, lists: &Lists) -> io::Result<()> {
-        let special = lists
-            .users()
-            .into_iter()
-            .filter(|(.., user)| user.is_superuser || user.is_platform || user.client_id.is_some());
+        let special =
+            lists.users().filter(|(.., user)| user.is_superuser || user.is_platform || user.client_id.is_some());
         let users = special.map(|(kind, name, user)| ("", kind, name, user)).chain(lists.users_of_other_groups());
         let users =
             users.map(|(group, kind, name, user)| json!({"group": group, "type": kind, "login": name, "user": user}));

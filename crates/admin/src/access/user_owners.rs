@@ -47,7 +47,7 @@ impl UserStore {
         // The platform may move a user to another tenant.
         let is_moved = |group: &str, kind| self.namespace.is_platform() && group == self.group && kind == self.kind;
         let mut others = groups_and_kinds(&lists).filter(|(group, kind)| !is_moved(group, *kind));
-        others.any(|(group, kind)| lists.user_in(group, kind, name).is_some_and(|it| it.tenant.as_deref() != tenant))
+        others.any(|(group, kind)| lists.stored_user(group, kind, name).is_some_and(|it| it.tenant() != tenant))
     }
 
     /// Refuses new users that the account of a tenant may not add.
@@ -82,7 +82,7 @@ impl UserStore {
         }
         let lists = node.access_control().lists();
         let count = |(group, kind): (&str, Kind)| {
-            lists.users_in(group, kind).filter(|(_, user)| user.tenant.as_deref() == Some(tenant)).count()
+            lists.users_in(group, kind).filter(|(_, user)| user.tenant() == Some(tenant)).count()
         };
         // A group may admit to a listener that is not meant for this tenant.
         if !self.group.is_empty() && count((&self.group, self.kind)) == 0 {

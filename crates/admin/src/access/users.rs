@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::passwords::{self, LegacyHash};
-use auth::{Kind, ScramKeys, User, is_valid_name};
+use auth::{Kind, ScramKeys, StoredUser, User, is_valid_name};
 use config::{BuiltInSource, BuiltInUser, Settings, SourcePurpose, UserHash};
 use node::Node;
 use platform::Clock;
@@ -108,12 +108,13 @@ impl UserStore {
         node.access_control().verified_passwords().record_for(key, &user.hash, password)
     }
 
-    pub fn includes(&self, user: &User) -> bool {
-        self.namespace.includes(user.tenant.as_deref())
+    pub fn includes(&self, user: &StoredUser) -> bool {
+        self.namespace.includes(user.tenant())
     }
 
     pub fn find(&self, node: &Node, name: &str) -> Option<User> {
-        node.access_control().lists().user_in(&self.group, self.kind, name).filter(|user| self.includes(user)).cloned()
+        let lists = node.access_control().lists();
+        lists.stored_user(&self.group, self.kind, name).filter(|user| self.includes(user)).map(StoredUser::decode)
     }
 
     /// Adds a user, and returns it; `None` if the name is taken.
@@ -219,7 +220,7 @@ pub async fn delete_group(node: &Arc<Node>, group: &str) -> Result<()> {
 pub async fn change_kind(node: &Arc<Node>, group: &str, from: Kind, to: Kind) -> Result<()> {
     let (_turn, reader, group) = (TURN.lock().await, node.clone(), group.to_owned());
     let writes = run_blocking(move || {
-        let owned = |(name, user): (&str, &User)| (name.to_owned(), user.clone());
+        let owned = |(name, user): (&str, &StoredUser)| (name.to_owned(), user.decode());
         let users: Vec<_> = reader.access_control().lists().users_in(&group, from).map(owned).collect();
         let moved = |(name, user): (String, User)| {
             let value = json!(user).to_string().into_bytes();

@@ -190,7 +190,7 @@ async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanati
 }
 
 fn built_in_user(node: &Node, attempt: &ClientAttempt) -> Option<auth::User> {
-    node.access_control().lists().user(auth::Kind::Username, attempt.username.as_deref()?).cloned()
+    node.access_control().lists().user(auth::Kind::Username, attempt.username.as_deref()?)
 }
 
 /// Returns the refusal that comes before the ACL: the client's tenant is not active, or the topic belongs to a tenant.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{Kind, Lists, passwords};
+use auth::{Kind, Lists};
 use node::doctor::{Finding, Verdict};
 
 use crate::access::records;
@@ -88,7 +88,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     let lists = admin.node.access_control().lists();
     let stores = lists.user_groups().flat_map(|group| [Kind::ClientId, Kind::Username].map(|kind| (group, kind)));
     let users = stores.flat_map(|(group, kind)| lists.users_in(group, kind));
-    judge(&states, users.filter(|(_, user)| !passwords::is_fast(&user.hash)).take(ADVISED_FROM).count())
+    judge(&states, users.filter(|(_, user)| user.has_slow_hash()).take(ADVISED_FROM).count())
 }
 
 fn judge(states: &[(String, Option<KeyState>)], slow_users: usize) -> Vec<Finding> {

@@ -105,7 +105,7 @@ async fn groups(admin: &Admin, request: Request) -> Result<Answer> {
         group: group.to_owned(),
         user_id_type: kind.as_str(),
         new_passwords: UserStore::of_group(&settings, group, kind).hash.to_string(),
-        users: lists.users_in(group, kind).filter(|(_, it)| request.namespace.includes(it.tenant.as_deref())).count(),
+        users: lists.users_in(group, kind).filter(|(_, it)| request.namespace.includes(it.tenant())).count(),
     };
     let is_shown = |it: &UserGroup| {
         !request.is_tenant_account || it.users > 0 || (it.group.is_empty() && it.user_id_type == "username")

@@ -159,14 +159,14 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let (name, part) = (request.query(kind.as_str()), request.query(&format!("_like_{}", kind.as_str())));
     let lists = admin.node.access_control().lists();
     // As in 4.4, the filter for the exact name overrides the `_like_` filter.
-    let mut users: Vec<(&str, &User)> = match name {
-        Some(name) => Vec::from_iter(lists.user_in(&store.group, kind, name).map(|user| (name, user))),
+    let mut users: Vec<_> = match name {
+        Some(name) => Vec::from_iter(lists.stored_user(&store.group, kind, name).map(|user| (name, user))),
         None => {
             lists.users_in(&store.group, kind).filter(|(name, _)| name.contains(part.unwrap_or_default())).collect()
         }
     };
     users.retain(|(_, user)| store.includes(user));
-    let listing = page.select_from(users.into_iter()).map(|(name, user)| UserJson::new(kind, name, user));
+    let listing = page.select_from(users.into_iter()).map(|(name, user)| UserJson::new(kind, name, &user.decode()));
     if request.needs_emqx4_format() && name.or(part).is_some() {
         Answer::filtered_list(&listing, page)
     } else {

@@ -90,15 +90,15 @@ fn no_such_user() -> Error {
 async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     let (store, page) = (store_of(admin, &request)?, request.page()?);
     let (part, is_superuser) = (request.query("like_user_id"), request.query_as::<bool>("is_superuser")?);
-    let matches = |(name, user): &(&str, &User)| {
+    let matches = |(name, user): &(&str, &auth::StoredUser)| {
         store.includes(user)
             && part.is_none_or(|part| name.contains(part))
-            && is_superuser.is_none_or(|wanted| wanted == user.is_superuser)
+            && is_superuser.is_none_or(|wanted| wanted == user.is_superuser())
     };
     let lists = admin.node.access_control().lists();
     // Version 5 lists the last name first.
     let users: Vec<_> = lists.users_in(&store.group, store.kind).rev().filter(matches).collect();
-    let listing = page.select_from(users.into_iter()).map(|(name, user)| user_json(name, user));
+    let listing = page.select_from(users.into_iter()).map(|(name, user)| user_json(name, &user.decode()));
     if part.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }
 }
 

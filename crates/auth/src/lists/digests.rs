@@ -3,6 +3,7 @@
 //! A digest has a record of its own, so a login never writes the record of a user.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::{Kind, Lists, User, record_key};
 use crate::login_key::hash_id;
@@ -32,7 +33,7 @@ impl StoredDigest {
 
 #[derive(Default)]
 pub(super) struct Digests {
-    by_record: BTreeMap<Box<[u8]>, StoredDigest>,
+    by_record: BTreeMap<Arc<[u8]>, StoredDigest>,
     /// The records whose user is missing, or has another hash.
     stale: BTreeSet<Vec<u8>>,
     /// The number of records for each key id.
@@ -76,16 +77,16 @@ impl Lists {
         self.digests.by_record.iter().filter(|(_, it)| !ids.contains(&it.key_id)).map(|(record, _)| &**record)
     }
 
-    pub(super) fn set_digest(&mut self, record: &[u8], value: Option<&[u8]>) {
+    pub(super) fn set_digest(&mut self, record: &Arc<[u8]>, value: Option<&[u8]>) {
         let Digests { by_record, stale, counts } = &mut self.digests;
         if let Some(old) = by_record.remove(record) {
             counts.entry(old.key_id).and_modify(|count| *count -= 1);
             counts.retain(|_, count| *count > 0);
-            stale.remove(record);
+            stale.remove(&**record);
         }
         if let Some(new) = value.and_then(StoredDigest::decode) {
             *counts.entry(new.key_id).or_default() += 1;
-            by_record.insert(record.into(), new);
+            by_record.insert(record.clone(), new);
         }
     }
 

@@ -70,11 +70,11 @@ impl Lists {
         let of_other_list = || {
             let all = self
                 .user_groups()
-                .flat_map(|it| [Kind::Username, Kind::ClientId].map(|kind| self.user_in(it, kind, name)));
-            all.flatten().find(|user| user.tenant.as_deref() != owner)
+                .flat_map(|it| [Kind::Username, Kind::ClientId].map(|kind| self.stored_user(it, kind, name)));
+            all.flatten().find(|user| user.tenant() != owner)
         };
         let tenant = match word {
-            USER => self.user_in(group, kind, name).or_else(of_other_list)?.tenant.as_deref(),
+            USER => self.stored_user(group, kind, name).or_else(of_other_list)?.tenant(),
             ACCOUNT => self.accounts.get(kind, name)?.tenant.as_deref(),
             _ => return None,
         };

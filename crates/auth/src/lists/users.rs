@@ -1,12 +1,14 @@
 //! The built-in users. A source of authentication knows one *group* of them; the default group has the empty name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use config::BuiltInSource;
 use serde::{Deserialize, Serialize};
 
-use super::{Kind, Lists, record_key};
+use super::{Kind, Lists, decode_json_value, record_key};
 use crate::membership::Membership;
+use crate::passwords;
 use crate::scram::ScramKeys;
 
 pub(super) const USER: &str = "user";
@@ -66,68 +68,152 @@ impl Kind {
     }
 }
 
-/// The users by group, kind and name. The maps are sorted, so that a page of a long list needs no sort.
-#[derive(Default)]
-pub(super) struct Users(BTreeMap<Box<str>, BTreeMap<Kind, UsersByName>>);
+/// A user in memory. It shares the bytes of its record, because a decoded [`User`] would take several times as much.
+pub struct StoredUser {
+    record: Arc<[u8]>,
+    traits: Arc<Traits>,
+}
 
-type UsersByName = BTreeMap<Box<str>, User>;
+/// What a search through all users asks for. Users with equal traits share them.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Traits {
+    tenant: Option<String>,
+    is_superuser: bool,
+    has_slow_hash: bool,
+}
+
+impl StoredUser {
+    /// Returns all fields.
+    pub fn decode(&self) -> User {
+        decode_json_value(Some(&self.record)).expect("only a valid record is stored")
+    }
+
+    pub fn tenant(&self) -> Option<&str> {
+        self.traits.tenant.as_deref()
+    }
+
+    pub fn is_superuser(&self) -> bool {
+        self.traits.is_superuser
+    }
+
+    /// True if a worker has to check the password.
+    pub fn has_slow_hash(&self) -> bool {
+        self.traits.has_slow_hash
+    }
+}
+
+/// The users by group and kind.
+#[derive(Default)]
+pub(super) struct Users {
+    stores: BTreeMap<Box<str>, BTreeMap<Kind, UsersByKey>>,
+    traits: BTreeSet<Arc<Traits>>,
+}
+
+/// The keys of the records sort like the names, so that a page of a long list needs no sort.
+type UsersByKey = BTreeMap<Arc<[u8]>, StoredUser>;
 
 impl Users {
-    pub fn set(&mut self, group: &str, kind: Kind, name: &str, user: Option<User>) {
-        let of_group = self.0.entry(group.into()).or_default();
+    /// An invalid record removes its user.
+    pub fn set(&mut self, group: &str, kind: Kind, key: &Arc<[u8]>, record: Option<&Arc<[u8]>>) {
+        let user = record.and_then(|record| self.read_record(record));
+        let of_group = self.stores.entry(group.into()).or_default();
         let of_kind = of_group.entry(kind).or_default();
-        match user {
-            Some(user) => drop(of_kind.insert(name.into(), user)),
-            None => drop(of_kind.remove(name)),
-        }
+        let old = match user {
+            Some(user) => of_kind.insert(key.clone(), user),
+            None => of_kind.remove(key),
+        };
         of_group.retain(|_, users| !users.is_empty());
         if of_group.is_empty() {
-            self.0.remove(group);
+            self.stores.remove(group);
         }
+        // The other reference is that of the set.
+        if let Some(last) = old.filter(|old| Arc::strong_count(&old.traits) == 2) {
+            self.traits.remove(&last.traits);
+        }
+    }
+
+    fn read_record(&mut self, record: &Arc<[u8]>) -> Option<StoredUser> {
+        let User { hash, tenant, is_superuser, .. } = decode_json_value(Some(record))?;
+        let traits = Traits { tenant, is_superuser, has_slow_hash: !passwords::is_fast(&hash) };
+        let traits = self.traits.get(&traits).cloned().unwrap_or_else(|| Arc::new(traits));
+        self.traits.insert(traits.clone());
+        Some(StoredUser { record: record.clone(), traits })
     }
 
     pub fn len(&self) -> usize {
-        self.0.values().flat_map(BTreeMap::values).map(BTreeMap::len).sum()
+        self.stores.values().flat_map(BTreeMap::values).map(BTreeMap::len).sum()
     }
+}
+
+fn name_in_key(key: &[u8]) -> &str {
+    str::from_utf8(key).ok().and_then(|key| key.split('\0').nth(2)).unwrap_or_default()
 }
 
 impl Lists {
     /// Returns the user of that name in the default group.
-    pub fn user(&self, kind: Kind, name: &str) -> Option<&User> {
+    pub fn user(&self, kind: Kind, name: &str) -> Option<User> {
         self.user_in("", kind, name)
     }
 
-    pub fn user_in(&self, group: &str, kind: Kind, name: &str) -> Option<&User> {
-        self.users.0.get(group)?.get(&kind)?.get(name)
+    pub fn user_in(&self, group: &str, kind: Kind, name: &str) -> Option<User> {
+        self.stored_user(group, kind, name).map(StoredUser::decode)
+    }
+
+    pub fn stored_user(&self, group: &str, kind: Kind, name: &str) -> Option<&StoredUser> {
+        self.users.stores.get(group)?.get(&kind)?.get(&*User::key_in(group, kind, name))
     }
 
     /// True if the default group has users.
     pub(crate) fn has_users(&self) -> bool {
-        self.users.0.contains_key("")
+        self.users.stores.contains_key("")
     }
 
     /// Returns the users of one group and kind, sorted by name.
-    pub fn users_in(&self, group: &str, kind: Kind) -> impl DoubleEndedIterator<Item = (&str, &User)> + use<'_> {
-        let users = self.users.0.get(group).and_then(|of_group| of_group.get(&kind));
-        users.into_iter().flatten().map(|(name, user)| (&**name, user))
+    pub fn users_in(&self, group: &str, kind: Kind) -> impl DoubleEndedIterator<Item = (&str, &StoredUser)> + use<'_> {
+        let users = self.users.stores.get(group).and_then(|of_group| of_group.get(&kind));
+        users.into_iter().flatten().map(|(key, user)| (name_in_key(key), user))
     }
 
     /// Returns the users of the default group, sorted by kind and name.
-    pub fn users(&self) -> Vec<(Kind, &str, &User)> {
-        let of_kind = |kind| self.users_in("", kind).map(move |(name, user)| (kind, name, user));
-        [Kind::ClientId, Kind::Username].into_iter().flat_map(of_kind).collect()
+    pub fn users(&self) -> impl Iterator<Item = (Kind, &str, User)> {
+        self.decoded_users("")
+    }
+
+    fn decoded_users<'a>(&'a self, group: &'a str) -> impl Iterator<Item = (Kind, &'a str, User)> {
+        let of_kind = move |kind| self.users_in(group, kind).map(move |(name, user)| (kind, name, user.decode()));
+        [Kind::ClientId, Kind::Username].into_iter().flat_map(of_kind)
     }
 
     /// Returns the sorted names of the groups that have users.
     pub fn user_groups(&self) -> impl Iterator<Item = &str> {
-        self.users.0.keys().map(|group| &**group)
+        self.users.stores.keys().map(|group| &**group)
     }
 
     /// Returns the users outside the default group, each with its group, kind and name.
-    pub fn users_of_other_groups(&self) -> impl Iterator<Item = (&str, Kind, &str, &User)> {
-        self.user_groups().filter(|group| !group.is_empty()).flat_map(move |group| {
-            let of_kind = move |kind| self.users_in(group, kind).map(move |(name, user)| (group, kind, name, user));
-            [Kind::ClientId, Kind::Username].into_iter().flat_map(of_kind)
-        })
+    pub fn users_of_other_groups(&self) -> impl Iterator<Item = (&str, Kind, &str, User)> {
+        let groups = self.user_groups().filter(|group| !group.is_empty());
+        groups.flat_map(|group| self.decoded_users(group).map(move |(kind, name, user)| (group, kind, name, user)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_shares_its_record_and_leaves_nothing_behind() {
+        let mut lists = Lists::default();
+        let user = User { tenant: Some("acme".into()), ..User::new("hash".into(), 7) };
+        let record: Arc<[u8]> = serde_json::to_vec(&user).unwrap().into();
+        let keys = ["a", "a b", "ab"].map(|name| Arc::<[u8]>::from(User::key_in("group", Kind::Username, name)));
+        keys.iter().rev().for_each(|key| _ = lists.apply_shared(key, Some(&record)));
+        assert_eq!((Arc::strong_count(&record), Arc::strong_count(&keys[0]), lists.users.traits.len()), (4, 2, 1));
+        let listed = Vec::from_iter(lists.users_in("group", Kind::Username).map(|(name, it)| (name, it.tenant())));
+        assert_eq!(listed, ["a", "a b", "ab"].map(|name| (name, Some("acme"))));
+        assert!(lists.user_in("group", Kind::Username, "ab") == Some(user));
+        lists.apply(&keys[0], Some(b"no user"));
+        assert_eq!((lists.count(), lists.users.traits.len()), (2, 1));
+        keys.iter().for_each(|key| _ = lists.apply(key, None));
+        assert_eq!((Arc::strong_count(&record), lists.users.traits.len(), lists.user_groups().count()), (1, 0, 0));
     }
 }

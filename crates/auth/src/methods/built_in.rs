@@ -48,7 +48,7 @@ impl Method for BuiltInUsers {
                 Some((kind, name, lists.user_in(group, kind, name)?))
             });
         // Tenants share client ids, so the password of a client id does not count for the user of another tenant.
-        if matches!(users, [Some((.., of_id)), Some((.., of_name))] if of_id.tenant != of_name.tenant) {
+        if matches!(&users, [Some((.., of_id)), Some((.., of_name))] if of_id.tenant != of_name.tenant) {
             users[0] = None;
         }
         if users.iter().all(Option::is_none) {
@@ -61,7 +61,7 @@ impl Method for BuiltInUsers {
             if let Some((.., user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
                 && verify(&user.hash, password)
             {
-                return CheckOutcome::Done(allow(user));
+                return CheckOutcome::Done(allow(&user));
             }
         }
         if self.only.is_some() && users.iter().all(Option::is_none) {
@@ -73,10 +73,10 @@ impl Method for BuiltInUsers {
             let record = User::digest_key(group, kind, name);
             match self.verified.look_up(&lists, &record, &user.hash, password) {
                 Some(true) if delayed.is_some() => {}
-                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(allow(user)),
-                Some(true) => return CheckOutcome::Done(allow(user)),
+                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(allow(&user)),
+                Some(true) => return CheckOutcome::Done(allow(&user)),
                 Some(false) => self.verified.record_failure(address, &record),
-                None => undecided.push((record, user.hash.clone(), allow(user))),
+                None => undecided.push((record, user.hash.clone(), allow(&user))),
             }
         }
         let mut comparison = match undecided.last() {

@@ -151,7 +151,7 @@ fn the_rows_of_earlier_releases_and_of_listeners_are_read_with_their_later_chang
     ]);
     let DatabaseContent { data, warnings, written_at, .. } = content.unwrap();
     let lists = lists(&data);
-    let [("tcp:default", Kind::ClientId, "lamp", lamp)] = lists.users_of_other_groups().collect::<Vec<_>>()[..] else {
+    let [("tcp:default", Kind::ClientId, "lamp", lamp)] = &lists.users_of_other_groups().collect::<Vec<_>>()[..] else {
         panic!()
     };
     assert!(lamp.is_superuser && passwords::verify(&lamp.hash, b"new"));

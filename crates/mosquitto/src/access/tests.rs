@@ -27,7 +27,7 @@ fn user(out: &Conversion, group: &str, name: &str) -> Option<User> {
         assert!(Lists::is_valid_record(&record.key, &record.value));
         lists.apply(&record.key, Some(&record.value));
     }
-    lists.user_in(group, Kind::Username, name).cloned()
+    lists.user_in(group, Kind::Username, name)
 }
 
 /// Asserts lines of the form `PORT CLIENTID USER OPERATION yes|no TOPIC`. The user `-` is an anonymous client.

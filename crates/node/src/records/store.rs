@@ -199,7 +199,8 @@ impl RecordStore {
 
     fn insert(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>) {
         let shared: Option<Bytes> = value.map(Arc::from);
-        if let Some((before, Some(_))) = self.records.insert(key.into(), (stamp, shared.clone())) {
+        let shared_key = self.records.get_key_value(key).map_or_else(|| key.into(), |(held, _)| held.clone());
+        if let Some((before, Some(_))) = self.records.insert(shared_key.clone(), (stamp, shared.clone())) {
             self.buckets.remove(key, before);
         }
         let name = std::str::from_utf8(key).unwrap_or_default();
@@ -216,7 +217,7 @@ impl RecordStore {
             }
             return;
         }
-        match self.lists.write().apply(key, value) {
+        match self.lists.write().apply_shared(&shared_key, shared.as_ref()) {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(ListChange::Acl) => self.acl_changed = true,
             Some(ListChange::Digest) => return,
