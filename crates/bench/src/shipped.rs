@@ -2,6 +2,7 @@
 
 mod brokers;
 mod figures;
+mod fleet;
 mod footprint;
 mod groups;
 mod logins;
@@ -23,6 +24,8 @@ const PARTS: &[(&str, Part)] = &[
     ("drain", messages::drain),
     ("streams", messages::streams),
     ("footprint", footprint::run),
+    ("fleet-memory", fleet::memory),
+    ("fleet-start", fleet::start),
     ("groups", groups::on_disk),
     ("groups-in-memory", groups::in_memory),
 ];

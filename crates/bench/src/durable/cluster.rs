@@ -231,6 +231,12 @@ impl Node {
         }
     }
 
+    /// Sends SIGTERM, after which each broker saves its data, and waits for the end of the process.
+    pub fn terminate(&mut self) -> io::Result<()> {
+        Command::new("kill").arg(self.pid().to_string()).status()?;
+        self.child.wait().map(drop)
+    }
+
     pub fn replace_program(&self, new: &Path) -> Fallible<()> {
         let program = self.home.join("bin/emqx");
         fs::remove_file(&program)?;

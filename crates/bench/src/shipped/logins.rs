@@ -106,14 +106,9 @@ impl<'b> UserBase<'b> {
         Ok(UserBase { broker, cluster, users, lines: String::new() })
     }
 
-    /// The file gets the default hash of `mosquitto_passwd`.
     fn with_password_file(options: &Options, broker: &'b Broker, files: &Path) -> Fallible<Self> {
         let (users, file) = (options.scaled(USERS), files.join("passwords"));
-        write_private(&file, &user_lines(users, ':'))?;
-        let status = Command::new("mosquitto_passwd").arg("-U").arg(&file).status();
-        if !status.map_err(|e| format!("mosquitto_passwd: {e}"))?.success() {
-            return Err("mosquitto_passwd has failed".into());
-        }
+        write_password_file(&file, users)?;
         let lines = format!("password_file {}\n", file.display());
         Ok(UserBase { broker, cluster: Cluster::start(options, &broker.setup(&lines))?, users, lines })
     }
@@ -195,18 +190,28 @@ fn log_in(address: SocketAddr, session: Connect<'_>, user: usize, password: &str
     Ok(connection)
 }
 
-fn username(user: usize) -> String {
+pub(super) fn username(user: usize) -> String {
     format!("device-{user}")
 }
 
-fn password(user: usize) -> String {
+pub(super) fn password(user: usize) -> String {
     format!("secret-{user}")
 }
 
-fn user_lines(users: usize, separator: char) -> String {
+pub(super) fn user_lines(users: usize, separator: char) -> String {
     (PROBE..=users).map(|user| format!("{}{separator}{}\n", username(user), password(user))).collect()
 }
 
+/// Writes Mosquitto's file of users, with the default hash of `mosquitto_passwd`.
+pub(super) fn write_password_file(file: &Path, users: usize) -> Fallible<()> {
+    write_private(file, &user_lines(users, ':'))?;
+    let status = Command::new("mosquitto_passwd").arg("-U").arg(file).status();
+    if !status.map_err(|e| format!("mosquitto_passwd: {e}"))?.success() {
+        return Err("mosquitto_passwd has failed".into());
+    }
+    Ok(())
+}
+
 fn write_private(file: &Path, text: &str) -> io::Result<()> {
-    File::options().write(true).create_new(true).mode(0o600).open(file)?.write_all(text.as_bytes())
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(file)?.write_all(text.as_bytes())
 }
