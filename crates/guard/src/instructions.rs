@@ -9,8 +9,9 @@ use std::process::Command;
 use crate::Fallible;
 use crate::hot::{CASES, Case, Cluster};
 
-/// Largest accepted growth.
-const GROWTH_MAX: f64 = 0.05;
+/// Largest accepted growth of a case without sockets, and of a whole node, whose timers make its counts vary.
+const GROWTH_MAX: f64 = 0.02;
+const NODE_GROWTH_MAX: f64 = 0.05;
 /// Messages of each case. There are so many that the first ones, which fill caches and buffers, do not matter.
 const MESSAGES: usize = 20_000;
 /// Functions that callgrind counts, with everything that they call.
@@ -65,7 +66,7 @@ pub type NodeCases<'a> = &'a dyn Fn(&mut dyn FnMut(&str, f64)) -> Fallible<()>;
 /// Counts all cases and compares them with the table in `file`. With `write` the counts replace the table.
 ///
 /// # Errors
-/// A case has grown by more than 5 %, or is not in the table.
+/// A case has grown by more than 2 %, or 5 % for a whole node, or is not in the table.
 pub fn run(file: &Path, node_cases: Option<NodeCases<'_>>, write: bool) -> Fallible<()> {
     if write && node_cases.is_none() {
         return Err("--write needs --ours, as the table also has the cases of a whole node".into());
@@ -85,7 +86,8 @@ pub fn run(file: &Path, node_cases: Option<NodeCases<'_>>, write: bool) -> Falli
         let old = before.iter().find(|(other, _)| other == name).map(|(_, count)| *count);
         let change = old.map_or("new".to_owned(), |old| format!("{:+.1} %", (count / old - 1.0) * 100.0));
         println!("{name:18} {count:10.1}  {change}");
-        if old.is_none_or(|old| count > old * (1.0 + GROWTH_MAX)) {
+        let growth_max = if name.starts_with("node-") { NODE_GROWTH_MAX } else { GROWTH_MAX };
+        if old.is_none_or(|old| count > old * (1.0 + growth_max)) {
             grown.push(name.to_owned());
         }
         let _ = writeln!(table, "{name}\t{count:.1}");
@@ -96,14 +98,21 @@ pub fn run(file: &Path, node_cases: Option<NodeCases<'_>>, write: bool) -> Falli
             println!("The cases of a whole node are left out, as they need a release: make bench-guard-all, or --ours.")
         }
     }
-    for case in CASES {
-        compare(case.name, count(case)?);
+    for pair in CASES.chunks(2) {
+        let counts = std::thread::scope(|scope| {
+            let threads =
+                Vec::from_iter(pair.iter().map(|case| scope.spawn(|| count(case).map_err(|e| e.to_string()))));
+            Vec::from_iter(threads.into_iter().map(|thread| thread.join().expect("a count does not panic")))
+        });
+        for (case, count) in pair.iter().zip(counts) {
+            compare(case.name, count?);
+        }
     }
     if write {
         fs::write(file, table)?;
         return Ok(());
     }
-    if grown.is_empty() { Ok(()) } else { Err(format!("grown by over 5 %, or new: {}", grown.join(", ")).into()) }
+    if grown.is_empty() { Ok(()) } else { Err(format!("grown too much, or new: {}", grown.join(", ")).into()) }
 }
 
 #[cfg(test)]

@@ -94,11 +94,14 @@ impl<'a> MessageRef<'a> {
 
     /// Appends the canonical encoding without the payload, which is its last part.
     pub fn encode_head(&self, out: &mut Vec<u8>) {
-        let ((head, length), [topic, publisher, properties, payload]) = (self.head(), self.parts());
-        out.reserve(length + topic.len() + publisher.len() + properties.len() + payload.len());
-        // Copy the fixed part separately: a copy of constant length compiles to no `memcpy` call.
-        out.extend_from_slice(&head[..HEADER_BYTES]);
-        if length > HEADER_BYTES {
+        let [topic, publisher, properties, payload] = self.parts();
+        out.reserve(
+            HEADER_BYTES + 2 * OPTIONAL_BYTES + topic.len() + publisher.len() + properties.len() + payload.len(),
+        );
+        // A copy of constant length compiles to no `memcpy` call.
+        out.extend_from_slice(&self.fixed_head());
+        if self.expiry.is_some() || !properties.is_empty() {
+            let (head, length) = self.head();
             out.extend_from_slice(&head[HEADER_BYTES..length]);
         }
         out.extend_from_slice(topic);
@@ -143,13 +146,20 @@ impl<'a> MessageRef<'a> {
         LAYOUT | self.qos as u8 | u8::from(self.retain) << 2 | expiry | properties
     }
 
-    /// Returns the header in an array, and its length.
-    fn head(&self) -> ([u8; HEADER_BYTES + 2 * OPTIONAL_BYTES], usize) {
-        let mut head = [0; HEADER_BYTES + 2 * OPTIONAL_BYTES];
+    #[inline(always)]
+    fn fixed_head(&self) -> [u8; HEADER_BYTES] {
+        let mut head = [0; HEADER_BYTES];
         head[0] = self.flags();
         head[1..7].copy_from_slice(&self.created.0.min(CREATED_MAX).to_be_bytes()[2..]);
         head[7..9].copy_from_slice(&(truncated(self.topic).len() as u16).to_be_bytes());
         head[9..11].copy_from_slice(&(self.publisher_bytes().len() as u16).to_be_bytes());
+        head
+    }
+
+    /// Returns the header with its optional fields in an array, and its length.
+    fn head(&self) -> ([u8; HEADER_BYTES + 2 * OPTIONAL_BYTES], usize) {
+        let mut head = [0; HEADER_BYTES + 2 * OPTIONAL_BYTES];
+        head[..HEADER_BYTES].copy_from_slice(&self.fixed_head());
         let mut length = HEADER_BYTES;
         if let Some(expiry) = self.expiry {
             head[length..length + OPTIONAL_BYTES].copy_from_slice(&expiry.to_be_bytes());

@@ -173,7 +173,7 @@ impl ReadRule {
         ReadRule { filter, prefix_len, conditions, verdict }
     }
 
-    #[inline]
+    #[inline(always)]
     fn matches(&self, topic: &[u8]) -> bool {
         let Some(filter) = &self.filter else { return true };
         let (prefix, wanted) = filter.split_at(self.prefix_len);

@@ -60,6 +60,7 @@ pub(crate) struct FrameHeader {
 }
 
 /// Clears `into` and writes the frame header. The caller appends the selected group members, then the encoded message.
+#[inline]
 pub(crate) fn write_header(into: &mut Vec<u8>, head: FrameHeader) {
     let FrameHeader { publication, reach, retained, is_burst, is_ordered } = head;
     let mut head = [0; HEAD_BYTES];
@@ -105,6 +106,7 @@ pub(crate) struct Frame<'a> {
 }
 
 /// Parses a frame and validates its list of selected shared group members; `None` if the frame is malformed.
+#[inline(always)]
 pub(crate) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
     let mut reader = ByteReader(bytes);
     let is_burst = match reader.byte()? {

@@ -336,7 +336,7 @@ impl Shard {
         for target in targets.own {
             self.deliver(target, &message, &mut cache, origin, fx);
         }
-        self.buffers.encode_cache = Some(cache);
+        self.return_encode_cache(cache);
         for group in targets.groups.iter().filter(|_| is_in_charge) {
             if group.candidates.iter().all(|candidate| !candidate.destination.is_log()) {
                 self.redispatch_to_group(&shared_key(&group.name, &group.filter), whole, HOPS_MAX, fx);

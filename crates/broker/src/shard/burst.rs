@@ -22,7 +22,7 @@ use crate::sessions::BurstDelivery;
 /// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;
 impl Shard {
-    /// Returns a PUBLISH and the packets after it as a burst, if they can be handled together. `message` has the topic with
+    /// Returns a PUBLISH of QoS 0 or 1 and the packets after it as a burst, if they can be handled together. `message` has the topic with
     /// its mountpoint. `targets` is updated to the subscribers of that topic.
     pub(super) fn detect_burst<'a>(
         &mut self,
@@ -33,7 +33,7 @@ impl Shard {
         RouteCache { targets, trail, .. }: &mut RouteCache,
         fx: &impl Effects,
     ) -> Option<Burst<'a>> {
-        if input.packet == input.bytes.len() || published.qos > QoS::AtLeastOnce || published.retain {
+        if published.retain {
             return None;
         }
         let Topic::Packet(text) = &published.topic else { return None };
@@ -152,7 +152,7 @@ impl Shard {
             self.forward_burst(&burst, (first, message), &siblings, fx);
         }
         self.targets.relayed = Some(routes);
-        self.buffers.encode_cache = Some(cache);
+        self.return_encode_cache(cache);
     }
 
     /// Delivers a burst to the sessions of this shard: as a whole where that is possible, else message by message.

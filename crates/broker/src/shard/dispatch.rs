@@ -202,15 +202,16 @@ impl Shard {
             self.trace_qos0_refusal(message, if head.is_ordered { logs.plain } else { logs.with_qos0 }, fx);
         }
         let logs = if message.qos == QoS::AtMostOnce && !head.is_ordered { logs.with_qos0 } else { logs.plain };
-        if absent.is_empty() || (message.qos == QoS::AtMostOnce && !head.is_ordered) {
-            self.send_and_stage((message, cache), head, (destinations, logs), groups, &picks, fx);
-        } else if message.qos == QoS::AtMostOnce {
-            let log = absent.iter().filter(|destination| destination.is_log());
-            let all: SmallVec<[Destination; 8]> = destinations.iter().chain(log).copied().collect();
-            self.send_and_stage((message, cache), head, (&all, logs), groups, &picks, fx);
+        let with_absent: SmallVec<[Destination; 8]>;
+        let destinations = if absent.is_empty() || (message.qos == QoS::AtMostOnce && !head.is_ordered) {
+            destinations
         } else {
-            let all: SmallVec<[Destination; 8]> = destinations.iter().chain(absent).copied().collect();
-            self.send_and_stage((message, cache), head, (&all, logs), groups, &picks, fx);
+            let kept = absent.iter().filter(|destination| message.qos > QoS::AtMostOnce || destination.is_log());
+            with_absent = destinations.iter().chain(kept).copied().collect();
+            &with_absent
+        };
+        self.send_and_stage((message, cache), head, (destinations, logs), groups, &picks, fx);
+        if message.qos > QoS::AtMostOnce {
             for destination in absent.iter().filter(|destination| !destination.is_log()) {
                 self.sessions.count_buffered_for_peer(*destination, message, fx);
             }
@@ -258,5 +259,11 @@ impl Shard {
         let mut cache = self.buffers.encode_cache.take().unwrap_or_default();
         cache.begin_message();
         cache
+    }
+
+    /// An assignment would call the destructor of the empty place.
+    #[inline(always)]
+    pub(crate) fn return_encode_cache(&mut self, cache: Box<EncodeCache>) {
+        self.buffers.encode_cache.get_or_insert(cache);
     }
 }

@@ -104,7 +104,7 @@ impl Shard {
         if frame.has_selected_members() || !siblings.is_empty() {
             self.relay_within_node(from, &frame, &message, &mut cache, &siblings, fx);
         }
-        self.buffers.encode_cache = Some(cache);
+        self.return_encode_cache(cache);
     }
 
     /// The plain filters of [`Shard::announced_routes`] for which this shard wants only QoS 0 messages directly.

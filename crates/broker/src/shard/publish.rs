@@ -91,6 +91,7 @@ impl Shard {
                 QoS::AtLeastOnce => {
                     self.may_delay_broadcasts() && self.postpone_until_routed(slot, ack, message, targets, now, fx)
                 }
+                QoS::ExactlyOnce if !self.may_hold_qos2(slot) => false,
                 QoS::ExactlyOnce => {
                     self.postpone_until_routed(slot, ack, message, targets, now, fx)
                         || self.refuse_before_dispatch((slot, conn), ack, message, targets, fx)
@@ -212,12 +213,13 @@ impl Shard {
         let (ticket, retained) = if !message.retain {
             (None, None)
         } else if self.refuse_beyond_retained_limit((slot, conn), published.ticket, message, fx) {
-            self.buffers.encode_cache = Some(cache);
+            self.return_encode_cache(cache);
             return 0;
         } else {
             self.retain_published(slot, message, &mut cache, fx)
         };
-        let burst = self.detect_burst(slot, published, message, input, routes, fx);
+        let is_alone = input.packet == input.bytes.len() || published.qos > QoS::AtLeastOnce;
+        let burst = if is_alone { None } else { self.detect_burst(slot, published, message, input, routes, fx) };
         let mark = self.sessions.publish_mark();
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
@@ -247,7 +249,7 @@ impl Shard {
             self.end_log_ordering(slot, &mut routes.trail, now, fx);
         }
         self.targets.cache_if_large(&mut routes.targets);
-        self.buffers.encode_cache = Some(cache);
+        self.return_encode_cache(cache);
         burst.map_or(0, |burst| burst.total_bytes() - input.packet)
     }
 
@@ -322,7 +324,7 @@ impl Shard {
             fx,
         );
         self.targets.relayed = Some(routes);
-        self.buffers.encode_cache = Some(cache);
+        self.return_encode_cache(cache);
         ticket
     }
 

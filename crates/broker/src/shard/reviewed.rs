@@ -163,7 +163,7 @@ impl Shard {
             self.end_log_ordering(slot, &mut routes.trail, now, fx);
         }
         self.targets.cache_if_large(&mut routes.targets);
-        self.buffers.encode_cache = Some(cache);
+        self.return_encode_cache(cache);
         self.clients[slot].publisher = publisher;
     }
 }

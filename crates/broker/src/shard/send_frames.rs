@@ -36,6 +36,7 @@ impl Shard {
     }
 
     /// Like [`Shard::send_frames`]. [`Destination::LOG`] among the destinations stands for the session groups in `logs`.
+    #[inline(always)]
     pub(super) fn send_and_stage(
         &mut self,
         (message, cache): (&MessageRef<'_>, &mut EncodeCache),

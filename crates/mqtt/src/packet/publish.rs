@@ -123,13 +123,16 @@ impl ForwardedPublish<'_> {
     pub fn encode_head(&self, version: Version, out: &mut Vec<u8>) {
         let first = first_byte(self.dup, self.qos, self.retain);
         match self.body_bytes(version) {
-            length @ 0..=0x7F => out.extend_from_slice(&[first, length as u8]),
+            length @ 0..=0x7F => {
+                out.extend_from_slice(&[first, length as u8, 0, self.topic().len() as u8]);
+                out.extend_from_slice(self.topic().as_bytes());
+            }
             length => {
                 out.put_u8(first);
                 out.put_varint(length);
+                out.put_binary(self.topic().as_bytes());
             }
         }
-        out.put_binary(self.topic().as_bytes());
         if self.qos != QoS::AtMostOnce {
             out.put_u16(self.packet_id);
         }

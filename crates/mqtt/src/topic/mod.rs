@@ -143,6 +143,7 @@ pub(crate) fn has_at_most_levels(text: &str, levels_max: Option<u16>) -> bool {
 
 /// Returns whether messages can be published to `name`. It must not be empty and must not contain wildcards or U+0000
 /// [MQTT-4.7.3-1], and has at most `levels_max` levels.
+#[inline]
 pub fn valid_name(name: &str, levels_max: Option<u16>) -> bool {
     !name.is_empty()
         && name.len() <= usize::from(u16::MAX)

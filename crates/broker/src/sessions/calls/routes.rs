@@ -33,6 +33,14 @@ impl Shard {
         self.sessions.outbox.is_divided() || self.sessions.outbox[SessionGroup::UNDIVIDED].weights.is_some()
     }
 
+    /// False if a QoS 2 message of this client can neither wait nor be refused before its dispatch.
+    #[inline(always)]
+    pub(crate) fn may_hold_qos2(&self, slot: u32) -> bool {
+        self.clients[slot].is_replicated()
+            || self.sessions.outbox.attachment(slot).is_some()
+            || self.may_delay_broadcasts()
+    }
+
     /// True if a message of QoS 1 or 2 has to wait because of its weight.
     pub(crate) fn delays_broadcast(&mut self, topic: &str, targets: &mut Targets, fx: &impl Effects) -> bool {
         let outbox = &self.sessions.outbox;
