@@ -4,9 +4,13 @@
 //! same result share them. That costs one allocation, and keeps the program small and its build short.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::pin::Pin;
+use std::time::Instant;
 
 use tokio::task::{JoinError, JoinHandle};
+
+use crate::allocator::{RELEASE_EVERY, release_free_memory};
 
 /// Erases the type of a task for a `JoinSet` or a runtime.
 pub fn boxed<T>(task: impl Future<Output = T> + Send + 'static) -> Pin<Box<dyn Future<Output = T> + Send>> {
@@ -35,10 +39,23 @@ pub fn spawn_blocking<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
     typed(spawn_any_blocking(Box::new(move || Box::new(work()))))
 }
 
+thread_local! {
+    /// The time at which this thread of the blocking pool last returned its free memory.
+    static RELEASED_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
 type AnyResult = Box<dyn Any + Send>;
 
 fn spawn_any_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(|| {
+        let result = work();
+        // Small jobs keep a thread of the pool alive, and with it the memory of an earlier large one.
+        if RELEASED_AT.get().is_none_or(|at| at.elapsed() >= RELEASE_EVERY) {
+            RELEASED_AT.set(Some(Instant::now()));
+            release_free_memory();
+        }
+        result
+    })
 }
 
 async fn typed<T: Any>(work: JoinHandle<AnyResult>) -> Result<T, JoinError> {

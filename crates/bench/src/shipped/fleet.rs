@@ -118,9 +118,8 @@ fn announce(address: SocketAddr, devices: Range<usize>) -> Fallible<()> {
         let session = Connect { clean: false, keep_alive: 300, ..Connect::new(Version::V4, &name) };
         let login = Connect { username: Some(&name), password: Some(&password), ..session };
         let mut connection = BlockingConnection::open(address, &login, Duration::from_millis(100))?;
-        wire::subscribe(&mut connection.out, Version::V4, 1, &[&format!("devices/{name}/commands")], 1);
-        PublishTemplate::new(Version::V4, &format!("devices/{name}/status"), 1, true, b"online")
-            .write(&mut connection.out, 2);
+        wire::subscribe(&mut connection.out, Version::V4, 1, &[&format!("commands/{name}")], 1);
+        PublishTemplate::new(Version::V4, &format!("status/{name}"), 1, true, b"online").write(&mut connection.out, 2);
         connection.flush()?;
         connections.push(connection);
     }
