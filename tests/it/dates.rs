@@ -117,6 +117,40 @@ fn a_delta_list_counts_in_a_file_and_at_a_configured_address() {
 }
 
 #[test]
+fn a_delta_list_does_not_stand_in_for_its_full_list() {
+    let mut node = Node::new();
+    let folder = authority(&node);
+    issue(&folder, "good", EC, "ca", "-days 9 -set_serial 1", "");
+    issue(&folder, "stolen", EC, "ca", "-days 9 -set_serial 2", "");
+    write_list(&folder, "expired", 2, "-crl_lastupdate 20200101000000Z -crl_nextupdate 20210101000000Z", "");
+    write_list(&folder, "ending", 2, "-crl_lastupdate 20220101000000Z -crldays 1", "");
+    write_list(&folder, "delta", 9, "-crldays 5", "2.5.29.27=critical,ASN1:INTEGER:1");
+    listener(&node, &[("cacertfile", "etc/own/ca.pem"), ("verify", "verify_peer"), ("crlfile", "etc/own/lists")]);
+    let port = node.port(2);
+    let admitted = || {
+        ["good", "stolen"].map(|name| answer(&folder, port, &format!("-cert {name}.pem -key {name}.key")) == ACCEPTED)
+    };
+    let install = |lists: &[&str]| {
+        crate::revocation::join(&folder, "next", lists);
+        fs::rename(folder.join("next"), folder.join("lists")).unwrap();
+    };
+    install(&["expired", "delta"]);
+    node.start();
+    assert_eq!(admitted(), [false, false]);
+    node.stop();
+
+    install(&["delta"]);
+    node.start();
+    assert_eq!(admitted(), [false, false]);
+    install(&["ending", "delta"]);
+    until("the full list counts, although it is older than the delta", || admitted() == [true, false]);
+    until("its end is announced", || !alarm(&node, "certificate_expires/mqtt:ssl:external/crl").is_empty());
+    install(&["delta"]);
+    node.logs("a delta list needs the full list");
+    assert_eq!(admitted(), [true, false]);
+}
+
+#[test]
 fn a_refused_certificate_is_logged_with_its_subject() {
     let mut node = Node::new();
     let folder = authority(&node);

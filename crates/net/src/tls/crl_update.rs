@@ -6,6 +6,8 @@ use openssl::asn1::Asn1Time;
 use openssl::x509::{X509, X509Crl, X509NameRef};
 use x509_parser::num_bigint::BigUint;
 
+use super::ffi::is_delta;
+
 /// Checks that each list is authentic and current, and not older than a present list of its issuer that is still current.
 ///
 /// An issuer that is not among `authorities` may be an intermediate CA that only clients send. Its signature is checked when a client
@@ -14,7 +16,8 @@ use x509_parser::num_bigint::BigUint;
 /// # Errors
 /// The reason why the present lists stay.
 pub fn check_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X509]) -> Result<(), String> {
-    check_each(new.iter(), present.iter(), authorities)
+    check_each(new.iter(), present.iter(), authorities)?;
+    check_full_lists_stay(new, present)
 }
 
 /// The same for the lists of a file. The lists of new issuers may come at any time, and lists that have not changed may have expired.
@@ -27,12 +30,21 @@ pub fn check_file_update(new: &[X509Crl], present: &[X509Crl], authorities: &[X5
         let earlier = present.iter().filter(|it| has_issuer(it, list.issuer_name()));
         check_each(std::iter::once(list), earlier, authorities)?;
     }
+    check_full_lists_stay(new, present)?;
     // The file of another CA would shut out all clients.
     let current =
         Vec::from_iter(present.iter().filter(|list| check_dates(list).is_ok()).map(|list| list.issuer_name()));
     let mut known = authorities.iter().map(|it| it.subject_name()).chain(current.iter().copied());
     let is_foreign = !current.is_empty() && !known.any(|name| new.iter().any(|list| has_issuer(list, name)));
     if is_foreign { Err("it has no list of a CA in cacertfile, or of one that had a list".into()) } else { Ok(()) }
+}
+
+/// A delta list in the place of its full list would shut out all clients.
+fn check_full_lists_stay(new: &[X509Crl], present: &[X509Crl]) -> Result<(), String> {
+    let has_full =
+        |lists: &[X509Crl], of: &X509Crl| lists.iter().any(|it| !is_delta(it) && has_issuer(it, of.issuer_name()));
+    let is_lost = new.iter().any(|list| has_full(present, list) && !has_full(new, list));
+    if is_lost { Err("a delta list needs the full list of its issuer beside it".into()) } else { Ok(()) }
 }
 
 pub(super) fn has_issuer(list: &X509Crl, name: &X509NameRef) -> bool {
@@ -59,6 +71,7 @@ fn check_each<'a>(
         }
         check_dates(list)?;
         // An issuer may have several lists in one answer, each for a part of its certificates.
+        let mut earlier = earlier.filter(|it| is_delta(it) == is_delta(list)).peekable();
         if earlier.peek().is_some() && earlier.all(|it| is_older(list, it)) {
             return Err("the list is older than the present one".into());
         }

@@ -73,6 +73,12 @@ pub(super) fn has_known_version(list: &X509Crl) -> bool {
     matches!(unsafe { X509_CRL_get_version(list.as_ptr()) }, 0 | 1)
 }
 
+/// Returns whether a revocation list has only the changes since a full one (RFC 5280, 5.2.4).
+pub(super) fn is_delta(list: &X509Crl) -> bool {
+    // SAFETY: only searches the extensions.
+    unsafe { sys::X509_CRL_get_ext_by_NID(list.as_ptr(), sys::NID_delta_crl, -1) >= 0 }
+}
+
 /// Wraps one of the codes `X509_V_ERR_…`.
 pub(super) fn verify_result(code: c_int) -> X509VerifyResult {
     // SAFETY: since OpenSSL 1.1 the text of any code is a constant.

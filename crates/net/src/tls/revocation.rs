@@ -44,17 +44,19 @@ impl ListSet {
         self.lists.iter().filter(revokes).any(|list| end_of(list) > now || !self.is_superseded(list))
     }
 
-    /// True if the issuer has a list that is newer, and lasts longer.
+    /// True if the issuer has a list that is newer, and lasts longer. A delta list never takes the place of a full one.
     pub fn is_superseded(&self, list: &X509Crl) -> bool {
         let is_newer = |it: &&X509Crl| it.last_update() > list.last_update() && end_of(it) > end_of(list);
-        self.lists.iter().filter(is_newer).any(|it| has_issuer(it, list.issuer_name()))
+        let may_replace =
+            |it: &X509Crl| has_issuer(it, list.issuer_name()) && (ffi::is_delta(list) || !ffi::is_delta(it));
+        self.lists.iter().filter(is_newer).any(may_replace)
     }
 
     pub fn has_current_list(&self) -> bool {
         self.lists.iter().any(|list| end_of(list) > Clock::epoch().0)
     }
 
-    /// Refuses a certificate that is revoked, or that no current list covers. `issuer` has signed it.
+    /// Refuses a certificate that is revoked, or that no current full list covers. `issuer` has signed it.
     pub fn look_up(&self, certificate: &X509, issuer: &X509) -> Result<(), X509VerifyResult> {
         if self.revokes(certificate) {
             return Err(ffi::verify_result(sys::X509_V_ERR_CERT_REVOKED));
@@ -76,7 +78,11 @@ impl ListSet {
         let (mut store, chain) = (X509StoreBuilder::new()?, Stack::new()?);
         store.add_cert(issuer.clone())?;
         store.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::CRL_CHECK)?;
-        self.lists.iter().try_for_each(|list| ffi::add_revocation_list(&mut store, list))?;
+        // OpenSSL would take a delta list for a full one.
+        self.lists
+            .iter()
+            .filter(|list| !ffi::is_delta(list))
+            .try_for_each(|list| ffi::add_revocation_list(&mut store, list))?;
         X509StoreContext::new()?.init(&store.build(), certificate, &chain, |context| {
             Ok(if context.verify_cert()? { Ok(()) } else { Err(context.error()) })
         })
