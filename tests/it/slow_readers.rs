@@ -70,6 +70,7 @@ fn the_keep_alive_of_tcp_is_on_only_if_the_zone_asks_for_it() {
         rows.filter(|row| row[1] == own && row[5].starts_with("02:")).count()
     };
     let mut before = node.client("before");
+    node.ctl(&["conf", "set", "zone.external.tcp_keepalive", "240,30,500"]).has("has no effect").ok();
     node.ctl(&["conf", "set", "zone.external.tcp_keepalive", "240,30,5"]).ok();
     before.ping();
     assert_eq!(with_timer(), 0);

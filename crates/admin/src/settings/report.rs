@@ -52,7 +52,11 @@ impl Report {
     /// Returns the report of one node.
     pub fn new(before: &Settings, after: &Settings, differences: Vec<Difference>) -> Report {
         let node = &before.node.name;
-        let mut warnings = &settings_warnings(after) - &settings_warnings(before);
+        let (mut warnings, known) = (settings_warnings(after), settings_warnings(before));
+        // One wrong value in the place of another has the same warning.
+        warnings.retain(|line| {
+            !known.contains(line) || differences.iter().any(|it| line.starts_with(&format!("{} ", it.key)))
+        });
         let unloaded = before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
         warnings.extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         for user in &before.access.users {

@@ -509,7 +509,7 @@ pub(crate) fn warnings(values: &Values) -> Vec<String> {
     let is_invalid = |text: &str| !["none", "off", "false", "0"].contains(&text) && parse_tcp_keepalive(text).is_none();
     let keys = values.names_under_prefix("zone").into_iter().map(|zone| format!("zone.{zone}.tcp_keepalive"));
     keys.filter(|key| values.text(key).is_some_and(is_invalid))
-        .map(|key| format!("{key} has no effect: it is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5"))
+        .map(|key| format!("{key} has no effect: it is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5, from 1,1,1 to 32767,32767,127"))
         .collect()
 }
 
