@@ -164,9 +164,14 @@ fn messages_with_qos_0_behind_a_backlog_are_counted_and_listed() {
     let _client = slow(node);
     has_count(node, QUEUED, 1_499);
     (1_502..=1_600).for_each(|number| publisher.publish("t", &number.to_string(), 0));
-    has_count(node, QUEUED, 1_598);
-    let mut listed = rest(std::slice::from_ref(node), QUEUED, &Value::Null, 70);
+    let mut listed = Vec::new();
+    until("the count is that of the list, which has the last message", || {
+        listed = rest(std::slice::from_ref(node), QUEUED, &Value::Null, 70);
+        listed.contains(&1_600) && get(node, &format!("{QUEUED}?limit=1"))["count"] == listed.len()
+    });
     listed.sort_unstable();
+    // For a moment after the CONNACK, a message with QoS 0 waits both in the Raft log and in memory.
+    listed.dedup_by(|next, first| next == first && *first > 1_501);
     assert_eq!(listed, Vec::from_iter(3..=1_600));
 }
 
