@@ -59,7 +59,7 @@ pub(crate) struct RouteCache {
 
 impl Targets {
     /// True if these are the targets of `topic`, looked up with these versions.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn are_current_for(&self, topic: &str, versions: (u64, u64)) -> bool {
         self.versions == versions && self.topic == topic
     }

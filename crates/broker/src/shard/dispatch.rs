@@ -264,6 +264,8 @@ impl Shard {
     /// An assignment would call the destructor of the empty place.
     #[inline(always)]
     pub(crate) fn return_encode_cache(&mut self, cache: Box<EncodeCache>) {
-        self.buffers.encode_cache.get_or_insert(cache);
+        if let Some(of_nested_message) = self.buffers.encode_cache.replace(cache) {
+            drop(of_nested_message);
+        }
     }
 }

@@ -119,7 +119,7 @@ impl ForwardedPublish<'_> {
     }
 
     /// Appends the packet without its payload.
-    #[inline]
+    #[inline(always)]
     pub fn encode_head(&self, version: Version, out: &mut Vec<u8>) {
         let first = first_byte(self.dup, self.qos, self.retain);
         match self.body_bytes(version) {

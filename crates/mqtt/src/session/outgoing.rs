@@ -505,6 +505,7 @@ fn send_pubrel(id: u16, client: ClientCapabilities, out: &mut OutputBuffer) {
     out.append_packet(|bytes| pubrel.encode(client.version, bytes));
 }
 
+#[inline(always)]
 fn send_publish(packet: &ForwardedPublish<'_>, version: Version, shared: Option<&Message>, out: &mut OutputBuffer) {
     out.append_publish(|bytes| packet.encode_head(version, bytes), packet.message.payload, shared);
 }

@@ -67,6 +67,7 @@ impl OutputBuffer {
 
     /// Appends a PUBLISH. `head` encodes everything before the payload. A large payload is referenced if `message`
     /// contains it.
+    #[inline(always)]
     pub(super) fn append_publish(
         &mut self,
         head: impl FnOnce(&mut Vec<u8>),
