@@ -11,6 +11,8 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use crate::client::LIMIT;
 use crate::node::Node;
 use crate::wire::bytes;
@@ -25,6 +27,9 @@ fn node() -> Node {
     node.set("listener.tcp.external.max_connections", "10000");
     node.set("listener.tcp.external.max_conn_rate", "1000000");
     node.start();
+    // A login shell allows 1,024 open files, and these tests have more clients.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("each user may use the hard limit");
     node
 }
 
