@@ -70,16 +70,16 @@ pub(crate) fn check_id_token(claims: &Value, settings: &SingleSignOn, nonce: &st
     let is_trusted =
         |it: &Option<&str>| *it == own || settings.trusted_audiences.iter().any(|trusted| Some(&**trusted) == *it);
     let time = |name: &str| claims[name].as_f64().or_else(|| claims[name].as_str()?.parse().ok());
-    let named = format!("its audience is {}", claims["aud"]);
+    let audience = &claims["aud"];
     let checks = [
         (claims["iss"] == settings.issuer, "it is from another issuer"),
         (
             audiences.contains(&own) && (!has_party || claims["azp"].as_str() == own),
-            &format!("it was issued to another client: {named}"),
+            &format!("it was issued to another client: its audience is {audience}"),
         ),
         (
             has_party || audiences.iter().all(is_trusted),
-            &format!("{named}, which has more than dashboard.sso.trusted_audiences"),
+            &format!("it has a further audience, which dashboard.sso.trusted_audiences lacks: {audience}"),
         ),
         (time("exp").is_some_and(|end| now < end), "it has expired"),
         (

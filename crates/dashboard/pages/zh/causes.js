@@ -29,8 +29,8 @@ export const causes = {
   "it is not signed with a public key. Choose RS256 or ES256 at the provider":
     "它不是用公钥算法签名的。请在提供方选择 RS256 或 ES256",
   "it is from another issuer": "它来自其他颁发者",
-  "it has a further audience, which dashboard.sso.trusted_audiences lacks":
-    "它还有一个不在 dashboard.sso.trusted_audiences 中的受众",
+  "it has a further audience, which dashboard.sso.trusted_audiences lacks: {audience}":
+    "它还有一个不在 dashboard.sso.trusted_audiences 中的受众：{audience}",
   "it has expired": "它已过期",
   "it is not valid yet. Compare the clocks": "它尚未生效。请核对时钟",
   "it belongs to another login": "它属于另一次登录",
@@ -39,7 +39,7 @@ export const causes = {
     "{+why}。请检查客户端 ID 和密钥，或设置 dashboard.sso.client_auth_method",
   "an argon2id hash is damaged, or costs more than m=65536,t=10,p=4": "argon2id 哈希已损坏，或开销超过 m=65536,t=10,p=4",
   "it has sent no ID token": "它没有发送 ID 令牌",
-  "it was issued to another client": "它是签发给另一个客户端的",
+  "it was issued to another client: its audience is {audience}": "它是签发给另一个客户端的：其受众是 {audience}",
   "a local account has the name {name}": "已有名为 {name} 的本地账号",
   "there is no active tenant {name}": "没有处于正常状态的租户 {name}",
   "{name} names both the platform and a tenant": "{name} 既代表平台，又是一个租户的名称",
