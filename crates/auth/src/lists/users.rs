@@ -74,7 +74,7 @@ pub struct StoredUser {
     traits: Arc<Traits>,
 }
 
-/// What a search through all users asks for. Users with equal traits share them.
+/// The facts that a search through all users needs. Users with equal traits share them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Traits {
     tenant: Option<String>,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use consensus::{Blob, BlobContents};
-use mqtt::Message;
+use mqtt::{Message, Now};
 
 use super::qos0::state::PathOverlap;
 use crate::clients::mailbox::QueuedMessage;
@@ -50,6 +50,14 @@ impl DeliveryFeed {
     pub fn delays_direct(&self) -> bool {
         self.late_until > 0 || self.overlap.is_some() || self.held_by.is_some()
     }
+}
+
+/// A connection that has been sent all before the position `fed`, and can get nothing more.
+pub(crate) struct BlockedConnection {
+    pub serial: u64,
+    pub fed: u64,
+    /// `None` until a sweep has seen it.
+    pub report_at: Option<Now>,
 }
 
 #[derive(Clone, Copy)]

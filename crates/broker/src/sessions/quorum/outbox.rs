@@ -90,7 +90,7 @@ pub(crate) struct RaftOutbox {
     /// Slots of the clients whose mailbox must be refilled from their [`DeliveryFeed`].
     pub touched: Vec<u32>,
     /// The connections whose packet identifiers are used up, by client slot.
-    pub(super) blocked: BTreeMap<u32, super::used_up_ids::BlockedConnection>,
+    pub(super) blocked: BTreeMap<u32, super::feed::BlockedConnection>,
     /// The replicated sessions of connected clients, by client slot.
     attachments: Slots<Attachment, 64>,
     /// Sessions that are attached but not opened yet, by the serial number of the [`ConnAddress`].

@@ -6,19 +6,12 @@
 use mqtt::Now;
 use mqtt::session::InflightEntry;
 
+use super::feed::BlockedConnection;
 use crate::clients::client::State;
 use crate::replica::queue::{HORIZON, position_of};
 use crate::replica::request::Extension;
 use crate::shard::Shard;
 use crate::timing::shard::USED_UP_IDS_MS;
-
-/// A connection that has been sent all before the position `fed`, and can get nothing more.
-pub(crate) struct BlockedConnection {
-    serial: u64,
-    fed: u64,
-    /// `None` until a sweep has seen it.
-    report_at: Option<Now>,
-}
 
 impl Shard {
     /// Watches a connection that has been sent all before the position `fed`, if it holds the identifier of the next message.
