@@ -23,6 +23,7 @@ const PARTS: &[(&str, Part)] = &[
     ("devices", messages::devices),
     ("drain", messages::drain),
     ("streams", messages::streams),
+    ("replicated", messages::replicated),
     ("footprint", footprint::run),
     ("fleet-memory", fleet::memory),
     ("fleet-start", fleet::start),

@@ -1,13 +1,14 @@
-//! Messages on one node: single ones of many devices, queued ones, and streams. The loads are those of `scenarios`.
+//! Single messages of many devices, queued ones, and streams. Most loads are those of `scenarios`.
 
 use std::time::Duration;
 
 use super::brokers::{Brokers, Side};
 use super::figures::{CPU, Figures, MEDIAN, P99};
 use super::row::{Goal, Row};
-use crate::durable::{Cluster, Options, Setup};
+use crate::durable::{Cluster, Kind, Options, Setup, connect_pairs};
 use crate::scenarios::{self, Metrics, RunOptions, micros};
 use crate::series::Series;
+use crate::traffic::{Pace, RunLength};
 use crate::{Fallible, disk, process};
 
 const SINGLE_PER_SECOND: f64 = 5_000.0;
@@ -17,6 +18,11 @@ const QUEUE_LENGTH: usize = 500;
 const QUEUE_PAUSE: Duration = Duration::from_millis(300);
 /// Streams differ by a few percent, so each round is divided into several short ones.
 const STREAM_TURNS: u32 = 3;
+const STREAMS: [&str; 5] = ["pairs-q1", "pairs-q0", "fan-in", "shared", "fan-64k"];
+const STREAM_PAIRS: usize = 50;
+const STREAM_WARM_UP: Duration = Duration::from_millis(500);
+/// The messages that each publisher of a stream has in flight.
+const WINDOW: u64 = 64;
 
 pub(super) fn devices(options: &Options, brokers: &Brokers) -> Fallible<Vec<Row>> {
     let mut persistent = Figures::new("devices, persistent", &[MEDIAN, P99, CPU]);
@@ -75,20 +81,49 @@ pub(super) fn drain(options: &Options, brokers: &Brokers) -> Fallible<Vec<Row>> 
 }
 
 pub(super) fn streams(options: &Options, brokers: &Brokers) -> Fallible<Vec<Row>> {
-    let mut figures = Figures::new("QoS 1 in streams", &["per_cpu_second", MEDIAN, P99]);
-    let (pairs, measure) = (scenarios::named("pairs-q1")?.run, options.measure / (2 * STREAM_TURNS));
-    for _ in 0..options.rounds * u64::from(STREAM_TURNS) {
+    let (mut rows, measure) = (Vec::new(), options.measure / (2 * STREAM_TURNS));
+    for name in STREAMS {
+        let scenario = scenarios::named(name)?;
+        let mut figures = Figures::new(scenario.about, &["per_cpu_second", P99]);
+        for _ in 0..options.rounds * u64::from(STREAM_TURNS) {
+            for broker in brokers.builds() {
+                // The comparison of brokers runs these loads on one core too.
+                let setup = broker.setup("node.shards = 1\n");
+                let load = |run| (scenario.run)(&RunOptions { measure, ..run });
+                figures.record(broker.side, on_new_node(options, &setup, load))?;
+            }
+        }
+        rows.push(figures.row("per_cpu_second", "deliveries per CPU-second").with_goal(Goal::RatioMin(1.0)));
+        rows.push(figures.row(P99, "p99, µs"));
+    }
+    Ok(rows)
+}
+
+/// Streams to persistent subscribers: on three nodes with a replica each, and on one node that keeps its sessions in memory.
+pub(super) fn replicated(options: &Options, brokers: &Brokers) -> Fallible<Vec<Row>> {
+    let mut in_memory = Figures::new("stream in memory", &[CPU, MEDIAN, P99]);
+    let mut replicated = Figures::new("replicated stream", &[CPU, MEDIAN, P99]);
+    for _ in 0..options.rounds {
         for broker in brokers.builds() {
-            // The comparison of brokers runs this load on one core too.
-            let setup = broker.setup("node.shards = 1\n");
-            figures.record(broker.side, on_new_node(options, &setup, |run| pairs(&RunOptions { measure, ..run })))?;
+            let one = Setup { kind: Kind::Memory, ..broker.setup("mqtt.session_durability = memory\n") };
+            in_memory.record(broker.side, stream_to_sessions(options, &one))?;
+            replicated.record(broker.side, stream_to_sessions(options, &Setup { nodes: 3, ..broker.setup("") }))?;
         }
     }
+    let row = |name, words| replicated.row(name, words).beside("in memory", in_memory.of(Side::Ours, name));
     Ok(vec![
-        figures.row("per_cpu_second", "deliveries per CPU-second").with_goal(Goal::RatioMin(1.0)),
-        figures.row(MEDIAN, "median, µs"),
-        figures.row(P99, "p99, µs"),
+        row(CPU, "CPU per message on all nodes, µs").with_goal(Goal::RatioMax(3.0)),
+        row(MEDIAN, "median, µs"),
+        row(P99, "p99, µs"),
     ])
+}
+
+fn stream_to_sessions(options: &Options, setup: &Setup) -> Fallible<Metrics> {
+    let cluster = Cluster::start(options, setup)?;
+    let (mut connections, mut traffic) = connect_pairs(options, &cluster, STREAM_PAIRS)?;
+    traffic.set_pace(Pace::Window(WINDOW));
+    let length = RunLength::Time { warm: STREAM_WARM_UP, measure: options.measure };
+    Ok(scenarios::throughput(&traffic.run(&mut connections, &cluster.pids(), length)?))
 }
 
 fn on_new_node(
@@ -103,7 +138,7 @@ fn on_new_node(
         brokers: cluster.pids(),
         measure: options.measure,
         payload: options.payload_bytes,
-        window: 64,
+        window: WINDOW,
         filters: 1,
         scale: options.scale,
         dir: options.dir.clone(),
