@@ -102,7 +102,11 @@ pub async fn read(node: &Node, place: Place, mut range: QueueRange, skipped: usi
             (Step::Searching(below), _) => range.search_below = Some(below),
             (Step::Found { entries, has_more }, files) => {
                 let count = entries.len();
-                let work = move || load(&entries, skipped, |ranges| files?.read(ranges).ok());
+                let work = move || {
+                    load(&entries, skipped, |ranges| {
+                        Some(files?.read(ranges).ok()?.into_iter().map(Vec::from).collect())
+                    })
+                };
                 let messages = background::run(work).await.unwrap_or_default();
                 if count == 0 || !messages.is_empty() {
                     return Ok(Batch { has_more: has_more || messages.len() < count, messages });

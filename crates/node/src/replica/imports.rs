@@ -92,7 +92,7 @@ impl ImportDriver for Importer<'_> {
     }
 
     fn read_blobs(&self, (_, segments): &Self::Journal, ranges: Vec<Range<u64>>) -> io::Result<Vec<Bytes>> {
-        Ok(segments.catalog.read(&ranges)?.into_iter().map(Bytes::from).collect())
+        segments.catalog.read(&ranges)
     }
 
     fn back_up_journal(&self, (dir, _): &Self::Journal) -> io::Result<()> {

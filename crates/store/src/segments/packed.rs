@@ -7,6 +7,8 @@ use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+
 use super::catalog::{Catalog, JournalFile, create_new, remove};
 use super::reader::{intersection, read_until_full_or_eof, record_at};
 use super::{SEGMENT_BYTES, record};
@@ -108,7 +110,7 @@ impl Catalog {
         if self.files_overlapping(&range).iter().all(is_before) && self.files.lock().range(range.end..).next().is_some()
         {
             let (entry, path) = (JournalFile { start, end: range.end, salt: None, bytes: 0 }, self.dir.join("new-gap"));
-            let bytes = write_extents(&create_new(&path)?, &[range], |_| Ok(vec![bytes.to_vec()]))?;
+            let bytes = write_extents(&create_new(&path)?, &[range], |_| Ok(vec![Bytes::copy_from_slice(bytes)]))?;
             fs::rename(path, self.path(entry))?;
             self.push(JournalFile { bytes, ..entry });
         }
@@ -133,7 +135,7 @@ impl Catalog {
 fn write_extents(
     file: &File,
     extents: &[Range<u64>],
-    read: impl Fn(&[Range<u64>]) -> io::Result<Vec<Vec<u8>>>,
+    read: impl Fn(&[Range<u64>]) -> io::Result<Vec<Bytes>>,
 ) -> io::Result<u64> {
     let numbers: Vec<_> = extents.iter().flat_map(|e| [e.start, e.end]).map(u64::to_be_bytes).collect();
     let (mut index, mut out) = (Vec::new(), BufWriter::new(file));

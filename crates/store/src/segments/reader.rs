@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
+use bytes::Bytes;
+
 use super::catalog::{Catalog, JournalFile, remove};
 use super::{packed, record};
 
@@ -19,7 +21,7 @@ pub(super) struct OpenJournalFile {
 }
 
 impl Catalog {
-    pub fn read(&self, ranges: &[Range<u64>]) -> io::Result<Vec<Vec<u8>>> {
+    pub fn read(&self, ranges: &[Range<u64>]) -> io::Result<Vec<Bytes>> {
         let (_held, mut last, mut all) = (self.reading.read(), None, Vec::with_capacity(ranges.len()));
         for run in ranges.chunk_by(|a, b| (a.end..a.end + GAP_BYTES).contains(&b.start)) {
             let (start, end) = (run[0].start, run[run.len() - 1].end);
@@ -27,11 +29,13 @@ impl Catalog {
             self.for_each_stored_part(start..end, File::options().read(true), &mut last, |file, offset, part| {
                 read_until_full_or_eof(file, &mut bytes[part], offset)
             })?;
-            match run {
-                [_] => all.push(bytes),
-                _ => {
-                    all.extend(run.iter().map(|r| bytes[(r.start - start) as usize..(r.end - start) as usize].to_vec()))
-                }
+            let parts = run.iter().map(|range| (range.start - start) as usize..(range.end - start) as usize);
+            // A slice keeps the whole buffer alive, so the parts of a buffer that is mostly gaps are copied.
+            if 2 * parts.clone().map(|part| part.len()).sum::<usize>() >= bytes.len() {
+                let shared = Bytes::from(bytes);
+                all.extend(parts.map(|part| shared.slice(part)));
+            } else {
+                all.extend(parts.map(|part| Bytes::copy_from_slice(&bytes[part])));
             }
         }
         Ok(all)

@@ -34,6 +34,18 @@ fn part(segment: u64, range: Range<u64>) -> Range<u64> {
     segment * SEGMENT_BYTES + range.start..segment * SEGMENT_BYTES + range.end
 }
 
+#[test]
+fn only_the_parts_of_a_dense_read_share_their_buffer() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut segments = Segments::open(Arc::new(Catalog::open(dir.path()).unwrap()), 1).unwrap();
+    segments.append(0, &[vec![7; 4_000].into()]);
+    segments.sync().unwrap();
+    for (second, is_shared) in [(210..310, true), (3_000..3_100, false)] {
+        let parts = segments.catalog.read(&[100..200, second]).unwrap();
+        assert!(parts.iter().all(|part| *part == [7; 100][..] && part.is_unique() != is_shared));
+    }
+}
+
 fn has(dir: &Path, ranges: &[Range<u64>]) -> bool {
     Catalog::open(dir).unwrap().read(ranges).unwrap().into_iter().eq(ranges.iter().map(expected))
 }

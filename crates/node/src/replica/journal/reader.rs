@@ -43,7 +43,7 @@ fn read_with_retries(catalog: &Catalog, ranges: &[Range<u64>]) -> Vec<Bytes> {
     let is_of_medium = |error: &io::Error| error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     for attempt in 1.. {
         match catalog.read(ranges) {
-            Ok(all) => return all.into_iter().map(Bytes::from).collect(),
+            Ok(all) => return all,
             Err(error) if attempt >= ATTEMPTS && is_of_medium(&error) => break,
             Err(error) if attempt == 1 => {
                 tracing::error!(%error, "queued messages cannot be read, trying again")
@@ -53,8 +53,8 @@ fn read_with_retries(catalog: &Catalog, ranges: &[Range<u64>]) -> Vec<Bytes> {
         thread::sleep(RETRY_AFTER);
     }
     let one = |range: &Range<u64>| {
-        let zeros = || vec![0; (range.end - range.start) as usize];
-        catalog.read(slice::from_ref(range)).ok().and_then(|mut all| all.pop()).unwrap_or_else(zeros).into()
+        let zeros = || vec![0; (range.end - range.start) as usize].into();
+        catalog.read(slice::from_ref(range)).ok().and_then(|mut all| all.pop()).unwrap_or_else(zeros)
     };
     ranges.iter().map(one).collect()
 }
