@@ -99,8 +99,13 @@ impl<'a> ArrivingMessage<'a> {
         self.source.map(|(_, like)| like.message())
     }
 
+    /// The message in a buffer that all its readers share.
     pub fn message(&self) -> Option<Message> {
-        self.message.get_or_init(|| self.source.and_then(|(bytes, like)| like.with_other_payload(bytes))).clone()
+        self.message.get_or_init(|| self.copy()).clone()
+    }
+
+    pub fn copy(&self) -> Option<Message> {
+        self.source.and_then(|(bytes, like)| like.with_other_payload(bytes))
     }
 }
 

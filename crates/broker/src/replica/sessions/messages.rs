@@ -401,6 +401,7 @@ impl Sessions {
             let is_shared =
                 targets * if self.group.is_subgroup() { SessionGroup::SUBGROUPS } else { 1 } >= SHARING_TARGETS_MIN;
             self.change_queue(target.session(), |editor| {
+                editor.is_only_reader = targets == 1;
                 messages.iter().for_each(|one| editor.publish(one, like));
                 if is_shared {
                     editor.dedup_tail_blocks();

@@ -34,6 +34,8 @@ pub(super) struct QueueEditor<'a> {
     /// The number and the bytes of the new messages that were published to the queue in this change.
     published: (u64, u64),
     pool: &'a mut BlockPool,
+    /// True if no other queue gets the messages. They then need no atomic count of references.
+    pub is_only_reader: bool,
 }
 
 impl QueueEditor<'_> {
@@ -43,7 +45,8 @@ impl QueueEditor<'_> {
         if let Some(item) = self.queue.push(QueueItem { stored: Some(arrival.stored), ..like }, self.flow)
             && let Some((address, notices)) = &mut self.to
         {
-            notices.push(Notice::Deliver(*address, Delivery { item, message: arrival.message() }));
+            let message = if self.is_only_reader { arrival.copy() } else { arrival.message() };
+            notices.push(Notice::Deliver(*address, Delivery { item, message }));
         }
     }
 
@@ -112,7 +115,14 @@ impl Sessions {
             Some(to) => self.audience.feed_of(node).map(|feed| (to, &mut feed.deliveries)),
             None => None,
         };
-        let mut editor = QueueEditor { flow: flow_of(queue), queue, to, published: (0, 0), pool: &mut self.pool };
+        let mut editor = QueueEditor {
+            flow: flow_of(queue),
+            queue,
+            to,
+            published: (0, 0),
+            pool: &mut self.pool,
+            is_only_reader: false,
+        };
         let result = change(&mut editor);
         let QueueEditor { queue, mut to, published: (count, bytes), .. } = editor;
         let flow = flow_of(queue);
@@ -167,6 +177,7 @@ impl Sessions {
             to: None,
             published: (0, 0),
             pool: &mut self.pool,
+            is_only_reader: false,
         };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
         debug_assert!(queue.window.is_empty(), "no connection gets messages directly from a work queue");
