@@ -507,7 +507,12 @@ fn send_pubrel(id: u16, client: ClientCapabilities, out: &mut OutputBuffer) {
 
 #[inline(always)]
 fn send_publish(packet: &ForwardedPublish<'_>, version: Version, shared: Option<&Message>, out: &mut OutputBuffer) {
-    out.append_publish(|bytes| packet.encode_head(version, bytes), packet.message.payload, shared);
+    out.append_publish(
+        #[inline(always)]
+        |bytes| packet.encode_head(version, bytes),
+        packet.message.payload,
+        shared,
+    );
 }
 
 /// Returns the distance from `first` to `id`, wrapping around.
