@@ -470,7 +470,21 @@ impl<M: Machine, T> Group<M, T> {
         let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended() && !self.is_paused())
             || self.leadership.as_ref().is_some_and(is_sending);
         let paced = self.leadership.as_ref().and_then(|leadership| leadership.paced_until).unwrap_or(u64::MAX);
-        self.is_active(now).then_some(if has_work { now.at } else { self.tick_at.min(paced) })
+        self.is_active(now).then_some(if has_work { now.at } else { self.tick_wake_at(now).min(paced) })
+    }
+
+    /// The only member of a cluster sends no heartbeats and needs no election, so it skips ticks while it has no entries.
+    fn tick_wake_at(&self, now: Now) -> u64 {
+        let is_settled = |engine: &RaftEngine| engine.is_leader() && !engine.has_unwritten_commit();
+        let rests = self.journal.is_quiet(now.at)
+            && self.peers.members().next().is_none()
+            && self.engine.as_ref().is_some_and(is_settled)
+            && !self.is_stopping;
+        if !rests {
+            return self.tick_at;
+        }
+        let due = self.machine.due_at().map(|at| now.at.saturating_add(at.saturating_sub(self.clock.read(now))));
+        due.unwrap_or(u64::MAX).clamp(self.tick_at, self.tick_at + STATUS_MS - TICK_MS)
     }
 
     fn tick(&mut self, now: Now) {

@@ -14,7 +14,7 @@ use crate::ledger::ProposalLedger;
 use crate::lineage::{Lineage, LogEnd, UncommittedTail, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::JournalNotes;
-use crate::timing::{STUCK_MS, TIMES_FRESH_MS};
+use crate::timing::{QUIET_MS, STUCK_MS, TIMES_FRESH_MS};
 use crate::{Effect, codec};
 
 /// The first byte of a checkpoint.
@@ -243,6 +243,10 @@ impl Journal {
 
     pub fn is_synced(&self, address: u64) -> bool {
         self.synced >= address
+    }
+
+    pub fn is_quiet(&self, now: u64) -> bool {
+        self.syncs.is_empty() && now >= self.progress_at + QUIET_MS
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {

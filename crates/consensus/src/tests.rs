@@ -5,6 +5,7 @@ mod cluster;
 mod machine;
 
 use crate::id::SeededRng;
+use crate::timing::{QUIET_MS, STATUS_MS, TICK_MS};
 use crate::{Ending, Event, MarkedEntryProgress, MemberState, Role};
 use cluster::{Cluster, STEP_MS, SUBGROUPS, key, number_of};
 
@@ -18,6 +19,24 @@ fn copies(cluster: &Cluster) -> usize {
 
 fn recoveries(cluster: &Cluster) -> usize {
     cluster.count_events(|event| matches!(event, Event::Recovered { .. } | Event::Diverged))
+}
+
+#[test]
+fn only_a_quiet_node_without_peers_skips_ticks() {
+    let longest_sleep = |cluster: &mut Cluster| {
+        let sleep = |_| {
+            cluster.step();
+            cluster.nodes[0].groups[0].wake_at(cluster.now).expect("it has a replica") - cluster.now.at
+        };
+        (0..20).map(sleep).max()
+    };
+    for (nodes, sleep_at_rest) in [(1, STATUS_MS), (2, TICK_MS)] {
+        let mut cluster = Cluster::undivided(nodes, 0);
+        cluster.run(2 * QUIET_MS);
+        assert_eq!(longest_sleep(&mut cluster), Some(sleep_at_rest));
+        cluster.propose(0, 0);
+        assert_eq!(longest_sleep(&mut cluster), Some(TICK_MS));
+    }
 }
 
 #[test]

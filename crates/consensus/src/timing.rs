@@ -113,6 +113,8 @@ pub(crate) const NOTABLE_SYNC_MS: u64 = 100;
 pub(crate) const SLOW_SYNC_MS: u64 = 250;
 /// A disk counts as stuck when a sync takes this long. A sync may first wait as long for the previous one.
 pub(crate) const STUCK_MS: u64 = 2_000;
+/// Time without a sync after which a journal counts as quiet.
+pub(crate) const QUIET_MS: u64 = 5_000;
 /// Time after the last sync for which the measured durations stay valid. An idle disk may have recovered since.
 pub(crate) const TIMES_FRESH_MS: u64 = 60_000;
 /// Time without a new entry after which a checkpoint is written even if it frees little space.

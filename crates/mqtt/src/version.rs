@@ -79,3 +79,25 @@ impl Now {
 /// Wall clock time in milliseconds since 1970. Used for times that must stay valid after a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
+
+impl Epoch {
+    /// Returns the time until the next multiple of `period`, but at least half a period. Periodic tasks that wait this long share
+    /// their wake-ups.
+    pub fn until_tick(self, period: std::time::Duration) -> std::time::Duration {
+        let period = (period.as_millis() as u64).max(1);
+        std::time::Duration::from_millis((period - self.0 % period).max(period / 2))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_tick_is_on_the_grid_unless_that_is_less_than_half_a_period_away() {
+        let waits = [1_000, 1_001, 1_100, 1_199].map(|at| Epoch(at).until_tick(Duration::from_millis(200)).as_millis());
+        assert_eq!(waits, [200, 199, 100, 100]);
+    }
+}

@@ -69,7 +69,7 @@ struct DropEpisode {
 pub async fn run_drop_alarms(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, control: ControlHandle) {
     let mut episodes = DropEpisodes::default();
     loop {
-        tokio::time::sleep(COLLECT_EVERY).await;
+        platform::task::tick(COLLECT_EVERY).await;
         let now = episodes.collect(&node, &shards, &control).await;
         episodes.expire(now).into_iter().for_each(|reason| control.deactivate_alarm(reason.alarm()));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use platform::allocator::RELEASE_EVERY;
 use platform::host;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::control::message::{ControlHandle, ControlMessage};
 use crate::pressure::MemoryGauge;
@@ -30,7 +30,7 @@ struct UsageSample {
 
 impl UsageSample {
     async fn take_after_interval() -> UsageSample {
-        sleep(SAMPLE_EVERY).await;
+        platform::task::tick(SAMPLE_EVERY).await;
         UsageSample { bytes: host::resident_memory().data, cpu: host::process_cpu_time() }
     }
 

@@ -6,11 +6,16 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::pin::Pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::task::{JoinError, JoinHandle};
 
 use crate::allocator::{RELEASE_EVERY, release_free_memory};
+
+/// Waits for the next turn of a periodic task: see [`mqtt::Epoch::until_tick`]. An idle node spends its CPU time on wake-ups.
+pub async fn tick(period: Duration) {
+    tokio::time::sleep(crate::Clock::epoch().until_tick(period)).await;
+}
 
 /// Erases the type of a task for a `JoinSet` or a runtime.
 pub fn boxed<T>(task: impl Future<Output = T> + Send + 'static) -> Pin<Box<dyn Future<Output = T> + Send>> {

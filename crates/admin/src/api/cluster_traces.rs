@@ -390,7 +390,7 @@ pub(crate) async fn run_trace_schedule(admin: Arc<Admin>) {
     loop {
         update_trace_files(&admin).await;
         message_trace::stop_if_expired(&admin).await;
-        tokio::time::sleep(CHECK_EVERY).await;
+        platform::task::tick(CHECK_EVERY).await;
     }
 }
 

@@ -61,7 +61,7 @@ pub async fn monitor_memory(driver: &impl MemoryDriver) {
     // The least that all clients have held since the node refuses messages.
     let mut held_least = None;
     loop {
-        driver.sleep(budget.next_check_delay()).await;
+        driver.sleep(driver.epoch().until_tick(budget.next_check_delay())).await;
         let (before, measured) = (budget.pressure(), driver.measure());
         budget = driver.update_budget(measured);
         let (now, resident) = (budget.pressure(), measured.data + measured.files);

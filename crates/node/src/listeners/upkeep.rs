@@ -32,7 +32,7 @@ impl Listeners {
                 }
             }
             drop(changing);
-            tokio::time::sleep(RETRY_EVERY).await;
+            platform::task::tick(RETRY_EVERY).await;
         }
     }
 

@@ -26,7 +26,7 @@ pub async fn watch(access_control: Arc<AccessControl>, alarms: AlarmHandle) {
             active.insert(name);
         }
         before.difference(&active).for_each(|name| alarms.deactivate(name));
-        tokio::time::sleep(CHECK_EVERY).await;
+        platform::task::tick(CHECK_EVERY).await;
     }
 }
 

@@ -36,7 +36,7 @@ pub async fn watch(alarms: &AlarmHandle, look: impl Fn() -> TlsState) {
             alarms.update(name, details.clone(), message.clone());
         }
         known = current;
-        tokio::time::sleep(CHECK_EVERY).await;
+        platform::task::tick(CHECK_EVERY).await;
     }
 }
 

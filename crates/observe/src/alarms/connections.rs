@@ -23,7 +23,7 @@ type CongestionAlarms = BTreeMap<String, (Instant, Duration)>;
 pub async fn watch(node: &Node) {
     let (mut congested, mut full) = (CongestionAlarms::new(), BTreeSet::new());
     loop {
-        tokio::time::sleep(CHECK_EVERY).await;
+        platform::task::tick(CHECK_EVERY).await;
         check_listeners(&mut full, node.listeners(), node.alarms());
         if node.has_peers() {
             node.check_lane_lags().await;

@@ -56,7 +56,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHan
             None if written == WRITTEN_CHECKS => alarms.deactivate("disk_write_failed"),
             None => {}
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        platform::task::tick(CHECK_EVERY).await;
     }
 }
 
