@@ -61,6 +61,8 @@ struct InboxState<T> {
     bytes: AtomicUsize,
     /// True if no wake-up is needed: the owner has been woken, or checks the list before it sleeps.
     is_awake: AtomicBool,
+    /// See [`Inbox::set_has_timer`].
+    has_timer: AtomicBool,
     wake: Arc<dyn Wake>,
 }
 
@@ -82,6 +84,7 @@ pub fn inbox<T>(wake: Box<dyn Wake>) -> (Sender<T>, Inbox<T>) {
         items: Mutex::new(Vec::new()),
         bytes: AtomicUsize::new(0),
         is_awake: AtomicBool::new(false),
+        has_timer: AtomicBool::new(false),
         wake: wake.into(),
     });
     (Sender(inner.clone()), Inbox(inner))
@@ -100,6 +103,22 @@ impl<T> Sender<T> {
             items.push(item);
             self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
+        self.wake_owner();
+    }
+
+    /// Sends an item that can wait for the owner's timer. The owner is woken only if it has none.
+    pub fn send_for_timer(&self, item: T) {
+        let mut items = self.0.items.lock();
+        items.push(item);
+        // Read under the lock: an owner that has withdrawn its timer checks the list afterwards, in `may_sleep`.
+        let has_timer = self.0.has_timer.load(Ordering::Relaxed);
+        drop(items);
+        if !has_timer {
+            self.wake_owner();
+        }
+    }
+
+    fn wake_owner(&self) {
         if !self.0.is_awake.swap(true, Ordering::AcqRel) {
             wake(&self.0.wake);
         }
@@ -130,6 +149,11 @@ impl<T> Inbox<T> {
         self.0.is_awake.store(true, Ordering::Relaxed);
     }
 
+    /// Sets whether a timer will end the owner's next sleep early enough for the items of [`Sender::send_for_timer`].
+    pub fn set_has_timer(&self, has_timer: bool) {
+        self.0.has_timer.store(has_timer, Ordering::Relaxed);
+    }
+
     /// Returns true if the inbox is empty. Items that are sent after this call wake the owner.
     pub fn may_sleep(&self) -> bool {
         self.0.is_awake.store(false, Ordering::Release);
@@ -150,6 +174,19 @@ mod tests {
         fn wake(&self) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    #[test]
+    fn an_item_for_the_timer_wakes_only_an_owner_without_one() {
+        let wakes = Arc::new(Count::default());
+        let (sender, inbox) = inbox(Box::new(wakes.clone()));
+        inbox.set_has_timer(true);
+        sender.send_for_timer(1);
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+        inbox.set_has_timer(false);
+        assert!(!inbox.may_sleep(), "the item is found before a sleep without a timer");
+        sender.send_for_timer(2);
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
     }
 
     #[test]

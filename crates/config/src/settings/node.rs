@@ -32,7 +32,7 @@ settings! {
         /// control group.
         max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
         /// A thread with many clients pauses between its turns for up to 0.4 ms, and lets requests for replicated sessions wait for
-        /// a common commit for up to 1 ms (2 ms in a cluster, 8 ms with twelve groups). That saves processor time, and delays
+        /// a common commit for up to 1 ms (2 ms in a cluster, 4 ms with twelve groups). That saves processor time, and delays
         /// messages by as much.
         /// Choose `off` if such a delay matters.
         coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on" @ AtOnce];

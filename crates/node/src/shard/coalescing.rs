@@ -91,6 +91,11 @@ impl WakeupCoalescer {
         self.had_quiet_crowd && is_recent && self.most_requests <= BATCH_REQUESTS_MAX && now > self.stalled_until
     }
 
+    /// True if the shard has so many reads that it pauses between its turns.
+    pub fn is_pausing(&self) -> bool {
+        self.interval.is_some()
+    }
+
     fn next_interval(&self) -> Option<u64> {
         if self.clients < CLIENTS_MIN {
             return None;

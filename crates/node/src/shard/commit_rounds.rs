@@ -1,4 +1,4 @@
-//! The times at which the requests of many quiet clients leave for the Raft log, so that they share a commit round (ADR 0125).
+//! The times at which the requests of many quiet clients leave for the Raft log, so that they share a commit round (ADR 0125, 0152).
 //! [`super::coalescing`] decides whether the clients are quiet.
 
 use std::time::{Duration, Instant};
@@ -9,9 +9,9 @@ const SIBLING_WAIT: Duration = Duration::from_micros(40);
 /// Returns the time between two rounds. It grows with the number of journals that a round syncs.
 pub fn interval(has_peers: bool, is_divided: bool) -> Duration {
     Duration::from_micros(match (has_peers, is_divided) {
-        (false, false) => 1_000,
+        (false, false) => 800,
         (true, false) => 2_000,
-        (_, true) => 8_000,
+        (_, true) => 4_000,
     })
 }
 

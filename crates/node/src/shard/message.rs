@@ -84,6 +84,8 @@ pub enum ShardMessage {
     ChangesStored(u64),
     /// A message for the session replica, which shard 0 drives.
     Replica(ReplicaMessage),
+    /// For shard 0: requests of a sibling that are to wait for the next commit round.
+    EarlyBatch(broker::replica::RequestBatch),
     /// The journals that a division has made, and the number of wipes before it began.
     JournalsDivided(Box<OpenedSubgroups>, u64),
     /// The session replica has finished a processing step on its own thread, and can return to shard 0.

@@ -130,6 +130,8 @@ pub struct Worker {
     coalescing: WakeupCoalescer,
     /// `Some` while requests for the Raft log wait for others.
     commit_round: Option<CommitRound>,
+    /// On shard 0: the batches of its siblings that wait for that round.
+    early_batches: Vec<broker::replica::RequestBatch>,
     ring: Ring,
     /// The inbox of the TLS handshake thread, which starts with the first handshake.
     handshakes: Option<Sender<PendingHandshake>>,
@@ -211,6 +213,7 @@ impl Worker {
             pending_conns: PendingConns::default(),
             coalescing: WakeupCoalescer::default(),
             commit_round: None,
+            early_batches: Vec::new(),
             ring,
             handshakes: None,
             read_queue: Vec::new(),

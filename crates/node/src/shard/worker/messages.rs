@@ -9,6 +9,9 @@ impl Worker {
         self.inbox.suppress_wakes();
         let earlier = self.effects.dirty.len();
         for message in messages.drain(..) {
+            if !self.early_batches.is_empty() && replicating::stays_behind_batches(&message) {
+                self.submit_early_batches(now);
+            }
             self.handle_shard_message(message, now);
         }
         self.defer_connacks(earlier, now);
@@ -46,6 +49,7 @@ impl Worker {
                 self.handle_frames(peer, &mut frames);
             }
             ShardMessage::Replica(message) => self.send_to_replica(message, now),
+            ShardMessage::EarlyBatch(batch) => self.early_batches.push(batch),
             ShardMessage::JournalsDivided(parts, wipes) => self.finish_division(*parts, wipes, now),
             ShardMessage::ReplicaTurnEnded => self.collect_replica_thread_result(now),
             ShardMessage::Notices(notices) => self.handle_replica_notifications(notices, now),

@@ -56,6 +56,11 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
     )
 }
 
+/// Returns whether the replica has to get earlier batches before this message. The end of a sync starts no commit round.
+pub(super) fn stays_behind_batches(message: &ShardMessage) -> bool {
+    needs_replica(message) && !matches!(message, ShardMessage::Replica(ReplicaMessage::Synced(..)))
+}
+
 impl Worker {
     pub(super) fn replica_status(&self, now: Now) -> Option<ReplicaStatus> {
         self.host.as_ref()?.status(self.consensus_now(now))
@@ -87,9 +92,7 @@ impl Worker {
     /// Submits this loop iteration's requests to the replica, and runs the replica if it has work.
     pub(super) fn submit_and_run_replica(&mut self, now: Now) {
         self.await_commit_round(now);
-        while let Some(batch) = self.shard.take_batch(now) {
-            self.send_to_replica(ReplicaMessage::Batch(batch), now);
-        }
+        self.send_due_batches(now);
         if self.lending.waiting.is_some() {
             return;
         }
@@ -119,19 +122,48 @@ impl Worker {
     /// Holds the requests of quiet clients back until the next commit round begins.
     fn await_commit_round(&mut self, now: Now) {
         let may_wait = self.coalescing.has_quiet_crowd(now) && self.shared.coalesces_wakeups.load(Ordering::Relaxed);
-        match self.commit_round {
-            Some(round) if !may_wait || round.has_begun(Instant::now()) => {
-                self.commit_round = None;
-                self.shard.release_batches();
-            }
-            Some(_) => _ = self.shard.postpone_batches(now),
-            None if may_wait && self.shard.postpone_batches(now) => {
-                let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
-                let interval = commit_rounds::interval(has_peers, self.shard.is_divided());
-                let since_1970 = UNIX_EPOCH.elapsed().unwrap_or_default();
-                self.commit_round = Some(CommitRound::next(interval, Instant::now(), since_1970));
-            }
-            None => {}
+        if !may_wait && self.commit_round.is_none() && self.early_batches.is_empty() {
+            return;
+        }
+        let has_begun = self.commit_round.take_if(|round| round.has_begun(Instant::now())).is_some();
+        // Siblings that have sent several batches will send more, and need not wake this shard if it has a timer already.
+        let expects_batches = has_begun && self.early_batches.len() > 1;
+        if has_begun {
+            self.submit_early_batches(now);
+        }
+        let has_postponed = may_wait && !has_begun && self.shard.postpone_batches(now);
+        if !has_postponed {
+            self.shard.release_batches();
+        } else if self.number > 0 && self.commit_round.is_none() && !self.coalescing.is_pausing() {
+            return self.send_batches_early(now);
+        }
+        if self.commit_round.is_none() && (has_postponed || expects_batches || !self.early_batches.is_empty()) {
+            let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
+            let interval = commit_rounds::interval(has_peers, self.shard.is_divided());
+            let since_1970 = UNIX_EPOCH.elapsed().unwrap_or_default();
+            self.commit_round = Some(CommitRound::next(interval, Instant::now(), since_1970));
+        }
+        self.inbox.set_has_timer(self.commit_round.is_some());
+    }
+
+    /// Lets shard 0 hold the postponed batches. With few turns in a round, a batch for each is cheaper than a timer (ADR 0152).
+    fn send_batches_early(&mut self, now: Now) {
+        self.send_due_batches(now);
+        self.shard.release_batches();
+        while let Some(batch) = self.shard.take_batch(now) {
+            self.effects.siblings[0].sender.send_for_timer(ShardMessage::EarlyBatch(batch));
+        }
+    }
+
+    fn send_due_batches(&mut self, now: Now) {
+        while let Some(batch) = self.shard.take_batch(now) {
+            self.send_to_replica(ReplicaMessage::Batch(batch), now);
+        }
+    }
+
+    pub(super) fn submit_early_batches(&mut self, now: Now) {
+        for batch in std::mem::take(&mut self.early_batches) {
+            self.send_to_replica(ReplicaMessage::Batch(batch), now);
         }
     }
 
