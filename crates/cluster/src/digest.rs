@@ -29,8 +29,19 @@ impl Digest {
 /// Hashes one entry.
 pub(crate) fn hash(key: &[u8], value: &[u8]) -> u64 {
     let mut hasher = SipHasher13::new_with_keys(0x666c_6f63, 0x6b6d_7121);
-    hasher.write(&(key.len() as u64).to_le_bytes());
+    hasher.write_u64((key.len() as u64).to_le());
     hasher.write(key);
     hasher.write(value);
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_releases_hash_the_same_bytes() {
+        let bytes = b"\x03\0\0\0\0\0\0\0keyvalue";
+        assert_eq!(hash(b"key", b"value"), SipHasher13::new_with_keys(0x666c_6f63, 0x6b6d_7121).hash(bytes));
+    }
 }

@@ -332,6 +332,7 @@ impl Message {
     }
 
     /// Returns the topic as bytes. Faster than [`Message::view`], which checks that texts are valid UTF-8.
+    #[inline]
     pub fn topic_bytes(&self) -> &[u8] {
         let at = header_bytes(self.0[0]);
         &self.0[at..at + u16_at(&self.0, 7)]

@@ -146,14 +146,13 @@ impl OutputBuffer {
     /// Fills `pieces` with the next unwritten data, at most `left` bytes. Returns the number of slices; no slice is empty.
     pub fn fill_io_slices<'a>(&'a self, pieces: &mut [IoSlice<'a>], mut left: usize) -> usize {
         let mut count = 0;
-        for (slot, bytes) in pieces.iter_mut().zip(self.unwritten_slices()) {
-            if left == 0 {
-                break;
-            }
+        // A `for` loop would keep the state of the nested iterators in memory, which takes more instructions.
+        self.unwritten_slices().try_for_each(|bytes| {
+            let slot = pieces.get_mut(count).filter(|_| left > 0)?;
             *slot = IoSlice::new(&bytes[..bytes.len().min(left)]);
-            left -= slot.len();
-            count += 1;
-        }
+            (left, count) = (left - slot.len(), count + 1);
+            Some(())
+        });
         count
     }
 

@@ -173,14 +173,24 @@ impl Decoder {
 
 /// Unmasks a payload, and in the same pass moves it down to the offset `to`, overwriting the frame headers before it.
 fn unmask(bytes: &mut [u8], payload: Range<usize>, to: usize, mask: [u8; 4]) {
-    let (gap, mut rest) = (payload.start - to, &mut bytes[to..payload.end]);
+    let (gap, rest) = (payload.start - to, &mut bytes[to..payload.end]);
     let masks: [u8; BLOCK_BYTES] = std::array::from_fn(|at| mask[at % 4]);
-    while let Some(mut block) = rest[gap..].first_chunk::<BLOCK_BYTES>().copied() {
-        block.iter_mut().zip(&masks).for_each(|(byte, mask)| *byte ^= mask);
-        rest[..BLOCK_BYTES].copy_from_slice(&block);
-        rest = &mut rest[BLOCK_BYTES..];
-    }
+    let rest = unmask_steps::<{ 4 * BLOCK_BYTES }>(rest, gap, masks);
+    let rest = unmask_steps::<BLOCK_BYTES>(rest, gap, masks);
     for (at, mask) in (gap..rest.len()).zip(&masks) {
         rest[at - gap] = rest[at] ^ mask;
     }
+}
+
+/// Unmasks `STEP` bytes at a time and moves them down by `gap`. Returns the part behind them.
+#[inline(always)]
+fn unmask_steps<const STEP: usize>(mut rest: &mut [u8], gap: usize, masks: [u8; BLOCK_BYTES]) -> &mut [u8] {
+    while let Some(mut step) = rest[gap..].first_chunk::<STEP>().copied() {
+        for block in step.as_chunks_mut::<BLOCK_BYTES>().0 {
+            block.iter_mut().zip(&masks).for_each(|(byte, mask)| *byte ^= mask);
+        }
+        rest[..STEP].copy_from_slice(&step);
+        rest = &mut rest[STEP..];
+    }
+    rest
 }
