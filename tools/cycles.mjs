@@ -5,7 +5,6 @@
 // - Calls: a file with an `impl` of a type calls `self.method()`, and another file defines that method for the same type.
 //
 // Usage: node tools/cycles.mjs [--show TYPE] [SRC_DIRECTORY...]
-//        node tools/cycles.mjs --reach MODULE SRC_DIRECTORY    prints each import that leads on from the files of a module
 import { readdirSync, readFileSync } from "node:fs";
 
 /** Maximum number of files that import each other. */
@@ -17,7 +16,7 @@ const FILES_MAX = 7;
  */
 const CALLING_FILES = {
   "broker::Shard": 7,
-  "broker::Sessions": 7,
+  "replica::Sessions": 7,
   "cluster::Node": 15,
   "node::Worker": 18,
   "sim::World": 9,
@@ -42,23 +41,12 @@ const CALLING_FILES = {
 /** @typedef {Map<string, Module>} Crate Modules by path, such as `crate::shard::worker`. */
 
 const args = process.argv.slice(2);
-const start = args[0] === "--reach" ? args.splice(0, 2)[1] : undefined;
 const shown = args[0] === "--show" ? args.splice(0, 2)[1] : undefined;
 /** The size of the largest circle of calls, for each key of CALLING_FILES. @type {Map<string, number>} */
 const largest = new Map();
 for (const directory of args.length > 0 ? args : readdirSync("crates").map((name) => `crates/${name}/src`)) {
   const crate = readCrate(directory);
   const imports = importGraph(crate);
-  if (start) {
-    const reached = new Set([...imports.keys()].filter((file) => file.split(/[/.]/)[0] === start));
-    for (const file of reached) {
-      for (const next of imports.get(file) ?? []) {
-        reached.add(next);
-        console.log(`${file} -> ${next}`);
-      }
-    }
-    continue;
-  }
   for (const cycle of cycles(imports).filter((files) => files.length > FILES_MAX)) {
     fail(`${directory}: ${cycle.length} files import each other; the limit is ${FILES_MAX}`);
     show(cycle, imports);

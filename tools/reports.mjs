@@ -15,7 +15,7 @@ const SOURCES = `
   admin/src/draining/options admin/src/settings/ admin/src/sources auth/src/acl_file auth/src/authentication
   auth/src/authorization auth/src/back_end/ auth/src/explain auth/src/lists/bans.rs auth/src/lists/table
   auth/src/lists/user_file auth/src/methods/http.rs auth/src/methods/jwt/key_set auth/src/named auth/src/sources
-  broker/src/drops config/src/cluster_values config/src/difference config/src/pattern config/src/problem
+  model/src/drops config/src/cluster_values config/src/difference config/src/pattern config/src/problem
   config/src/value.rs connectors/src/ integration/src/delivery/alarms integration/src/exhook net/src/dial net/src/grpc
   net/src/http/ net/src/listen net/src/tls/certificates net/src/tls/error net/src/tls/pem node/src/acl_file node/src/alarms.rs
   node/src/control/member_ node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms node/src/listeners.rs
@@ -104,7 +104,7 @@ function wordsOf(file, pattern) {
 }
 
 const reasons = [
-  ...wordsOf("broker/src/base/ending.rs", /Cause::.* => "(\w+)"/g),
+  ...wordsOf("model/src/ending.rs", /Cause::.* => "(\w+)"/g),
   ...wordsOf("mqtt/src/reason.rs", /= 0x[89A]\w, "(\w+)"/g),
 ];
 for (const word of reasons) if (!entries.includes(word)) faults.push(`a reason to end a connection: no Chinese for "${word}"`);

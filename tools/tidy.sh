@@ -14,7 +14,9 @@ mqtt: config
 cluster:
 consensus:
 store:
-broker: mqtt cluster consensus config
+model: mqtt cluster consensus config
+replica: mqtt cluster consensus config model
+broker: mqtt cluster consensus config model replica
 control: mqtt cluster consensus broker config
 rules: mqtt
 pipeline: mqtt broker
@@ -22,7 +24,7 @@ protocols: mqtt config
 platform: mqtt cluster store config
 net: config platform
 connectors: mqtt config platform net
-auth: mqtt broker config platform net connectors
+auth: mqtt model config platform net connectors
 discovery: cluster config platform net
 security: config net auth
 sso: config net auth
@@ -50,13 +52,13 @@ for dir in crates/*/; do
 		[[ " ${row#*:} " == *" $u "* ]] || fault "crate $crate uses $u; allowed:${row#*:}"
 	done
 done
-for crate in mqtt cluster consensus broker control rules pipeline protocols store config sim; do
+for crate in mqtt cluster consensus model replica broker control rules pipeline protocols store config sim; do
 	! $CARGO tree --locked -p "flockmq-$crate" -e normal --prefix none 2>/dev/null | grep -q '^tokio v' ||
 		fault "crate $crate reaches tokio"
 done
 
 # Pure crates use no clock, sockets, threads, files or unsafe code. A socket address is plain data. config reads files.
-for crate in mqtt cluster consensus broker control rules pipeline protocols config; do
+for crate in mqtt cluster consensus model replica broker control rules pipeline protocols config; do
 	files='|fs'
 	[[ $crate == config ]] && files=
 	grep -q '^#!\[forbid(unsafe_code)\]' crates/$crate/src/lib.rs || fault "crates/$crate/src/lib.rs lacks #![forbid(unsafe_code)]"
@@ -67,7 +69,7 @@ done
 
 # The broker and the node treat a gateway by its properties in config, never by its name. Comments and tests may name one.
 while IFS= read -r line; do fault "names a gateway: $line"; done < <(
-	find crates/{broker,node}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' -exec awk '
+	find crates/{model,replica,broker,node}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' -exec awk '
 		/^mod tests \{/ { nextfile }
 		{ code = tolower($0); sub(/\/\/.*/, "", code) }
 		code ~ /lwm2m|stomp|coap|mqtt.?sn|(^|[^a-z0-9])sn([^a-z0-9]|$)/ { print FILENAME ":" FNR }' {} +)
@@ -86,16 +88,9 @@ while IFS= read -r line; do fault "only sessions/calls offers methods to the sha
 fields=$(sed -n '/^pub struct Shard {/,/^}/p' $broker/shard.rs | grep -cE '^ +(pub[^ ]* )?[a-z_]+: ')
 ((fields <= 20)) || fault "Shard has $fields fields; the limit is 20"
 
-# Imports point one way: from the shard to the replica, and from both to the files below them. Re-exports and detours count too.
-imports=$(node tools/cycles.mjs --reach replica $broker)
-while IFS= read -r line; do fault "the replica depends on the shard: $line"; done < <(
-	grep -E -- '-> (clients|sessions|shard|effects|observers)[/.]' <<<"$imports" || true)
-while IFS= read -r line; do fault "a file below the replica imports from it: $line"; done < <(
-	grep -E -- '-> replica[/.]' <<<"$imports" | grep -v '^replica[/.]' || true)
-
 # Each machine has its time constants in one file.
-while IFS= read -r line; do fault "this time constant belongs in the module timing of its crate: $line"; done < <(
-	find crates/{broker,consensus}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' ! -path '*/src/timing*' -exec awk '
+while IFS= read -r line; do fault "this time constant belongs in the module timing of model or consensus: $line"; done < <(
+	find crates/{model,replica,broker,consensus}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' ! -path '*/src/timing*' -exec awk '
 		/^mod tests \{/ { nextfile }
 		/(const|static) (([A-Z0-9_]*_)?(US|MS|SECS|SECONDS|TICKS)(_[A-Z_]*)?:|[A-Z0-9_]+: [^=]*Duration)/ { print FILENAME ":" FNR }' {} +)
 

@@ -5,12 +5,12 @@ mod user_index;
 use std::borrow::Cow;
 use std::path::Path;
 
-use broker::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, Rules, Topics, unknown_placeholders};
-use broker::access::{AclSubject, Operation, QoS, Verdict};
 use config::erlang_term::{self, Term};
 use config::foreign_file::{self, ExpectedFormat};
 use config::template::is_attribute_name;
 use config::{Pattern, text_file};
+use model::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, Rules, Topics, unknown_placeholders};
+use model::access::{AclSubject, Operation, QoS, Verdict};
 pub use user_index::UserIndex;
 
 /// Maximum number of regular expressions in a file. Each needs time to compile, and memory in each thread.
@@ -371,7 +371,7 @@ fn text(term: &Term) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use broker::access::{AclSubject, Attributes, Operation};
+    use model::access::{AclSubject, Attributes, Operation};
 
     use super::*;
 

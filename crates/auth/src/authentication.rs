@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use broker::access::{Grant, Verdict};
 use config::{AnonymousPolicy, Zone};
+use model::access::{Grant, Verdict};
 use platform::Clock;
 
 use crate::access_control::AccessControl;
@@ -116,7 +116,7 @@ impl Sources {
     }
 
     /// Returns whether a name or the address of a client is banned now.
-    pub fn is_banned(&self, client: &broker::ClientIdentity<'_>) -> bool {
+    pub fn is_banned(&self, client: &model::info::ClientIdentity<'_>) -> bool {
         let now_secs = Clock::epoch().0 / 1_000;
         self.lists.read().ban_of(client.client_id, client.username, client.peer.ip(), now_secs).is_some()
     }
@@ -442,7 +442,7 @@ pub(crate) mod tests {
             cert_pem: None,
             zone: "",
             placeholders: config::PlaceholderRules::default(),
-            attributes: broker::access::Attributes::NONE,
+            attributes: model::access::Attributes::NONE,
             gateway: None,
             common_name: None,
             subject: None,

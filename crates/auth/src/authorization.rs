@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
 use config::{HOOK_SOURCE, Zone};
+use model::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
 use platform::background::with_cpu_yields;
 
 use crate::access_control::AccessControl;
@@ -251,9 +251,9 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
-    use broker::access::Access;
-    use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
     use connectors::Fault;
+    use model::access::Access;
+    use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
     use tokio::runtime::Builder;
 
     use super::*;
@@ -360,7 +360,7 @@ mod tests {
         let (access, superuser) = (Authorizer::new(access.sources()), Grant { is_superuser: true, ..Grant::default() });
         let token = |falls_through| {
             let rules = crate::acl_file::parse("{allow, all, subscribe, [\"token\"]}.").expect("rules").rules;
-            Grant { acl: Some(broker::access::TokenAcl { rules, expires_at: None, falls_through }), ..Grant::default() }
+            Grant { acl: Some(model::access::TokenAcl { rules, expires_at: None, falls_through }), ..Grant::default() }
         };
         for (grant, allowed) in [
             (Grant::default(), &["local/c"][..]),
@@ -389,7 +389,7 @@ mod tests {
                 conditions: Conditions::default(),
                 topics: vec![Topics::parse(filter)],
             };
-            Some(broker::access::TokenAcl { rules: Rules(Arc::new([rule])), expires_at: None, falls_through: false })
+            Some(model::access::TokenAcl { rules: Rules(Arc::new([rule])), expires_at: None, falls_through: false })
         };
         for (grant, topic, expected) in [
             (Grant { is_superuser: true, ..Grant::default() }, "no", Verdict::Allow),

@@ -18,9 +18,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{AclSubject, Attributes, Grant, Operation, Verdict};
 use config::PlaceholderRules;
 use connectors::{Fault, TimeLimits};
+use model::access::{AclSubject, Attributes, Grant, Operation, Verdict};
 
 use crate::method::{Answer, Denial};
 

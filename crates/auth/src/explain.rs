@@ -1,7 +1,7 @@
 //! Explains access decisions to operators. The same functions that decide for real clients record their steps in a
 //! [`DecisionTrace`].
 
-use broker::access::{AclSubject, Verdict};
+use model::access::{AclSubject, Verdict};
 
 use crate::lists::{AclEntry, Ban, Kind};
 

@@ -4,9 +4,9 @@ mod functions;
 
 use std::net::IpAddr;
 
-use broker::access::{AttributeError, Attributes};
 use config::Zone;
 use config::expression::{Expression, Function, Node, Variable};
+use model::access::{AttributeError, Attributes};
 
 /// Maximum size of any value in an evaluation. A CONNECT is no longer.
 const VALUE_BYTES_MAX: usize = u16::MAX as usize;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::Operation;
 use config::{AnonymousPolicy, HOOK_SOURCE, Zone};
+use model::access::Operation;
 
 use crate::back_end::ClientProfile;
 use crate::method::{Answer, CheckOutcome, Denial, LoginRequest, Method};

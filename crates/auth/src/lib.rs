@@ -39,7 +39,6 @@ pub use authorization::AclRequest;
 pub use back_end::limiter::BackEndMetrics;
 pub use back_end::shipped_acl::FailingDefaultAcl;
 pub use back_end::{BackEnd, ClientProfile, LoginAnswer};
-pub use broker::access::{AclAnswer, Grant};
 pub use explain::{DecisionSource, DecisionStep};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
 pub use lists::{
@@ -49,6 +48,7 @@ pub use lists::{
 pub use membership::Membership;
 pub use method::{Denial, LoginRequest};
 pub use methods::{open_back_end, open_back_ends};
+pub use model::access::{AclAnswer, Grant};
 pub use named::trial::{TrialOutcome, TrialQuestion};
 pub use named::{check_named_sources, masking};
 pub use policy::{AskedSource, SourceOrigin, Stranger};

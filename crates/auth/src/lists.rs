@@ -19,8 +19,8 @@ mod users;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker::access::rules::{Operations, Topics, filter_covers};
-use broker::access::{AclSubject, Operation, ReadRules, Verdict};
+use model::access::rules::{Operations, Topics, filter_covers};
+use model::access::{AclSubject, Operation, ReadRules, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::access::Grant;
+use model::access::Grant;
 
 /// The tenant of a built-in user, or its mark as a user of the platform.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::access::{AclSubject, Attributes, Grant};
 use config::{PlaceholderRules, Zone};
+use model::access::{AclSubject, Attributes, Grant};
 
 use crate::back_end::ClientProfile;
 
@@ -52,7 +52,7 @@ impl LoginRequest<'_> {
         let LoginRequest { zone, attributes, common_name, placeholders, .. } = *self;
         let names = AclSubject::new(self.client_id, self.username, self.peer);
         let who = AclSubject { zone, attributes, common_name, placeholders, ..names };
-        let mount = self.mountpoint.and_then(|mount| broker::fill_mountpoint(mount, &who).ok());
+        let mount = self.mountpoint.and_then(|mount| model::access::mountpoint::fill_mountpoint(mount, &who).ok());
         ClientProfile {
             client_id: who.client_id.to_owned(),
             tenant: who.tenant.map(Arc::from),

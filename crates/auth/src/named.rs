@@ -18,10 +18,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{Operation, Verdict};
 use config::{FileSource, NamedSource, Settings, SourcePurpose, SourceSettings, SourceType, Zone};
 use connectors::mysql::Mysql;
 use connectors::pgsql::Postgresql;
+use model::access::{Operation, Verdict};
 use parking_lot::{Mutex, RwLock};
 
 use self::remote::Remote;

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker::access::{AclSubject, Attributes, Operation, Verdict};
 use config::{Listener, ReadCheck, Zone};
+use model::access::{AclSubject, Attributes, Operation, Verdict};
 
 use crate::authentication::Decision;
 use crate::explain::DecisionTrace;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use broker::access::QoS;
-use broker::access::rules::Conditions;
+use model::access::QoS;
+use model::access::rules::Conditions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use broker::access::{Access, AclSubject, Operation, ReadRules, Verdict};
 use config::{HOOK_SOURCE, Settings, SourcePurpose};
+use model::access::{Access, AclSubject, Operation, ReadRules, Verdict};
 use parking_lot::RwLock;
 use platform::Clock;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Once};
 
-use broker::access::Grant;
 use config::Zone;
 use config::expression::{Node, Variable};
+use model::access::Grant;
 
 use crate::back_end::tenant_fields::{EXTERNAL, PLAIN_FIELD, add_field};
 use crate::method::{Denial, LoginRequest};
@@ -112,7 +112,7 @@ impl Sources {
     ///
     /// # Errors
     /// The tenant is not active, or the client is banned.
-    pub fn check_stored_id(&self, client: &broker::ClientIdentity<'_>, zone: &Zone) -> Result<(), Denial> {
+    pub fn check_stored_id(&self, client: &model::info::ClientIdentity<'_>, zone: &Zone) -> Result<(), Denial> {
         if mqtt::tenant::of(client.client_id).is_some_and(|tenant| !self.lists.read().is_active_tenant(tenant)) {
             return Err(Denial::NotAuthorized);
         }
@@ -160,8 +160,8 @@ fn reads_claim(node: &Node, request: &LoginRequest<'_>, claimed: &BTreeSet<&str>
 
 #[cfg(test)]
 mod tests {
-    use broker::access::Attributes;
     use config::expression::Expression;
+    use model::access::Attributes;
 
     use super::*;
     use crate::authentication::tests::request;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use broker::access::Verdict;
+use model::access::Verdict;
 use parking_lot::Mutex;
 use platform::Clock;
 use platform::rate::Rate;

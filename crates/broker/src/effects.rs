@@ -9,17 +9,17 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::access::{Operation, WillDropCause, WillQuery};
-use crate::base::ending::{ConnectionEndCause, SessionChange};
-use crate::base::info::ConnId;
-use crate::base::tenant_limits::LoginCondition;
-use crate::drops::DropReason;
 use crate::observers::event::{Event, Profile};
 use crate::observers::review::PostponedMessage;
 use crate::observers::rewriting::{ClientNames, Rewritable, Rewritten};
-use crate::retained::RetainedSearch;
-use crate::routing::routes::{Destination, GroupCount, Interest};
 use crate::sessions::handoff::holders::HolderChange;
+use model::access::{Operation, WillDropCause, WillQuery};
+use model::drops::DropReason;
+use model::ending::{ConnectionEndCause, SessionChange};
+use model::info::ConnId;
+use model::retained::RetainedSearch;
+use model::routing::routes::{Destination, GroupCount, Interest};
+use model::tenant_limits::LoginCondition;
 
 /// Identifies an asynchronous operation that a shard waits for: a request to its driver, or a delayed acknowledgement in
 /// [`crate::Tickets`]. The driver passes the ticket back with the result.
@@ -271,7 +271,7 @@ pub trait StorageEffects {
     /// write may arrive later. Until then, new subscriptions must not get an older retained message.
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp);
 
-    /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
+    /// Searches retained messages, as [`model::retained::Retained::matches`] does.
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool;
 
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
@@ -307,7 +307,7 @@ pub trait ObserverEffects {
     fn next_follow_up(&mut self, cause: Option<ConnId>) -> Option<Message>;
 
     /// Calls `take` with the records for sinks that observers have made since the last call.
-    fn drain_records(&mut self, take: impl FnMut(&mut crate::replica::Records));
+    fn drain_records(&mut self, take: impl FnMut(&mut replica::Records));
 
     /// Passes an acknowledgement ticket to the observers that delay the PUBACK until their sink records are delivered.
     /// [`crate::Shard::release_hold`] ends the delay.

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use broker::access::AclSubject;
-use broker::access::rules::{ClientMatcher, Rule};
+use model::access::AclSubject;
+use model::access::rules::{ClientMatcher, Rule};
 
 /// A file gets an index if it has this many rules for single users or for zones. A shorter search gains nothing.
 const INDEXED_RULES_MIN: usize = 32;
@@ -83,7 +83,7 @@ fn only_user(clients: &ClientMatcher) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use broker::access::{AclSubject, Operation};
+    use model::access::{AclSubject, Operation};
 
     #[test]
     fn the_rules_of_other_zones_are_skipped_however_many_they_are() {

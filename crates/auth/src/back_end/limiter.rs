@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::access::{Operation, Verdict};
 use connectors::{CircuitBreaker, Fault};
 use foldhash::fast::RandomState;
+use model::access::{Operation, Verdict};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

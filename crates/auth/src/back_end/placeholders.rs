@@ -1,7 +1,7 @@
 //! Placeholders such as `%u` and `%c`, which stand for a client's user name, client id or certificate names.
 
-use broker::access::Verdict;
-use broker::access::rules::filter_covers;
+use model::access::Verdict;
+use model::access::rules::filter_covers;
 
 use super::ClientProfile;
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{Operation, Verdict};
 use config::BackEndSource;
+use model::access::{Operation, Verdict};
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 use tokio::time::Instant;

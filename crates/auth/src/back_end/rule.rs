@@ -1,9 +1,9 @@
 //! Rules in the JSON of EMQX 5, as tokens, documents and directories may have them:
 //! `{"permission": "allow", "action": "publish", "topic": "a/#", "qos": [1], "retain": false}`.
 
-use broker::access::rules::{ClientMatcher, Operations, Rule, Rules, Topics};
-use broker::access::{Operation, Verdict};
 use connectors::Fault;
+use model::access::rules::{ClientMatcher, Operations, Rule, Rules, Topics};
+use model::access::{Operation, Verdict};
 use serde_json::Value;
 
 use super::ClientProfile;

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use broker::access::{Operation, Verdict};
 use config::UnchangedDefaultSetting;
 use connectors::Fault;
+use model::access::{Operation, Verdict};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

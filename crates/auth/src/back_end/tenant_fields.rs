@@ -1,6 +1,6 @@
 //! The fields by which a back end that sets no attributes names the tenant of a client, or marks a platform client.
 
-use broker::access::Grant;
+use model::access::Grant;
 use serde_json::Value;
 
 use super::ClientProfile;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{Operation, Verdict};
 use connectors::Fault;
+use model::access::{Operation, Verdict};
 use platform::background;
 use tokio::runtime::{Builder, Handle};
 

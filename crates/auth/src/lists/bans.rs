@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use broker::access::rules::ClientMatcher;
 use config::Pattern;
+use model::access::rules::ClientMatcher;
 use mqtt::tenant;
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::access::Grant;
 use config::BuiltInSource;
+use model::access::Grant;
 use parking_lot::RwLock;
 
 use crate::lists::{Kind, Lists, User};

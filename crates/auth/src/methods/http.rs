@@ -8,7 +8,6 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use broker::access::{Grant, Operation, Verdict};
 use config::secrets::concealed_url;
 use config::value::split_credentials;
 use config::{HttpBackEnd, HttpRequest};
@@ -18,6 +17,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
+use model::access::{Grant, Operation, Verdict};
 use net::http::BODY_BYTES_MAX;
 use serde_json::Value;
 
@@ -330,7 +330,7 @@ impl PlaceholderValues<'_> {
             b'P' if self.acl.is_some() => b"null".into(),
             b'P' => self.password.unwrap_or(b"undefined").into(),
             b'a' => client.peer.ip().to_canonical().to_string().into_bytes().into(),
-            b'r' => broker::Protocol::lowercase_name(client.gateway).as_bytes().into(),
+            b'r' => model::endpoint::Protocol::lowercase_name(client.gateway).as_bytes().into(),
             b'p' => client.listener_port.to_string().into_bytes().into(),
             b'C' => text(client.common_name.as_deref(), "null"),
             b'd' => text(client.subject.as_deref(), "null"),

@@ -9,9 +9,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE_NO_PAD};
-use broker::access::{Grant, TokenAcl};
 use config::JwtBackEnd;
 use connectors::Fault;
+use model::access::{Grant, TokenAcl};
 use serde_json::Value;
 
 use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, tenant_fields};

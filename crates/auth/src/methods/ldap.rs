@@ -4,11 +4,11 @@ pub(crate) mod stored_password;
 
 use std::time::Duration;
 
-use broker::access::rules::filter_covers;
-use broker::access::{Grant, Operation, Verdict};
 use config::{LdapBackEnd, LdapFilter};
 use connectors::ldap::{BindClient, SearchClient, SearchEntry, SearchOutcome, dn_escape, ldap_escape, parse_filter};
 use connectors::{Fault, Server, TimeLimits};
+use model::access::rules::filter_covers;
+use model::access::{Grant, Operation, Verdict};
 use serde_json::Value;
 
 use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit, rule};

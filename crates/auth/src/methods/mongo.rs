@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use broker::access::{Grant, Operation, Verdict};
 use config::{MongoBackEnd, MongoQuery, MongoSelector};
 use connectors::Fault;
 use connectors::mongo::bson::{Bson, Document, doc};
 use connectors::mongo::{Client, Options};
+use model::access::{Grant, Operation, Verdict};
 
 use crate::back_end::password_hash::PasswordHash;
 use crate::back_end::placeholders::{filter_allows, placeholder_value};

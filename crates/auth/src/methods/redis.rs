@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use broker::access::{Grant, Operation, Verdict};
 use config::{RedisBackEnd, RedisCommands};
 use connectors::redis::{Login, Reader, Value};
 use connectors::{Fault, Server, TimeLimits};
+use model::access::{Grant, Operation, Verdict};
 
 use crate::back_end::password_hash::PasswordHash;
 use crate::back_end::placeholders::{fill, filter_allows};

@@ -5,12 +5,12 @@ mod query;
 
 use std::time::Duration;
 
-use broker::access::{Grant, Operation, Verdict};
 use config::SqlBackEnd;
 use connectors::mysql::Mysql;
 use connectors::pgsql::Postgresql;
 use connectors::sql::{Account, Database, Pool, Table, Value};
 use connectors::{Fault, Server, TimeLimits};
+use model::access::{Grant, Operation, Verdict};
 
 use crate::back_end::password_hash::PasswordHash;
 use crate::back_end::superuser::SuperuserErrors;

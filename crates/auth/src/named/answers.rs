@@ -1,9 +1,9 @@
 //! The meaning of the answers of named sources: stored passwords, the fields of a login, and ACL rules as objects.
 
-use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use broker::access::{AttributeError, Grant, QoS, TokenAcl, Verdict};
 use config::HashScheme;
 use connectors::Fault;
+use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use model::access::{AttributeError, Grant, QoS, TokenAcl, Verdict};
 use serde_json::Value;
 
 use super::remote::Explained;
@@ -160,7 +160,7 @@ fn parse_rule(rule: &Value) -> Result<Rule, String> {
 
 #[cfg(test)]
 mod tests {
-    use broker::access::Operation;
+    use model::access::Operation;
     use serde_json::json;
 
     use super::*;

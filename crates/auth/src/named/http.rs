@@ -1,7 +1,6 @@
 //! A web service as a named source. The field `result` of its answer decides.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use broker::access::{Grant, Verdict};
 use config::secrets::concealed_url;
 use config::value::split_credentials;
 use config::{HttpSource, Secret, SourceConnection};
@@ -11,6 +10,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Uri};
+use model::access::{Grant, Verdict};
 use net::http::BODY_BYTES_MAX;
 use platform::Clock;
 use serde_json::{Map, Value};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use broker::access::Grant;
 use config::JwtSource;
 use connectors::{Fault, TimeLimits};
+use model::access::Grant;
 use platform::Clock;
 use serde_json::{Map, Value};
 

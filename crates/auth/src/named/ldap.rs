@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
-use broker::access::{Grant, Verdict};
 use config::{LdapSource, Secret};
 use connectors::ldap::{BindClient, SearchClient, SearchEntry, SearchOutcome, dn_escape, parse_filter};
 use connectors::{Fault, TimeLimits};
+use model::access::{Grant, Verdict};
 use serde_json::json;
 
 use super::answers::{first_match, is_true, pass_on, refuse};

@@ -1,10 +1,10 @@
 //! MongoDB as a named source.
 
-use broker::access::Verdict;
 use config::MongoSource;
 use connectors::mongo::bson::{Bson, Document, doc};
 use connectors::mongo::{Client, Options};
 use connectors::{Fault, TimeLimits};
+use model::access::Verdict;
 use serde_json::{Map, Value};
 
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};

@@ -1,9 +1,9 @@
 //! Redis as a named source.
 
-use broker::access::Verdict;
 use config::{HashScheme, RedisSource, SourcePurpose};
 use connectors::redis::{Login, Reader, Value};
 use connectors::{Fault, TimeLimits};
+use model::access::Verdict;
 use serde_json::{Value as Json, json};
 
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};

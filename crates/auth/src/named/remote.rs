@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use broker::access::Verdict;
 use config::SourceDatabase;
 use connectors::{Server, TimeLimits};
+use model::access::Verdict;
 
 use super::values::Values;
 use crate::back_end::{BackEndFuture, LoginAnswer};

@@ -1,10 +1,10 @@
 //! MySQL or PostgreSQL as a named source. Columns count by their names.
 
-use broker::access::Verdict;
 use config::template::{self, Part, Placeholder};
 use config::{HashScheme, SourcePurpose, SqlSource};
 use connectors::sql::{Account, Database, Pool, Table, Value};
 use connectors::{Fault, TimeLimits};
+use model::access::Verdict;
 use serde_json::Value as Json;
 
 use super::answers::{StoredUser, first_match, is_true, pass_on, pass_on_binary_password};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::access::{Operation, Verdict};
 use config::{NamedSource, SourceSettings, Zone};
+use model::access::{Operation, Verdict};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::remote::Explained;

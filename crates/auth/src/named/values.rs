@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use broker::access::Operation;
 use config::template::{self, Part, Placeholder};
+use model::access::Operation;
 use serde_json::{Map, Value};
 
 use crate::back_end::ClientProfile;
@@ -43,7 +43,7 @@ impl<'a> Values<'a> {
             (Placeholder::Attribute(name), _) => client.attributes.get(name),
             (Placeholder::Password, Some(_)) | (_, None) => return None,
             (Placeholder::Mountpoint, _) => client.mountpoint.as_deref(),
-            (Placeholder::ProtoName, _) => Some(broker::Protocol::lowercase_name(client.gateway)),
+            (Placeholder::ProtoName, _) => Some(model::endpoint::Protocol::lowercase_name(client.gateway)),
             (Placeholder::Topic, Some((_, topic))) => Some(topic),
             (Placeholder::Action, Some((it, _))) => Some(if it.is_publish() { "publish" } else { "subscribe" }),
             (Placeholder::Access, Some((it, _))) => Some(access_param(it)),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use broker::access::Operation;
+use model::access::Operation;
 
 use crate::process::slapd::{self, server};
 use crate::process::{certificates, connections, free_port};

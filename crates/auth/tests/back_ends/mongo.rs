@@ -4,7 +4,7 @@ mod lost_connections;
 mod srv_record;
 
 use auth::BackEnd;
-use broker::access::Operation;
+use model::access::Operation;
 use mongodb::bson::spec::BinarySubtype;
 use mongodb::bson::{Binary, Document, doc};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use auth::BackEnd;
-use broker::access::Operation;
+use model::access::Operation;
 
 use crate::process::redis::{run, server};
 use crate::process::{Process, certificates, free_port, wait_for};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use auth::{BackEnd, ClientProfile, LoginAnswer};
-use broker::access::{Operation, QoS, Verdict};
 use connectors::Fault;
+use model::access::{Operation, QoS, Verdict};
 
 /// Returns the examples of a language in a section of `docs/guide/back-ends.md`.
 pub fn documented(section: &str, language: &str) -> String {

@@ -4,7 +4,7 @@ mod mysql;
 mod pgsql;
 
 use auth::{BackEnd, ClientProfile};
-use broker::access::Operation;
+use model::access::Operation;
 
 use crate::requests::{authorize, back_end, client, fault_of, is_expected, login};
 

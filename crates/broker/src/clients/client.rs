@@ -8,20 +8,20 @@ use config::Zone;
 use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
-use crate::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
-use crate::base::assignment::LoginDigest;
-use crate::base::ending::NEVER;
-use crate::base::endpoint::{Endpoint, Protocol};
-use crate::base::info::ConnId;
 use crate::clients::counts::Counts;
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
 use crate::clients::pending_conn::PendingConn;
 use crate::clients::will::Will;
-use crate::collections::timers;
-use crate::routing::routes::Set;
-use crate::routing::subscription::{Options, Subscription};
 use crate::routing::targets::RouteCache;
 use crate::sessions::{ArrivingSession, OpaqueDurability, OpaqueTransit};
+use model::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
+use model::assignment::LoginDigest;
+use model::collections::timers;
+use model::ending::NEVER;
+use model::endpoint::{Endpoint, Protocol};
+use model::info::ConnId;
+use model::routing::routes::Set;
+use model::routing::subscription::{Options, Subscription};
 
 /// A client id and everything that belongs to it.
 pub(crate) struct Client {

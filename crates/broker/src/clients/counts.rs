@@ -2,8 +2,8 @@
 
 use mqtt::QoS;
 
-use crate::base::info::{IncomingDropCounts, MessageCounts, OutgoingDropCounts};
-use crate::drops::DropReason;
+use model::drops::DropReason;
+use model::info::{IncomingDropCounts, MessageCounts, OutgoingDropCounts};
 
 /// Packet and message counters of a client. QoS 0 has no counter: its count is the total minus QoS 1 and QoS 2.
 #[derive(Clone, Debug, Default)]

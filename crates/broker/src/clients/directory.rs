@@ -8,11 +8,11 @@ use foldhash::fast::FixedState;
 use mqtt::Now;
 use slab::Slab;
 
-use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
-use crate::collections::shrink::{Shrink, remove_and_shrink};
-use crate::collections::split_table::SplitTable;
-use crate::collections::timers::{self, Timers};
+use model::collections::shrink::{Shrink, remove_and_shrink};
+use model::collections::split_table::SplitTable;
+use model::collections::timers::{self, Timers};
+use model::info::ConnId;
 
 /// Marks a connection that belongs to no client.
 const NOBODY: u32 = u32::MAX;
@@ -200,6 +200,6 @@ impl Directory {
 
     #[cfg(test)]
     pub(crate) fn timer_count(&self) -> usize {
-        self.timers.len()
+        self.timers.entry_count()
     }
 }

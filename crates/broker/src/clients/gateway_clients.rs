@@ -12,7 +12,7 @@ pub(crate) const GATEWAY_PUBLISHERS_MAX: usize = 1024;
 /// The facts that a shard keeps about all clients of gateways together.
 #[derive(Default)]
 pub(crate) struct GatewayClients {
-    /// All values of [`crate::access::Grant::acts_as`] seen so far. Gateways choose them, and clients do not.
+    /// All values of [`model::access::Grant::acts_as`] seen so far. Gateways choose them, and clients do not.
     acting_ids: BTreeSet<Arc<str>>,
     /// The slots of the clients that most recently got a route cache, the oldest first.
     publishers: VecDeque<u32>,

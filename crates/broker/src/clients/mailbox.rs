@@ -13,8 +13,8 @@ use queue::Queue;
 pub(crate) use wills::ANY_CLIENT;
 use wills::QueuedWills;
 
-use crate::routing::frame::PublicationId;
-use crate::routing::subscription::Options;
+use model::routing::frame::PublicationId;
+use model::routing::subscription::Options;
 
 /// Number of messages that a priority queue may send, per unit of its priority, before the next queue is served.
 const TURN: u32 = 10;

@@ -6,10 +6,10 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::packet::RetainHandling;
 
-use crate::collections::shrink::Shrink;
 use crate::effects::Ticket;
-use crate::routing::subscription::Options;
 use crate::sessions::OpaqueStep;
+use model::collections::shrink::Shrink;
+use model::routing::subscription::Options;
 
 /// The step to take when the driver answers a request. `serial` identifies the connection (see
 /// [`crate::clients::client::Client::serial`]), as the client may have reconnected by then.

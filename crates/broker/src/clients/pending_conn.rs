@@ -10,15 +10,15 @@ use mqtt::session::{self, ConnackParams, InflightState, OutputBuffer, Session};
 use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, Now, Reason};
 
-use crate::access::mountpoint::fill_percent_forms;
-use crate::access::{AclSubject, Grant};
-use crate::base::ending::zone_expiry_secs;
-use crate::base::endpoint::Endpoint;
-use crate::base::info::ConnId;
 use crate::clients::client::{LatestConnection, LoginAttributes};
 use crate::clients::counts::Counts;
 use crate::clients::will::Will;
-use crate::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
+use model::access::mountpoint::fill_percent_forms;
+use model::access::{AclSubject, Grant};
+use model::ending::zone_expiry_secs;
+use model::endpoint::Endpoint;
+use model::info::ConnId;
+use model::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]

@@ -8,8 +8,8 @@ use mqtt::Reason;
 use mqtt::session::{AckTicket, Session};
 use slab::Slab;
 
-use crate::collections::shrink::Shrink;
 use crate::effects::Ticket;
+use model::collections::shrink::Shrink;
 
 /// A PUBACK or PUBREC that is delayed until all operations of its ticket (disk writes, Raft commits) have finished.
 #[derive(Clone, Copy)]

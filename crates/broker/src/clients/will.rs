@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use mqtt::message::is_forwarded;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 
-use crate::access::{Operation, Verdict};
-use crate::settings::Settings;
+use model::access::{Operation, Verdict};
+use model::settings::Settings;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Will {
-    /// The will message. Its creation time field holds a [`crate::base::will_time::ConnectionEnd`] instead.
+    /// The will message. Its creation time field holds a [`model::will_time::ConnectionEnd`] instead.
     pub(crate) message: Message,
     /// The will delay in seconds.
     pub(crate) delay: u32,
@@ -93,7 +93,7 @@ mod tests {
     use mqtt::QoS;
 
     use super::*;
-    use crate::base::will_time::ConnectionEnd;
+    use model::will_time::ConnectionEnd;
 
     const NOW: u64 = 1_800_000_000_000;
     const DAY: u64 = 86_400_000;

@@ -7,16 +7,16 @@ use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
 use mqtt::session::DeliveryOptions;
 use mqtt::{MessageRef, Properties, QoS, Reason, Version};
 
-use crate::access::{AclDecider, Attributes, Operation, Verdict};
-use crate::base::ending::{ConnectionEndCause, SessionChange};
-use crate::base::endpoint::{Gateway, Protocol};
-use crate::base::info::ClientIdentity;
-use crate::base::queue_step::QueueStep;
 use crate::clients::pending_conn::expiry_secs;
-use crate::drops::DropReason;
 pub use crate::observers::profile::Profile;
-use crate::replica::RecordTrigger;
-use crate::routing::subscription::Options;
+use model::access::{AclDecider, Attributes, Operation, Verdict};
+use model::drops::DropReason;
+use model::ending::{ConnectionEndCause, SessionChange};
+use model::endpoint::{Gateway, Protocol};
+use model::info::ClientIdentity;
+use model::queue_step::QueueStep;
+use model::routing::subscription::Options;
+use replica::RecordTrigger;
 
 /// Declares [`Event`] and [`EventKind`].
 macro_rules! events {

@@ -7,12 +7,12 @@ use std::sync::{Arc, LazyLock};
 use config::Zone;
 use mqtt::Version;
 
-use crate::access::{AclSubject, Attributes, Grant};
-use crate::base::endpoint::{Endpoint, Protocol};
-use crate::base::info::{ClientIdentity, ClientInfo};
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
-use crate::replica::notice::StoredProfile;
+use model::access::{AclSubject, Attributes, Grant};
+use model::endpoint::{Endpoint, Protocol};
+use model::info::{ClientIdentity, ClientInfo};
+use replica::notice::StoredProfile;
 
 /// The client of an event. The full client information is built only on request.
 #[derive(Clone, Copy)]

@@ -3,9 +3,9 @@
 use mqtt::session::AckTicket;
 use mqtt::{Message, QoS};
 
-use crate::base::info::ConnId;
-use crate::base::session_group::SessionGroups;
 use crate::observers::profile::OwnedProfile;
+use model::info::ConnId;
+use model::session_group::SessionGroups;
 
 /// The decision of an external process about a message that has waited for it.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct PostponedMessage {
     pub(crate) client: OwnedProfile,
     pub(crate) packet: Option<PostponedPacket>,
     /// The end of the connection. It is set only for a will.
-    pub(crate) end: Option<crate::base::will_time::ConnectionEnd>,
+    pub(crate) end: Option<model::will_time::ConnectionEnd>,
 }
 
 #[derive(Clone, Copy)]

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use mqtt::MessageRef;
 use smallvec::SmallVec;
 
-use crate::base::info::ClientIdentity;
-use crate::base::queue_step::TraceScope;
 use crate::observers::event::EventKind;
-use crate::replica::Replicas;
-use crate::replica::notice::WantedEvents;
-use crate::routing::routes::{Member, Table};
+use model::info::ClientIdentity;
+use model::queue_step::TraceScope;
+use model::routing::routes::{Member, Table};
+use replica::Replicas;
+use replica::notice::WantedEvents;
 
 /// The events that one observer wants.
 #[derive(Clone)]
@@ -170,15 +170,15 @@ impl Selection {
     }
 }
 
-impl Replicas {
+impl Selection {
     /// Sets which events the present participants report to observers. A driver calls it before each turn.
-    pub fn set_event_selection(&mut self, selection: &Selection) {
+    pub fn apply_to(&self, replicas: &mut Replicas) {
         let wanted = WantedEvents {
-            sessions: selection.wants_event_kind(EventKind::Session),
-            wills: selection.wants_event_kind(EventKind::Published) || selection.wants_event_kind(EventKind::Dropped),
-            drop_events: selection.wants_event_kind(EventKind::DroppedOnDisk),
-            drops: selection.wants_event_kind(EventKind::DroppedOnDisk) || selection.traced.is_some(),
+            sessions: self.wants_event_kind(EventKind::Session),
+            wills: self.wants_event_kind(EventKind::Published) || self.wants_event_kind(EventKind::Dropped),
+            drop_events: self.wants_event_kind(EventKind::DroppedOnDisk),
+            drops: self.wants_event_kind(EventKind::DroppedOnDisk) || self.traced.is_some(),
         };
-        self.set_wanted_events(wanted, selection.traced.as_ref());
+        replicas.set_wanted_events(wanted, self.traced.as_ref());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::assignment::LoginDigest;
+use model::assignment::LoginDigest;
 
 /// The login of each assigned subscription, by the slot of its session and its key.
 #[derive(Default)]

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 
 use crate::effects::Ticket;
-use crate::routing::routes::Destination;
+use model::routing::routes::Destination;
 
 /// The requester of an exclusive subscription: a shard of this node, and the ticket of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mqtt::{Message, Now};
 
-use crate::routing::routes::Destination;
-use crate::timing::shard::MEMBER_SEARCH_MS;
+use model::routing::routes::Destination;
+use model::timing::shard::MEMBER_SEARCH_MS;
 
 /// Maximum number of bytes of the waiting messages of all groups together.
 pub(crate) const BYTES_MAX: usize = 32 << 20;

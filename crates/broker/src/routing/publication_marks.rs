@@ -2,8 +2,8 @@
 //! publications arrive in order, so the marks tell the new node of a moved session which of them the old node has already
 //! had.
 
-use crate::routing::frame::PublicationId;
-use crate::timing::shard::SILENT_SECS;
+use model::routing::frame::PublicationId;
+use model::timing::shard::SILENT_SECS;
 
 /// Minimum distance between the publication ids of different shards. Each shard counts from a random start.
 const APART: u64 = 1 << 40;

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::base::assignment::parse_marker;
 use crate::clients::client::Client;
-use crate::collections::shrink::Shrink;
 use crate::effects::{Effects, InterestChange, Ticket};
 use crate::observers::selection::Selection;
 use crate::routing::assignments::{Assignments, Via};
-use crate::routing::groups::{Group, GroupRules, Groups, shared_key};
-use crate::routing::routes::{Destination, FilterId, GroupCount, Member, Set, Table, split_shared_filter};
-use crate::routing::subscription::{Options, Subscription, Target};
 use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
+use model::assignment::parse_marker;
+use model::collections::shrink::Shrink;
+use model::routing::groups::{Group, GroupRules, Groups, shared_key};
+use model::routing::routes::{Destination, FilterId, GroupCount, Member, Set, Table, split_shared_filter};
+use model::routing::subscription::{Options, Subscription, Target};
 
 /// The subscriptions of one shard.
 pub(crate) struct Subscriptions {

@@ -1,11 +1,11 @@
 //! The targets of a topic, seen from one shard: its sessions, other destinations, and shared groups. Each publisher keeps the targets
 //! of its last topic. `lookup.rs` finds them.
 
-use crate::replica::SessionGroups;
-use crate::replica::trail::RecentPublishes;
-use crate::routing::groups::{GroupTargets, LastSelections};
-use crate::routing::routes::Destination;
-use crate::routing::subscription::Target;
+use model::routing::groups::{GroupTargets, LastSelections};
+use model::routing::routes::Destination;
+use model::routing::subscription::Target;
+use replica::SessionGroups;
+use replica::trail::RecentPublishes;
 
 /// Maximum number of sessions, and of groups, in the route cache of one publisher. If many clients publish to all the
 /// others, a list for each takes too much memory: the shard then caches only the targets of the last such topic.

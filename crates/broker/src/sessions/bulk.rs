@@ -4,15 +4,15 @@ use std::ops::Range;
 
 use mqtt::{Now, Reason};
 
-use crate::access::WillDropCause;
-use crate::base::ending::{ConnectionEndCause, SessionChange};
-use crate::base::info::{ClientIdentity, ConnId};
-use crate::base::tenant_limits::{CountedSession, sampled_mean};
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use model::access::WillDropCause;
+use model::ending::{ConnectionEndCause, SessionChange};
+use model::info::{ClientIdentity, ConnId};
+use model::tenant_limits::{CountedSession, sampled_mean};
 
 impl Shard {
     /// Ends all connections because the node stops; MQTT 5.0 clients get a DISCONNECT. Sessions that are not on disk end

@@ -6,13 +6,13 @@ use cluster::Stamp;
 use consensus::codec;
 use mqtt::Now;
 
-use crate::base::ending::NEVER;
-use crate::base::ownership::OwnerIdentity;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
 use crate::sessions::handoff::owners::AnnouncedOwner;
 use crate::shard::Shard;
-use crate::timing::shard::SUPERSEDED_MS;
+use model::ending::NEVER;
+use model::ownership::OwnerIdentity;
+use model::timing::shard::SUPERSEDED_MS;
 
 impl Shard {
     /// True if this node or a reachable peer has the client id.
@@ -32,7 +32,7 @@ impl Shard {
     pub(super) fn announce_owner(&self, slot: u32, fx: &mut impl Effects) {
         if self.settings.registry {
             let (client, mut bytes) = (&self.clients[slot], Vec::with_capacity(64));
-            let (names, is_stored) = (OwnerIdentity::from_client(client), client.belongs_on_disk());
+            let (names, is_stored) = (OwnerIdentity::from(&*client), client.belongs_on_disk());
             codec::put(
                 &mut bytes,
                 &AnnouncedOwner { names, is_anonymous_device: names.is_anonymous_device, is_stored },

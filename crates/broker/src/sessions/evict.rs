@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use mqtt::{Now, Reason};
 
-use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::replica::request::{Extension, WillRequest};
 use crate::shard::Shard;
+use model::ending::ConnectionEndCause;
+use replica::request::{Extension, WillRequest};
 
 /// Parameters for evicting clients to other nodes.
 #[derive(Clone, Debug, Default)]

@@ -48,14 +48,14 @@ use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
-use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::{FETCH_LIMIT_MS, LEAVING_LIMIT_MS, SLOW_HANDOFF_MS};
+use model::routing::routes::Destination;
+use model::timing::shard::{FETCH_LIMIT_MS, LEAVING_LIMIT_MS, SLOW_HANDOFF_MS};
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {

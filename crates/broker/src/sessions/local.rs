@@ -7,13 +7,13 @@ use std::sync::Arc;
 use config::Zone;
 use mqtt::Now;
 
-use crate::base::ending::NEVER;
 use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::sessions::local::session_log::{LogEntry, StoredSession};
 use crate::shard::Shard;
-use crate::timing::shard::RESTORE_SETTLE_MS;
+use model::ending::NEVER;
+use model::timing::shard::RESTORE_SETTLE_MS;
 
 impl Shard {
     /// Counts the session changes that must be on disk before clients get their answers. The answers wait until the next

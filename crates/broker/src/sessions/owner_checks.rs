@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use cluster::Stamp;
 use mqtt::Now;
 
-use crate::base::info::ConnId;
-use crate::base::ownership::{OwnedSubscriptions, TakeoverDecision};
-use crate::base::tenant_limits::LoginCondition;
 use crate::clients::pending_conn::WaitingConn;
-use crate::routing::routes::Destination;
+use model::info::ConnId;
+use model::ownership::{OwnedSubscriptions, TakeoverDecision};
+use model::routing::routes::Destination;
+use model::tenant_limits::LoginCondition;
 
 /// The connections that wait to learn the owner of their client id. They are not in the directory, so they block no other
 /// client.

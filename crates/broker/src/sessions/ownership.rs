@@ -11,21 +11,22 @@ use config::SessionOwner;
 use consensus::codec;
 use mqtt::{Now, Reason};
 
-use crate::access::{AclAnswer, Verdict, WillQuery};
-use crate::base::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
-use crate::base::tenant_limits::LoginCondition;
 use crate::clients::client::{Client, LoginAttributes};
+use crate::clients::ownership::identity_of_login;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
-use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
-use crate::routing::routes::Destination;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
 use crate::sessions::resumed_rights::LoginChange;
 use crate::sessions::transit::SessionRequest;
 use crate::shard::Shard;
-use crate::timing::shard::FETCH_LIMIT_MS;
+use model::access::{AclAnswer, Verdict, WillQuery};
+use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
+use model::routing::routes::Destination;
+use model::tenant_limits::LoginCondition;
+use model::timing::shard::FETCH_LIMIT_MS;
+use replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
 
 /// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
@@ -79,8 +80,8 @@ impl Shard {
         let (id, names) = (pending.info.client_id.as_str(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
         let local = self.clients.find(id).map(|slot| &self.clients[slot]);
-        let here = local
-            .map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from_client(client)));
+        let here =
+            local.map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from(client)));
         let admission = check.admission.max(here);
         let claim = self.sessions.registry.newest_claim_except(id, &check.asked_claims);
         // A session on a running node is newer than one on an absent node, and decides alone.
@@ -173,7 +174,7 @@ impl Shard {
         let info = &pending.info;
         let restriction =
             TakeoverRestriction::for_login(&info.listener, info.grant.as_deref(), self.settings.session_owner);
-        Claimant::without_session(OwnerIdentity::from_login(&info.listener, names, info.grant.as_deref()), restriction)
+        Claimant::without_session(identity_of_login(&info.listener, names, info.grant.as_deref()), restriction)
     }
 
     /// Handles the answer of a peer or of the Raft replica to a session owner check.
@@ -216,7 +217,7 @@ impl Shard {
         let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
         let admission =
-            owner.map_or(TakeoverDecision::Admit, |facts| claimant.decide_takeover(OwnerIdentity::from_facts(&facts)));
+            owner.map_or(TakeoverDecision::Admit, |facts| claimant.decide_takeover(OwnerIdentity::from(&facts)));
         self.sessions.owner_checks.add_subscriptions(serial, facts);
         self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
     }
@@ -334,7 +335,7 @@ impl Client {
     #[cold]
     pub(super) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
         let (restriction, created_at) = (self.takeover_restriction(setting), self.info.created_at);
-        Claimant { names: OwnerIdentity::from_client(self), restriction, created_at }.encode()
+        Claimant { names: OwnerIdentity::from(self), restriction, created_at }.encode()
     }
 }
 
@@ -355,9 +356,8 @@ impl Shard {
             return;
         };
         let slot = self.clients.find(id);
-        let admission = slot.map_or(TakeoverDecision::Admit, |slot| {
-            claimant.decide_takeover(OwnerIdentity::from_client(&self.clients[slot]))
-        });
+        let admission = slot
+            .map_or(TakeoverDecision::Admit, |slot| claimant.decide_takeover(OwnerIdentity::from(&self.clients[slot])));
         if request.stamp == NO_CLAIM {
             let lacks_connection = request.discard && !slot.is_some_and(|slot| self.clients[slot].is_connected());
             let admission = if lacks_connection { TakeoverDecision::Refuse } else { admission };

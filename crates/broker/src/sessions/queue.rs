@@ -4,10 +4,10 @@ use config::{OverflowPolicy, SessionDurability};
 
 use crate::clients::client::Client;
 use crate::clients::mailbox::{PushOutcome, QueuedMessage};
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::sessions::calls::changes::Changed;
 use crate::shard::Shard;
+use model::drops::DropReason;
 
 /// Maximum bytes in the mailbox of a clean session, in zones where `max_mqueue_bytes` is meant for queues on disk.
 const CLEAN_BYTES_MAX: u64 = 64 << 20;

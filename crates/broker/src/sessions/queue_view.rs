@@ -6,16 +6,14 @@ use std::ops::Range;
 use mqtt::Message;
 use mqtt::session::InflightEntry;
 
-use crate::base::queue_view::{
-    Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume,
-};
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::replica::queue::position_of;
 use crate::routing::group_backlog;
-use crate::routing::groups::stable_hash;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::shard::Shard;
+use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume};
+use model::routing::groups::stable_hash;
+use replica::queue::position_of;
 
 /// Number of items in a chunk of a list that has no chunks of its own.
 const CHUNK: usize = 64;

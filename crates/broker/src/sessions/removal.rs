@@ -4,11 +4,11 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::{Now, QoS, Reason};
 
 use super::queue_view::inflight;
-use crate::base::queue_view::checksum;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
 use crate::sessions::Changed;
 use crate::shard::Shard;
+use model::queue_view::checksum;
 
 /// Number of removals that a shard remembers.
 const GIVEN_UP_MAX: usize = 32;

@@ -6,18 +6,18 @@ use std::net::SocketAddr;
 
 use config::ReadCheck;
 
-use crate::access::{Grant, Operation, SessionRights, WillQuery, WillQueryKind};
-use crate::base::assignment::{is_marker, parse_marker};
-use crate::base::ownership::OwnedSubscriptions;
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::WaitingConn;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
-use crate::routing::routes::split_shared_filter;
-use crate::routing::subscription::Options;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use model::access::{Grant, Operation, SessionRights, WillQuery, WillQueryKind};
+use model::assignment::{is_marker, parse_marker};
+use model::ownership::OwnedSubscriptions;
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Options;
 
 /// The difference between a login and the one that has used a session last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +57,7 @@ impl Shard {
         })
     }
 
-    /// See [`crate::replica::request::ConnectionFacts::is_reduced`].
+    /// See [`replica::request::ConnectionFacts::is_reduced`].
     pub(super) fn is_session_reduced(&self, id: &str) -> bool {
         self.clients.find(id).is_some_and(|slot| match self.clients[slot].state.transit() {
             Some(Transit::Attaching(attaching)) => attaching.is_reduced,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::sessions::allowance::ShortageAllowance;
 use crate::shard::Shard;
 use crate::shard::deliver::OUTPUT_HIGH_BYTES;
+use model::info::ConnId;
 
 impl Shard {
     /// True if a consumer may publish although memory is short: a few messages, and one more for each message that it

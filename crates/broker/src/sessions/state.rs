@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use cluster::earlier;
 use mqtt::Now;
 
-use crate::drops::Drops;
-use crate::routing::routes::Destination;
 use crate::sessions::allowance::ShortageAllowance;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::held_wills::HeldWills;
@@ -18,7 +16,9 @@ use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::sessions::will_rights::checks::WillChecks;
-use crate::stats::Gauges;
+use model::drops::Drops;
+use model::routing::routes::Destination;
+use model::stats::Gauges;
 
 /// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
 pub(crate) struct ShardSessions {

@@ -6,12 +6,12 @@ use cluster::Stamp;
 use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
-use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use model::ending::{ConnectionEndCause, SessionChange};
 
 impl Shard {
     /// Gives a connection the session of its client id, wherever that is, or a new one.

@@ -6,12 +6,12 @@ use cluster::Stamp;
 use mqtt::Now;
 use mqtt::session::InflightState;
 
-use crate::base::ownership::TakeoverRestriction;
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::WaitingConn;
-use crate::replica::request::SessionProbe;
-use crate::routing::routes::Destination;
+use model::ownership::TakeoverRestriction;
+use model::routing::routes::Destination;
+use replica::request::SessionProbe;
 
 /// A [`Transit`] that only `sessions` can open. The box keeps [`State`] at two words.
 pub(crate) struct OpaqueTransit(Box<Transit>);
@@ -86,7 +86,7 @@ pub(super) struct AttachingSession {
     /// True while the request waits for the stand-in of the previous connection.
     pub(super) is_deferred: bool,
     pub(super) restriction: TakeoverRestriction,
-    /// See [`crate::replica::request::ConnectionFacts::is_reduced`].
+    /// See [`replica::request::ConnectionFacts::is_reduced`].
     pub(super) is_reduced: bool,
 }
 

@@ -7,19 +7,11 @@ use std::sync::Arc;
 use cluster::Stamp;
 use mqtt::{MessageRef, Now};
 
-use crate::access::WillDropCause;
-use crate::base::will_time::{ConnectionEnd, is_will_stamp, writer_node};
 use crate::clients::client::Client;
 use crate::clients::will::Will;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
 use crate::observers::profile::OwnedProfile;
-use crate::replica::notice::LoggedWill;
-use crate::replica::request::{self, CheckedMessage, Extension, WillRequest};
-use crate::routing::frame::{HOPS_MAX, PublicationId};
-use crate::routing::groups::shared_key;
-use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
 use crate::sessions::handoff::held_wills::HeldWill;
 use crate::sessions::handoff::migration::HandoffMessage;
@@ -29,8 +21,16 @@ use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, value_of_later_connection, will_stamp};
-use crate::timing::replica::RETURN_SECS;
-use crate::timing::shard::LATE_WILL_MS;
+use model::access::WillDropCause;
+use model::drops::DropReason;
+use model::routing::frame::{HOPS_MAX, PublicationId};
+use model::routing::groups::shared_key;
+use model::routing::routes::Destination;
+use model::timing::replica::RETURN_SECS;
+use model::timing::shard::LATE_WILL_MS;
+use model::will_time::{ConnectionEnd, is_will_stamp, writer_node};
+use replica::notice::LoggedWill;
+use replica::request::{self, CheckedMessage, Extension, WillRequest};
 
 /// Wills of clients that are still connected.
 impl Shard {

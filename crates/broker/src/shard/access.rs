@@ -4,15 +4,15 @@ use config::ReadCheck;
 use mqtt::{Message, MessageRef, Now, Packet};
 
 use super::{Shard, check_filter};
-use crate::access::{
+use crate::clients::client::{Client, State};
+use crate::effects::Effects;
+use crate::observers::event::{Event, EventKind, Profile};
+use model::access::{
     Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, WillDropCause,
     is_checked_at_subscribe,
 };
-use crate::base::info::ConnId;
-use crate::clients::client::{Client, State};
-use crate::drops::DropReason;
-use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind, Profile};
+use model::drops::DropReason;
+use model::info::ConnId;
 
 impl Shard {
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.

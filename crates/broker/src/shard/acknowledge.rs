@@ -4,10 +4,10 @@ use mqtt::Reason;
 use mqtt::session::AckTicket;
 
 use super::Shard;
-use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::tickets::{DeferredAck, Tickets};
 use crate::effects::{AllowedPackets, Effects, Ticket};
+use model::info::ConnId;
 
 impl Shard {
     /// The tickets of deferred acknowledgements, to which the driver can add its own waits.

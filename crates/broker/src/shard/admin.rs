@@ -6,14 +6,14 @@ use std::sync::Arc;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::access::CachedAnswer;
-use crate::base::ending::{ConnectionEndCause, SessionChange};
-use crate::base::info::{ClientIdentity, ClientInfo, ClientListFields, ConnId, SubscriptionInfo};
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
 use crate::observers::profile::Profile;
-use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
-use crate::routing::routes::{GroupCount, split_shared_filter};
+use model::access::CachedAnswer;
+use model::ending::{ConnectionEndCause, SessionChange};
+use model::info::{ClientIdentity, ClientInfo, ClientListFields, ConnId, SubscriptionInfo};
+use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
+use model::routing::routes::{GroupCount, split_shared_filter};
 
 impl Shard {
     /// A version that changes whenever the result of [`Shard::filter_page`] may change.
@@ -80,7 +80,7 @@ impl Shard {
     /// The subscriptions of a client; `None`: no such client.
     pub fn client_subscriptions(&self, client_id: &str) -> Option<Vec<SubscriptionInfo>> {
         let client = self.find_resident_client(client_id)?;
-        let info = |s: &crate::routing::subscription::Subscription| SubscriptionInfo {
+        let info = |s: &model::routing::subscription::Subscription| SubscriptionInfo {
             client_id: client.id.to_string(),
             filter: self.subscriptions.filter_text(*s),
             qos: s.options().qos,

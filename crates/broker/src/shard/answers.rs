@@ -4,12 +4,12 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::should_send_retained;
-use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
 use crate::effects::{AllowedPackets, Effects, Ticket};
 use crate::observers::event::SubscribeDetails;
 use crate::sessions::Changed;
+use model::info::ConnId;
 
 impl Shard {
     /// Continues the action that has waited for [`crate::PeerEffects::await_route_sync`] with this ticket.

@@ -8,16 +8,16 @@ use smallvec::SmallVec;
 use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES};
 use super::dispatch::{DispatchMetadata, Recipients};
 use super::{PacketInput, Shard};
-use crate::access::Operation;
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::EventKind;
-use crate::routing::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
-use crate::routing::routes::Destination;
-use crate::routing::subscription::Target;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::BurstDelivery;
+use model::access::Operation;
+use model::drops::DropReason;
+use model::routing::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
+use model::routing::routes::Destination;
+use model::routing::subscription::Target;
 
 /// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;

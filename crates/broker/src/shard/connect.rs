@@ -7,14 +7,14 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::events::report_connack;
-use crate::access::{Attributes, SessionRights};
-use crate::base::ending::SessionChange;
 use crate::clients::client::{LatestConnection, State};
 use crate::clients::pending_conn::PendingConn;
-use crate::collections::timers;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
-use crate::routing::groups::PassStep;
+use model::access::{Attributes, SessionRights};
+use model::collections::timers;
+use model::ending::SessionChange;
+use model::routing::groups::PassStep;
 
 impl Shard {
     /// Connects a client that is in the directory. `inflight` is the inflight window of its session, or `None` for a new

@@ -7,16 +7,16 @@ use mqtt::{MessageRef, QoS};
 use super::Shard;
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
 use crate::routing::assignments::Via;
-use crate::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
-use crate::routing::groups::{MemberSelector, PassStep};
-use crate::routing::linked;
-use crate::routing::subscription::{Options, Target};
 use crate::sessions::Changed;
-use crate::stats::Stats;
+use model::drops::DropReason;
+use model::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
+use model::routing::groups::{MemberSelector, PassStep};
+use model::routing::linked;
+use model::routing::subscription::{Options, Target};
+use model::stats::Stats;
 
 /// Bytes in a connection's output buffer above which the client counts as too slow for more messages.
 pub(crate) const OUTPUT_HIGH_BYTES: usize = 1 << 20;

@@ -10,14 +10,14 @@ use super::Shard;
 use super::deliver::MessageOrigin;
 use super::events::report_forwarded;
 use super::send_frames::RemotePicks;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::NextHop;
-use crate::replica::SessionGroups;
-use crate::routing::frame::{FrameHeader, FrameRecipients, HOPS_MAX};
-use crate::routing::groups::{SelectionInput, choose_member};
-use crate::routing::routes::Destination;
 use crate::routing::targets::{RouteCache, Targets};
+use model::drops::DropReason;
+use model::routing::frame::{FrameHeader, FrameRecipients, HOPS_MAX};
+use model::routing::groups::{SelectionInput, choose_member};
+use model::routing::routes::Destination;
+use replica::SessionGroups;
 
 /// Metadata that travels with a message through the dispatch.
 #[derive(Clone, Copy, Default)]

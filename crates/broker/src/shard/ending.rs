@@ -5,11 +5,11 @@ use mqtt::session::CloseCause;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::base::ending::ConnectionEndCause;
-use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::Effects;
+use model::drops::DropReason;
+use model::ending::ConnectionEndCause;
+use model::info::ConnId;
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.

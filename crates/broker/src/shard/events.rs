@@ -7,18 +7,18 @@ use mqtt::{Epoch, MessageRef, QoS, Reason};
 
 use super::Shard;
 use super::deliver::to_delivery_options;
-use crate::base::ending::SessionChange;
-use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::clients::pending_conn::ConnInfo;
-use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
 use crate::observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields};
 use crate::observers::profile::OwnedProfile;
 use crate::observers::selection::Selection;
-use crate::replica::records::{PublishOrigin, RecordingOutcome};
-use crate::routing::routes::Destination;
-use crate::routing::subscription::Options;
+use model::drops::{DropReason, Drops};
+use model::ending::SessionChange;
+use model::info::ConnId;
+use model::routing::routes::Destination;
+use model::routing::subscription::Options;
+use replica::records::{PublishOrigin, RecordingOutcome};
 
 /// Maximum number of matching filters that are reported for one message.
 const FILTERS_MAX: usize = 20;

@@ -7,8 +7,8 @@ use super::Shard;
 use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES};
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::routing::subscription::Target;
 use crate::sessions::BurstDelivery;
+use model::routing::subscription::Target;
 
 /// Number of targets from which on the call pays off.
 const TARGETS_MIN: usize = 4;

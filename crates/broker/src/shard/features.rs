@@ -8,7 +8,7 @@ use mqtt::topic::ParsedFilter;
 
 use super::Shard;
 use crate::effects::{Completion, Effects, RouteSyncScope, Ticket};
-use crate::routing::frame::PublicationId;
+use model::routing::frame::PublicationId;
 
 /// First slot number for features. Client slots never get this high.
 const FIRST_SLOT: u32 = 1 << 30;

@@ -10,12 +10,12 @@ use super::Shard;
 use super::deliver::MessageOrigin;
 use super::retained_wills::is_outdated_will;
 use super::send_frames::RemotePicks;
-use crate::base::will_time::is_will_stamp;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
-use crate::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
-use crate::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, PassStep, nth_member, shared_key};
-use crate::routing::routes::Destination;
+use model::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
+use model::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, PassStep, nth_member, shared_key};
+use model::routing::routes::Destination;
+use model::will_time::is_will_stamp;
 
 impl Shard {
     /// Handles a message frame from a sibling shard or a peer.

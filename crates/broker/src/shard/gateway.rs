@@ -10,15 +10,15 @@ use mqtt::topic::valid_name;
 use mqtt::{MessageRef, Now, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
-use crate::access::{AllTopicsVerdicts, Operation, Verdict};
-use crate::base::ending::{ConnectionEndCause, zone_expiry_secs};
-use crate::base::info::ConnId;
 use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile};
 use crate::sessions::Changed;
+use model::access::{AllTopicsVerdicts, Operation, Verdict};
+use model::drops::DropReason;
+use model::ending::{ConnectionEndCause, zone_expiry_secs};
+use model::info::ConnId;
 
 impl Shard {
     /// Handles a gateway request, under the same conditions as [`Shard::handle_packet`]. A client that is not behind a gateway is

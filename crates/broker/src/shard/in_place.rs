@@ -4,9 +4,9 @@ use mqtt::packet::{Packet, Publish};
 use mqtt::{Epoch, Message, Now};
 
 use super::{PacketInput, Shard};
-use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::effects::Effects;
+use model::info::ConnId;
 
 impl Shard {
     /// Encodes the message that a PUBLISH would become now, without its payload. Returns `None` if the PUBLISH is invalid.

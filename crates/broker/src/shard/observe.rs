@@ -7,8 +7,8 @@ use super::Shard;
 use super::dispatch::{ObserverOutcome, Recipients};
 use crate::clients::client::State;
 use crate::effects::{Effects, Ticket};
-use crate::replica::records::PublishOrigin;
 use crate::sessions::{PublishAnswer, PublishMark};
+use replica::records::PublishOrigin;
 
 impl Shard {
     /// Reports a published message to the observers. For a client's message, also publishes the messages derived from it,

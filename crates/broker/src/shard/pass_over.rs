@@ -10,13 +10,13 @@ use smallvec::SmallVec;
 use super::Shard;
 use super::deliver::delivery_qos;
 use super::send_frames::RemotePicks;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routing::assignments::Via;
-use crate::routing::frame::{FrameHeader, FrameRecipients};
-use crate::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
-use crate::routing::subscription::Target;
 use crate::routing::targets::Targets;
+use model::drops::DropReason;
+use model::routing::frame::{FrameHeader, FrameRecipients};
+use model::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
+use model::routing::subscription::Target;
 
 impl Shard {
     /// True if a member of a shared group may not receive a message.

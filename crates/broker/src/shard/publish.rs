@@ -10,17 +10,17 @@ use super::deliver::MessageOrigin;
 use super::dispatch::{DispatchMetadata, ObserverOutcome};
 use super::retained_wills::will_stamp;
 use super::{PacketInput, Shard};
-use crate::access::{Operation, Verdict};
-use crate::base::info::ConnId;
-use crate::base::will_time::ConnectionEnd;
 use crate::clients::client::{PublisherCache, State};
-use crate::delayed;
-use crate::drops::DropReason;
 use crate::effects::{Completion, Effects, Pressure, Ticket};
 use crate::observers::event::{Event, EventKind, Profile};
 use crate::observers::rewriting::{InvalidRewrite, Rewritten};
 use crate::routing::targets::RouteCache;
 use crate::sessions::PublishAnswer;
+use model::access::{Operation, Verdict};
+use model::delayed;
+use model::drops::DropReason;
+use model::info::ConnId;
+use model::will_time::ConnectionEnd;
 
 impl Shard {
     /// Publishes the message of a client. Returns the number of input bytes after the packet that were handled in the same

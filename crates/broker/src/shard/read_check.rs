@@ -6,10 +6,10 @@ use mqtt::{MessageRef, QoS};
 
 use super::Shard;
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routing::assignments::Via;
-use crate::routing::groups::PassStep;
+use model::drops::DropReason;
+use model::routing::groups::PassStep;
 
 impl Shard {
     /// True if the client in `slot` may not receive a message with this QoS. A feature without a session may receive all.

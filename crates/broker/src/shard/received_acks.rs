@@ -6,7 +6,7 @@ use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
-use crate::stats::Stats;
+use model::stats::Stats;
 
 /// Passes an acknowledgement to the protocol state of a client, and also those of the same kind at the start of `rest`. Returns
 /// the length of the latter, and whether queued messages may be sent now.

@@ -6,10 +6,10 @@ use mqtt::session::refuse_connect;
 
 use super::Shard;
 use super::events::report_connack;
-use crate::base::ending::ConnectionEndCause;
-use crate::base::info::ConnId;
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
+use model::ending::ConnectionEndCause;
+use model::info::ConnId;
 
 impl Shard {
     pub(crate) fn refuse_connect(

@@ -7,12 +7,12 @@ use mqtt::{Message, MessageRef, Now, QoS};
 use super::Shard;
 use super::send_frames::RemotePicks;
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
-use crate::routing::groups::{CandidateDestination, GroupTargets, SelectionInput, choose_member, shared_key};
-use crate::routing::routes::Destination;
 use crate::sessions::Changed;
+use model::drops::DropReason;
+use model::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
+use model::routing::groups::{CandidateDestination, GroupTargets, SelectionInput, choose_member, shared_key};
+use model::routing::routes::Destination;
 
 impl Shard {
     /// Gives a message whose shared group member has gone to another member, if there is any. `hops_left` limits how often

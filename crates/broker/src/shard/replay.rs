@@ -4,11 +4,11 @@
 use super::Shard;
 use super::deliver::delivery_qos;
 use crate::clients::mailbox::RetainedReplay;
-use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::retained::RetainedSearch;
-use crate::routing::linked;
-use crate::routing::subscription::Options;
+use model::drops::DropReason;
+use model::retained::RetainedSearch;
+use model::routing::linked;
+use model::routing::subscription::Options;
 
 /// Number of retained messages that are fetched at a time for a new subscription.
 const REPLAY_BATCH: usize = 64;

@@ -3,10 +3,10 @@
 use cluster::Stamp;
 use mqtt::MessageRef;
 
-use crate::base::will_time::{ConnectionEnd, is_will_stamp};
 use crate::effects::Effects;
-use crate::retained::RetainedSearch;
 use crate::sessions::handoff::registry::ClaimRegistry;
+use model::retained::RetainedSearch;
+use model::will_time::{ConnectionEnd, is_will_stamp};
 
 /// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
 pub(crate) fn will_stamp(will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {

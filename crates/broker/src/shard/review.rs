@@ -5,15 +5,15 @@ use mqtt::session::AckTicket;
 use mqtt::{MessageRef, Now};
 
 use super::Shard;
-use crate::base::info::ConnId;
-use crate::base::will_time::ConnectionEnd;
 use crate::clients::client::State;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::profile::OwnedProfile;
 use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
-use crate::replica::SessionGroups;
 use crate::routing::targets::Targets;
+use model::info::ConnId;
+use model::will_time::ConnectionEnd;
+use replica::SessionGroups;
 
 impl Shard {
     /// False if no observer can want an external process to check this message before it is published.

@@ -5,14 +5,14 @@ use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::Shard;
 use super::dispatch::{DispatchMetadata, Recipients};
-use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::{AllowedPackets, Effects};
 use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
-use crate::replica::SessionGroups;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::{Changed, PublishAnswer};
+use model::drops::DropReason;
+use model::info::ConnId;
+use replica::SessionGroups;
 
 /// Maximum size of payload plus properties that fits into a packet with any topic.
 const PAYLOAD_BYTES_MAX: usize = 255 << 20;

@@ -5,12 +5,12 @@ use mqtt::topic::{ParsedFilter, valid_name};
 use mqtt::{Message, MessageRef, tenant};
 
 use super::Shard;
-use crate::base::info::ConnId;
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
+use model::drops::DropReason;
+use model::info::ConnId;
 
 const TEXT_BYTES_MAX: usize = u16::MAX as usize;
 
@@ -41,7 +41,7 @@ impl Shard {
         fx: &impl Effects,
     ) -> Rewritten<Message> {
         // A linked cluster has already applied its own rewrite rules to this message.
-        if message.publisher == crate::routing::linked::PUBLISHER {
+        if message.publisher == model::routing::linked::PUBLISHER {
             return Ok(None);
         }
         let client_id = tenant::device_name(str::from_utf8(message.publisher_id()).unwrap_or_default());

@@ -4,13 +4,13 @@
 use mqtt::{Message, QoS};
 
 use super::Shard;
-use crate::access::SessionRights;
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routing::assignments::Via;
-use crate::routing::subscription::{Options, Subscription};
+use model::access::SessionRights;
+use model::drops::DropReason;
+use model::routing::subscription::{Options, Subscription};
 
 impl Shard {
     /// True if waiting messages may be withheld from a client that has kept all its subscriptions.

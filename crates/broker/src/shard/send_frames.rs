@@ -7,10 +7,10 @@ use smallvec::SmallVec;
 
 use super::Shard;
 use crate::effects::Effects;
-use crate::replica::SessionGroups;
-use crate::routing::frame::{self, FrameHeader};
-use crate::routing::groups::{GroupTargets, MemberSelector};
-use crate::routing::routes::Destination;
+use model::routing::frame::{self, FrameHeader};
+use model::routing::groups::{GroupTargets, MemberSelector};
+use model::routing::routes::Destination;
+use replica::SessionGroups;
 
 /// Minimum payload size that a sibling shard gets by reference. The sibling would allocate a buffer for such a message
 /// anyway.

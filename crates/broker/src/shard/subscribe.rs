@@ -9,17 +9,17 @@ use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{Now, Properties, Reason, Version};
 
 use super::Shard;
-use crate::access::{Operation, Verdict, is_checked_at_subscribe};
-use crate::base::assignment::ASSIGNED_BYTES_MAX;
-use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
 use crate::effects::{AllowedPackets, Completion, Effects, Pressure, RouteSyncScope};
 use crate::observers::event::{Event, EventKind, Profile, SubscribeDetails};
-use crate::routing::groups::shared_key;
-use crate::routing::subscription::Options;
 use crate::routing::subscriptions::AddOutcome;
 use crate::sessions::{Changed, HeldAnswer};
+use model::access::{Operation, Verdict, is_checked_at_subscribe};
+use model::assignment::ASSIGNED_BYTES_MAX;
+use model::info::ConnId;
+use model::routing::groups::shared_key;
+use model::routing::subscription::Options;
 
 /// The events of a SUBSCRIBE. They are reported after all filters are checked, as the first event lists all allowed filters.
 #[derive(Default)]

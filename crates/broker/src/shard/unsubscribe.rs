@@ -6,14 +6,14 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::filter_for_event;
-use crate::base::assignment::ASSIGNED_BYTES_MAX;
-use crate::base::info::ConnId;
 use crate::clients::client::{Client, State};
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
-use crate::routing::routes::Member;
-use crate::routing::subscription::Subscription;
 use crate::sessions::{Changed, HeldAnswer};
+use model::assignment::ASSIGNED_BYTES_MAX;
+use model::info::ConnId;
+use model::routing::routes::Member;
+use model::routing::subscription::Subscription;
 
 impl Shard {
     pub(super) fn handle_unsubscribe(

@@ -4,8 +4,8 @@ use mqtt::Now;
 use mqtt::packet::{Packet, kind};
 
 use super::Shard;
-use crate::base::info::ConnId;
 use crate::effects::Effects;
+use model::info::ConnId;
 
 impl Shard {
     /// False before the CONNACK, and for a gateway, which learns from a PINGRESP that its earlier packets are done.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use config::Zone;
 
 use super::Shard;
-use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::effects::Effects;
 use crate::sessions::Changed;
+use model::info::ConnId;
 
 impl Shard {
     /// The zone of a connected client.

@@ -219,7 +219,7 @@ impl ReplicaDriver {
     ) -> bool {
         let is_due = !frames.is_empty() || self.wake_at.is_some_and(|due| due <= now.at);
         let Some((replicas, _)) = self.running.as_mut().filter(|_| is_due) else { return false };
-        replicas.set_event_selection(selection);
+        selection.apply_to(replicas);
         self.update_capacity(host);
         true
     }

@@ -1,4 +1,4 @@
-//! All metrics of this node. The counters of the shards are declared in `broker/src/stats.rs` and `shard/traffic.rs`, all other
+//! All metrics of this node. The counters of the shards are declared in `model/src/stats.rs` and `shard/traffic.rs`, all other
 //! metrics here. `$SYS`, the REST API, Prometheus and `docs/reference/metrics.md` show them.
 
 use std::collections::BTreeMap;
@@ -358,7 +358,7 @@ mod tests {
     const INTRODUCTION: &str = "\
 # Metrics
 
-Generated from `crates/broker/src/stats.rs`, `crates/node/src/shard/traffic.rs` and `crates/observe/src/metrics/snapshot.rs`.
+Generated from `crates/model/src/stats.rs`, `crates/node/src/shard/traffic.rs` and `crates/observe/src/metrics/snapshot.rs`.
 `make docs` updates this page.
 
 All values are those of one node, since its start. A metric has the same value everywhere:

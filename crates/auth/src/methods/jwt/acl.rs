@@ -1,7 +1,7 @@
 //! ACL entries in a claim of a token: lists of topics as in EMQ X 4.4, or a list of rules as in EMQX 5.
 
-use broker::access::Verdict;
-use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use model::access::Verdict;
+use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use serde_json::Value;
 
 /// Parses the ACL claim of a token. An invalid claim allows nothing.

@@ -1,8 +1,8 @@
 //! ACL entries in the rows of a table.
 
-use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use broker::access::{QoS, Verdict};
 use connectors::sql::Value;
+use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use model::access::{QoS, Verdict};
 
 /// Converts rows to rules. The last row becomes the first rule, as in 4.4: users rely on this order when rows conflict.
 ///
@@ -88,7 +88,7 @@ fn parse_conditions(qos: &Value, retain: &Value, conditions: &mut Conditions) ->
 
 #[cfg(test)]
 mod tests {
-    use broker::access::{AclSubject, Operation};
+    use model::access::{AclSubject, Operation};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! PostgreSQL, also behind PgBouncer.
 
-use broker::access::Operation;
+use model::access::Operation;
 
 use super::{check_acl, check_acl_of_4_4, check_kinds_of_faults, check_login};
 use crate::process::postgresql::Server;

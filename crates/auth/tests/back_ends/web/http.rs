@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use auth::{BackEnd, Denial, Grant, LoginAnswer};
-use broker::access::{Operation, Verdict};
 use connectors::Fault;
 use futures_util::FutureExt;
+use model::access::{Operation, Verdict};
 
 use super::service::{Reaction, Service};
 use super::{client, example};

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use auth::{BackEnd, ClientProfile, Denial, Grant, LoginAnswer};
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
-use broker::access::{Operation, Verdict};
+use model::access::{Operation, Verdict};
 use serde_json::{Value, json};
 
 use super::service::{Reaction, Service};

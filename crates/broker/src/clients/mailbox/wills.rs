@@ -7,7 +7,7 @@ use std::ops::Range;
 use mqtt::Message;
 
 use super::{Mailbox, QueuedMessage};
-use crate::base::will_time::client_hash;
+use model::will_time::client_hash;
 
 /// Wildcard client hash, for a queue whose contents are unknown and may include the will of any client. Only retained
 /// messages wait for such a possible will, because they carry state.

@@ -2,15 +2,15 @@
 
 use mqtt::Now;
 
-use crate::access::SessionRights;
-use crate::base::ending::{NEVER, zone_expiry_secs};
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::replica::request::{Extension, QueueRules, SessionUpdate, Subscription};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::state::ShardSessions;
 use crate::shard::Shard;
+use model::access::SessionRights;
+use model::ending::{NEVER, zone_expiry_secs};
+use replica::request::{Extension, QueueRules, SessionUpdate, Subscription};
 
 /// The part of a session that has changed.
 #[derive(Clone, Copy)]

@@ -9,11 +9,11 @@ use crate::clients::client::{Client, State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::WaitingConn;
 use crate::effects::Effects;
-use crate::routing::groups::Group;
-use crate::routing::subscription::{Subscription, Target};
 use crate::sessions::durability::Durability;
 use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
 use crate::sessions::transit::Transit;
+use model::routing::groups::Group;
+use model::routing::subscription::{Subscription, Target};
 
 impl Client {
     /// The earliest time at which a timer of the client is due.

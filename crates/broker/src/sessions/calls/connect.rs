@@ -3,11 +3,11 @@
 use mqtt::packet::Connect;
 use mqtt::{Now, Reason};
 
-use crate::base::info::ConnId;
-use crate::base::tenant_limits::LoginCondition;
 use crate::clients::pending_conn::{ConnInfo, PendingConn};
 use crate::effects::{Effects, Pressure};
 use crate::shard::Shard;
+use model::info::ConnId;
+use model::tenant_limits::LoginCondition;
 
 impl Shard {
     /// Finds the session for a valid CONNECT. Ends in [`Shard::complete_connect`] or in a refusal, at once or after a wait.

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
 
-use crate::base::ending::{ConnectionEndCause, SessionChange};
-use crate::base::info::ConnId;
-use crate::base::will_time::ConnectionEnd;
-use crate::base::will_time::writer_node;
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
-use crate::replica::notice::LoggedWill;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::calls::tracing::trace_ended_session;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
-use crate::timing::replica::RETURN_SECS;
+use model::ending::{ConnectionEndCause, SessionChange};
+use model::info::ConnId;
+use model::timing::replica::RETURN_SECS;
+use model::will_time::ConnectionEnd;
+use model::will_time::writer_node;
+use replica::notice::LoggedWill;
 
 impl Shard {
     /// The CONNACK of a session is in the output of its new connection.

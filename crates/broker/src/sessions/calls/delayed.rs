@@ -3,11 +3,11 @@
 use config::SessionDurability;
 use mqtt::{MessageRef, QoS};
 
-use crate::delayed::Key;
-use crate::replica::SessionGroup;
-use crate::replica::admission::ShortageRefusal;
-use crate::replica::request::{CheckedMessageBytes, DelayedRequest, Extension};
 use crate::shard::Shard;
+use model::delayed::Key;
+use replica::SessionGroup;
+use replica::admission::ShortageRefusal;
+use replica::request::{CheckedMessageBytes, DelayedRequest, Extension};
 
 impl Shard {
     /// True if the Raft log keeps copies of the delayed messages of this client, or of the node itself if `publisher` is
@@ -29,7 +29,7 @@ impl Shard {
     /// True if a delayed message must be refused, as the Raft log has no space for its copy or its subscribers' queues.
     pub(crate) fn refuses_delayed(&self, publisher: Option<u32>, message: &MessageRef<'_>) -> bool {
         let (outbox, own) = (&self.sessions.outbox, self.delayed_group(publisher));
-        let topic = &*crate::delayed::stored_target(message.topic).unwrap_or_default();
+        let topic = &*model::delayed::stored_target(message.topic).unwrap_or_default();
         // Count only the refusals of single topics. A group that refuses all topics may have no subscriber for this one.
         let has_stalled_queue = |group: SessionGroup| {
             matches!(outbox[group].scarcity, ShortageRefusal::Backlogs(_))
@@ -46,7 +46,7 @@ impl Shard {
     pub(crate) fn keep_delayed_copy(&mut self, publisher: Option<u32>, key: Key, message: &MessageRef<'_>) {
         let (is_awaited, is_replicated) = (message.qos > QoS::AtMostOnce, self.replicates_delayed(publisher));
         let outbox = &mut self.sessions.outbox;
-        let group = crate::delayed::group_of(key, outbox.is_divided());
+        let group = model::delayed::group_of(key, outbox.is_divided());
         let is_full = if is_awaited { outbox.is_full(group.into()) } else { outbox[group].needs_backpressure() };
         if is_replicated && !outbox[group].scarcity.refuses_delayed(message.topic) && !is_full {
             let message = message.to_message();

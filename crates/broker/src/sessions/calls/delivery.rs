@@ -5,18 +5,18 @@ use mqtt::{Message, MessageRef, QoS};
 
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
-use crate::replica::queue::packet_id;
-use crate::routing::frame::PublicationId;
-use crate::routing::subscription::{Options, Target};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::sessions::state::ShardSessions;
 use crate::sessions::transit::{AdoptingSession, Transit};
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
+use model::drops::DropReason;
+use model::routing::frame::PublicationId;
+use model::routing::subscription::{Options, Target};
+use replica::queue::packet_id;
 
 /// Maximum number of messages that are held for a session during a handoff, unless its mailbox limit is higher.
 const MOVING_MAX: usize = 10_000;

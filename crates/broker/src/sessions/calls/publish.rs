@@ -4,21 +4,21 @@ use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
-use crate::base::info::ConnId;
 use crate::clients::client::State;
 use crate::effects::{Effects, Ticket};
-use crate::replica::records::PublishOrigin;
-use crate::replica::request::{CheckedMessage, Extension};
-use crate::replica::trail::RecentPublishes;
-use crate::replica::unreleased::Fingerprint;
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::frame::{self, FrameHeader};
-use crate::routing::groups::{GroupTargets, MemberSelector};
-use crate::routing::routes::Destination;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::handoff::holders::HolderChange;
 use crate::sessions::state::ShardSessions;
 use crate::shard::Shard;
+use model::info::ConnId;
+use model::routing::frame::{self, FrameHeader};
+use model::routing::groups::{GroupTargets, MemberSelector};
+use model::routing::routes::Destination;
+use replica::records::PublishOrigin;
+use replica::request::{CheckedMessage, Extension};
+use replica::trail::RecentPublishes;
+use replica::unreleased::Fingerprint;
+use replica::{SessionGroup, SessionGroups};
 
 /// Maximum bytes of topics and client ids that one burst writes to the Raft log, where each message repeats them.
 const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;

@@ -6,12 +6,12 @@ use mqtt::Now;
 
 use crate::effects::Effects;
 use crate::observers::review::{PostponedPacket, UnroutedPublish};
-use crate::replica::notice::ReplicaMode;
-use crate::replica::request::Extension;
-use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::targets::Targets;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::shard::Shard;
+use replica::notice::ReplicaMode;
+use replica::request::Extension;
+use replica::{SessionGroup, SessionGroups};
 
 /// Number of commits for which one broadcast holds up the others. Wills and QoS 0 do not wait, so it may never fit.
 const TURNS_MAX: u8 = 8;

@@ -1,7 +1,7 @@
 //! The peers that a network split keeps out of reach.
 
-use crate::routing::routes::Destination;
 use crate::shard::Shard;
+use model::routing::routes::Destination;
 
 impl Shard {
     /// True if a peer that may still run is unreachable.

@@ -8,7 +8,7 @@ use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::step::{OpaqueStep, SessionStep};
 use crate::sessions::transit::{ArrivingStep, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::{ARRIVING_LIMIT_MS, SHARD_HOP_MS, STORING_NOTICE_MS};
+use model::timing::shard::{ARRIVING_LIMIT_MS, SHARD_HOP_MS, STORING_NOTICE_MS};
 
 impl Shard {
     /// Takes a step whose wait has ended.

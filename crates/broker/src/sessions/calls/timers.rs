@@ -2,16 +2,16 @@
 
 use mqtt::{Now, Reason};
 
-use crate::base::ending::{ConnectionEndCause, SessionChange};
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::replica::request::SessionUpdate;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::STORING_NOTICE_MS;
+use model::drops::DropReason;
+use model::ending::{ConnectionEndCause, SessionChange};
+use model::timing::shard::STORING_NOTICE_MS;
+use replica::request::SessionUpdate;
 
 impl Shard {
     /// Runs the timers that belong to no client of the directory.

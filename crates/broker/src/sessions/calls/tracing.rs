@@ -2,16 +2,16 @@
 
 use mqtt::{MessageRef, QoS};
 
-use crate::base::ending::SessionChange;
-use crate::base::queue_step::{QueueStep, QueueStepKind};
 use crate::clients::client::{Client, State};
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind};
-use crate::replica::SessionGroups;
-use crate::replica::item::QueueItem;
-use crate::replica::notice::FetchPurpose;
 use crate::shard::Shard;
+use model::drops::DropReason;
+use model::ending::SessionChange;
+use model::queue_step::{QueueStep, QueueStepKind};
+use replica::SessionGroups;
+use replica::item::QueueItem;
+use replica::notice::FetchPurpose;
 
 /// Maximum number of queued messages that an ending session reports. They are the last ones of its mailbox.
 const ENDED_MESSAGES_MAX: usize = 1_000;

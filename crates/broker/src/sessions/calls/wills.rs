@@ -2,14 +2,14 @@
 
 use mqtt::Now;
 
-use crate::access::Verdict;
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
-use crate::replica::request::SessionUpdate;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::sessions::state::ShardSessions;
 use crate::shard::Shard;
+use model::access::Verdict;
+use replica::request::SessionUpdate;
 
 impl Shard {
     /// A gateway has replaced or removed the will of its client.

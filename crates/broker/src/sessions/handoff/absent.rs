@@ -1,11 +1,11 @@
 //! Reports to [`crate::sessions::handoff::holders`] while a peer is unreachable: its clients that have connected here, and the bytes buffered
 //! for it.
 
-use crate::base::ownership::TakeoverRestriction;
 use crate::clients::client::Client;
 use crate::effects::Effects;
 use crate::sessions::handoff::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
 use crate::shard::Shard;
+use model::ownership::TakeoverRestriction;
 
 impl Shard {
     /// Reports a session that replaces older sessions on unreachable peers, with its subscriptions.
@@ -39,7 +39,7 @@ impl Shard {
     ) {
         if self.sessions.registry.has_unreachable_peer() {
             let client = &self.clients[slot];
-            let shared = group.map(|name| crate::routing::groups::shared_key(name, filter));
+            let shared = group.map(|name| model::routing::groups::shared_key(name, filter));
             let key = ClientIdHash::from_client_id(&client.id).subscription_key(shared.as_deref().unwrap_or(filter));
             self.report_persistent_session_move(client, key, false, fx);
         }

@@ -7,10 +7,10 @@ use hashbrown::{HashMap, HashSet};
 use mqtt::Now;
 
 use crate::clients::mailbox::QueuedMessage;
-use crate::collections::shrink::Shrink;
-use crate::routing::frame::PublicationId;
 use crate::routing::publication_marks::is_covered_by_marks;
-use crate::timing::shard::{MERGED_MS, PAST_MS};
+use model::collections::shrink::Shrink;
+use model::routing::frame::PublicationId;
+use model::timing::shard::{MERGED_MS, PAST_MS};
 
 /// Maximum number of publication ids that are remembered for one session, and for all sessions of a shard.
 const RECEIPTS_MAX: usize = 10_000;

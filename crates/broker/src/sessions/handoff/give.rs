@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use mqtt::{Now, Reason};
 
-use crate::base::ending::{ConnectionEndCause, NEVER, SessionChange};
 use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
@@ -14,7 +13,8 @@ use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{LeavingSession, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::{LEAVING_LIMIT_MS, SHARD_HOP_MS};
+use model::ending::{ConnectionEndCause, NEVER, SessionChange};
+use model::timing::shard::{LEAVING_LIMIT_MS, SHARD_HOP_MS};
 
 /// Step 3: the old node gives the session.
 impl Shard {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 use mqtt::Now;
 
-use crate::routing::routes::Destination;
+use model::routing::routes::Destination;
 
 /// Maximum number of wills that a shard accepts from peers. The shard's own wills are bounded by its number of connections.
 const WILLS_MAX: usize = 1 << 20;

@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use crate::collections::sorted::{Keyed, SortedSet};
-use crate::routing::frame::ByteReader;
-use crate::routing::groups::stable_hash;
-use crate::routing::routes::{Change, Destination};
 use absence::PeerHolders;
+use model::collections::sorted::{Keyed, SortedSet};
+use model::routing::frame::ByteReader;
+use model::routing::groups::stable_hash;
+use model::routing::routes::{Change, Destination};
 
 /// The first byte of each key. It is not valid UTF-8, so earlier releases do not store the entries.
 const KEY_MARK: u8 = 0xff;

@@ -11,15 +11,9 @@ use std::collections::BTreeSet;
 use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
-use crate::access::SessionRights;
 use crate::clients::client::{State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, RouteSyncScope};
-use crate::routing::frame::{HOPS_MAX, PublicationId};
-use crate::routing::groups::shared_key;
-use crate::routing::linked;
-use crate::routing::routes::Destination;
-use crate::routing::subscription::Subscription;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::AbsenceReason;
@@ -27,7 +21,13 @@ use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep};
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
-use crate::timing::shard::{ARRIVING_LIMIT_MS, SLOW_HANDOFF_MS};
+use model::access::SessionRights;
+use model::routing::frame::{HOPS_MAX, PublicationId};
+use model::routing::groups::shared_key;
+use model::routing::linked;
+use model::routing::routes::Destination;
+use model::routing::subscription::Subscription;
+use model::timing::shard::{ARRIVING_LIMIT_MS, SLOW_HANDOFF_MS};
 
 impl Shard {
     /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its

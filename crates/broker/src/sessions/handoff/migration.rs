@@ -5,14 +5,14 @@
 use cluster::Stamp;
 use mqtt::Message;
 
-use crate::base::ownership::TakeoverDecision;
 use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
-use crate::collections::byte_chain::ByteChain;
 use crate::effects::Effects;
-use crate::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
-use crate::routing::routes::Destination;
-use crate::routing::subscription::Options;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, SessionRequest};
+use model::collections::byte_chain::ByteChain;
+use model::ownership::TakeoverDecision;
+use model::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
+use model::routing::routes::Destination;
+use model::routing::subscription::Options;
 
 const VERSION: u8 = 1;
 const ASK: u8 = 1;
@@ -182,7 +182,7 @@ pub(crate) enum HandoffMessage<'a> {
         discard: bool,
         stamp: Stamp,
     },
-    /// Like `Ask`, with the identity of the client as an encoded [`crate::base::ownership::Claimant`]. If it is
+    /// Like `Ask`, with the identity of the client as an encoded [`model::ownership::Claimant`]. If it is
     /// empty, the message is a plain `Ask`.
     AskAs {
         discard: bool,
@@ -190,7 +190,7 @@ pub(crate) enum HandoffMessage<'a> {
         claimant: &'a [u8],
     },
     /// Says whether the client may take over the session. It answers an `AskAs` that only queries the session's owner.
-    /// The bytes are the encoded [`crate::base::ownership::OwnedSubscriptions`], or empty.
+    /// The bytes are the encoded [`model::ownership::OwnedSubscriptions`], or empty.
     Admission(TakeoverDecision, &'a [u8]),
     /// A session request that is passed on for the node with this key. That node asked the sender, but the sender had
     /// already handed the session to the receiver.
@@ -242,7 +242,7 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) is_stored: bool,
     /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: &'a [u8],
-    /// An encoded [`crate::access::Grant`], or nothing.
+    /// An encoded [`model::access::Grant`], or nothing.
     pub(crate) grant: &'a [u8],
 }
 

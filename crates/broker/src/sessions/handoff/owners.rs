@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::ownership::OwnerIdentity;
+use model::ownership::OwnerIdentity;
 
 /// The encoded owner of each client id of one node.
 pub type OwnerTable = BTreeMap<Arc<str>, Box<[u8]>>;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use cluster::Stamp;
 use mqtt::Now;
 
-use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::Client;
 use crate::effects::Effects;
-use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::owners::OwnerTable;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::RELEASED_MS;
+use model::ending::ConnectionEndCause;
+use model::routing::routes::Destination;
+use model::timing::shard::RELEASED_MS;
 
 impl Shard {
     /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.

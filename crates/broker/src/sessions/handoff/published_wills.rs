@@ -9,7 +9,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::Epoch;
 
-use crate::timing::shard::UNNOTICED_MS;
+use model::timing::shard::UNNOTICED_MS;
 
 /// Maximum number of records of each kind.
 const WILLS_MAX: usize = 100_000;

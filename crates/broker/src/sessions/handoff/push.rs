@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use crate::access::Grant;
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
-use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::{HandoffMessage, SessionOffer};
 use crate::sessions::handoff::pushes::SessionMoveCounts;
 use crate::sessions::handoff::registry::claim_for_pushed_session;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::transit::{FetchingSession, Transit};
 use crate::shard::Shard;
-use crate::timing::shard::FETCH_LIMIT_MS;
+use model::access::Grant;
+use model::routing::routes::Destination;
+use model::timing::shard::FETCH_LIMIT_MS;
 
 /// Maximum number of client slots that are examined in one step of moving offline sessions to other nodes.
 const SLOTS_A_STEP: usize = 4_096;

@@ -8,9 +8,9 @@ use mqtt::Now;
 
 use crate::clients::client::{Client, State};
 use crate::clients::directory::Directory;
-use crate::routing::routes::Destination;
 use crate::sessions::transit::{LeavingStep, Transit};
-use crate::timing::shard::PUSH_LIMIT_MS;
+use model::routing::routes::Destination;
+use model::timing::shard::PUSH_LIMIT_MS;
 
 /// Maximum number of offered sessions, and of their bytes, in unfinished handoffs. More would delay the handoffs of
 /// connecting clients.

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::base::ownership::OwnerIdentity;
-use crate::collections::shrink::remove_and_shrink;
-use crate::collections::split_table::SplitTable;
-use crate::routing::routes::Destination;
 use crate::sessions::handoff::owners::{AnnouncedOwner, OwnerTable};
+use model::collections::shrink::remove_and_shrink;
+use model::collections::split_table::SplitTable;
+use model::ownership::OwnerIdentity;
+use model::routing::routes::Destination;
 
 /// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. For further clients, older sessions on
 /// unreachable nodes live until they expire.
@@ -42,7 +42,7 @@ pub struct ClaimRegistry {
     /// The peers in `masked` that are unreachable but may still run.
     out_of_reach: Vec<Destination>,
     /// Client ids whose last session has ended on this shard while an unreachable node has an older session. Each has the
-    /// claim of that last session and its encoded [`crate::base::ownership::Claimant`].
+    /// claim of that last session and its encoded [`model::ownership::Claimant`].
     ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
     /// The time at which a node last became reachable again.
     reunited: Stamp,

@@ -4,16 +4,16 @@ use mqtt::session::InflightState;
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Now};
 
-use crate::base::assignment::is_marker;
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::will::{Will, WillPermission};
 use crate::effects::Effects;
-use crate::routing::routes::split_shared_filter;
-use crate::routing::subscription::Options;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::MovingSession;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use model::assignment::is_marker;
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Options;
 
 impl Shard {
     /// Returns a snapshot of the session of a disconnected client.

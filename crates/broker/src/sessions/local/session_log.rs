@@ -20,16 +20,16 @@ use mqtt::session::InflightEntry;
 use record::LogEntryWriter;
 use smallvec::SmallVec;
 
-use crate::base::assignment::LoginDigest;
 use crate::clients::client::{Client, State};
 use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::collections::shrink::Shrink;
 use crate::effects::Effects;
-use crate::routing::subscription::{Options, Subscription};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::transit::Transit;
+use model::assignment::LoginDigest;
+use model::collections::shrink::Shrink;
+use model::routing::subscription::{Options, Subscription};
 
 pub use imported::ImportedSession;
 pub(crate) use stored::{SessionHeader, encode_header};
@@ -428,7 +428,7 @@ fn write_subscriptions(
     // Both lists have the same order, except for subscriptions that were added or removed.
     let differ = |one: &[Subscription], other: &[Subscription]| -> HashMap<u64, Subscription, FixedState> {
         let of_one = one.iter().enumerate().filter(|(at, s)| other.get(*at) != Some(s));
-        of_one.map(|(_, s)| (crate::routing::routes::Member::key(s), *s)).collect()
+        of_one.map(|(_, s)| (model::routing::routes::Member::key(s), *s)).collect()
     };
     let (gone, new) = (differ(known, now), differ(now, known));
     for key in gone.keys().filter(|key| !new.contains_key(*key)) {

@@ -7,10 +7,10 @@ use smallvec::SmallVec;
 
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::replica::request::SessionUpdate;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::shard::Shard;
 use crate::shard::received_acks::count_ack;
+use replica::request::SessionUpdate;
 
 impl Shard {
     /// Handles an acknowledgement from a client with a replicated session. After a PUBACK, also handles the PUBACKs at the

@@ -2,12 +2,12 @@
 
 use mqtt::{Message, QoS};
 
-use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
-use crate::replica::SessionGroups;
-use crate::replica::log_position::LogPosition;
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
+use model::drops::DropReason;
+use replica::SessionGroups;
+use replica::log_position::LogPosition;
 
 impl Shard {
     /// Publishes messages that [`Shard::rewrite_all`] has prepared. Returns the position of the batches that take some of them
@@ -41,7 +41,7 @@ impl Shard {
     /// True if a message would be put into the store of delayed messages.
     pub fn would_delay(&self, message: &Message) -> bool {
         let message = message.view();
-        self.settings.is_delayed(message.topic) && !crate::delayed::is_malformed(message.topic, message.created)
+        self.settings.is_delayed(message.topic) && !model::delayed::is_malformed(message.topic, message.created)
     }
 
     /// True if the batches up to a position are committed, which means that they are on a quorum of disks.

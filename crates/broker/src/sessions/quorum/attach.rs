@@ -9,20 +9,20 @@ use std::sync::Arc;
 use consensus::codec::{self, Raw};
 use mqtt::{Now, Reason};
 
-use crate::access::Grant;
-use crate::base::info::ConnId;
 use crate::clients::client::Client;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, Pressure};
-use crate::replica::SessionGroup;
-use crate::replica::request::{
-    AttachRequest, ConnAddress, ConnectionFacts, GRANTED_MOUNT_MARK, QueueRules, Request, SessionParameters,
-    SessionProbe, SessionRules, SessionUpdate,
-};
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AttachingSession, SessionRequest, Transit};
 use crate::shard::Shard;
+use model::access::Grant;
+use model::info::ConnId;
+use replica::SessionGroup;
+use replica::request::{
+    AttachRequest, ConnAddress, ConnectionFacts, GRANTED_MOUNT_MARK, QueueRules, Request, SessionParameters,
+    SessionProbe, SessionRules, SessionUpdate,
+};
 
 impl Client {
     pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionParameters<'a> {

@@ -1,13 +1,13 @@
 //! The part of a replicated session that a shard has while its client is connected.
 
 use super::feed::DeliveryFeed;
-use crate::access::SessionRights;
-use crate::replica::item::Delivery;
-use crate::replica::notice::{AttachedSession, BacklogSummary};
-use crate::replica::request::AttachmentToken;
-use crate::replica::unreleased::Fingerprint;
-use crate::replica::{SessionGroup, SessionGroups};
 use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
+use model::access::SessionRights;
+use replica::item::Delivery;
+use replica::notice::{AttachedSession, BacklogSummary};
+use replica::request::AttachmentToken;
+use replica::unreleased::Fingerprint;
+use replica::{SessionGroup, SessionGroups};
 
 /// The replicated session of a connected client.
 pub(crate) struct Attachment {
@@ -16,7 +16,7 @@ pub(crate) struct Attachment {
     pub handle: AttachmentToken,
     /// True if `handle` still has the session's slot from before the division. The subgroup uses another slot.
     pub is_slot_outdated: bool,
-    /// The serial number in the connection's [`crate::replica::request::ConnAddress`].
+    /// The serial number in the connection's [`replica::request::ConnAddress`].
     pub serial: u64,
     /// The queue position after the last message received from the Raft log. `sent` is the position after the last message
     /// that may have been sent to the client.

@@ -11,14 +11,14 @@ use super::feed::FetchRequester;
 use super::group_outbox::GroupOutbox;
 use super::outbox::{RaftOutbox, SlowedUntil};
 use super::wait::{AfterCommit, CommitWait};
-use crate::replica::log_position::LogPosition;
-use crate::replica::records::{self, Buffer};
-use crate::replica::request::{
+use crate::routing::targets::Targets;
+use replica::log_position::LogPosition;
+use replica::records::{self, Buffer};
+use replica::request::{
     CheckedMessageBytes, ConnAddress, Extension, Request, RequestBatch, SessionProbe, SessionUpdate,
 };
-use crate::replica::run::encode_taken_series;
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::targets::Targets;
+use replica::run::encode_taken_series;
+use replica::{SessionGroup, SessionGroups};
 
 /// Requests.
 impl RaftOutbox {

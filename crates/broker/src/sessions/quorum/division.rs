@@ -14,12 +14,12 @@ use super::order::WaitLimit;
 use super::outbox::RaftOutbox;
 use super::wait::{AfterCommit, CommitWait};
 use crate::effects::Effects;
-use crate::replica::division::DivisionAck;
-use crate::replica::notice::ReplicaMode;
-use crate::replica::request::{Extension, SessionProbe};
-use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use replica::division::DivisionAck;
+use replica::notice::ReplicaMode;
+use replica::request::{Extension, SessionProbe};
+use replica::{SessionGroup, SessionGroups, short_wait_ms};
 
 /// Number of ended Raft logs whose void batches are remembered. Callers ask about a position only for seconds.
 const VOID_MAX: usize = 4;

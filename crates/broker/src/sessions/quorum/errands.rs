@@ -8,13 +8,13 @@ use mqtt::Message;
 
 use super::feed::{FetchRequester, fill_in_message};
 use super::outbox::RaftOutbox;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::profile::OwnedProfile;
-use crate::replica::SessionGroup;
-use crate::replica::item::Delivery;
-use crate::replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
 use crate::shard::Shard;
+use model::drops::DropReason;
+use replica::SessionGroup;
+use replica::item::Delivery;
+use replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
 
 impl Shard {
     pub(super) fn run_or_queue_errand(

@@ -9,9 +9,9 @@ use mqtt::{Message, Now};
 use super::qos0::state::PathOverlap;
 use crate::clients::mailbox::QueuedMessage;
 use crate::observers::profile::OwnedProfile;
-use crate::replica::SessionGroup;
-use crate::replica::item::Delivery;
-use crate::replica::notice::FetchPurpose;
+use replica::SessionGroup;
+use replica::item::Delivery;
+use replica::notice::FetchPurpose;
 
 /// Maximum number of bytes that a shard has in running reads from the journal of the undivided group, and from that of one
 /// subgroup.

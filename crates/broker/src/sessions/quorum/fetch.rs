@@ -3,28 +3,28 @@
 
 use mqtt::session::InflightEntry;
 
-use crate::access::SessionRights;
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::EventKind;
 use crate::observers::profile::OwnedProfile;
-use crate::replica::SessionGroup;
-use crate::replica::item::{Delivery, QueueItem};
-use crate::replica::notice::{BacklogSummary, FetchPurpose};
-use crate::replica::queue::{HORIZON, packet_id, position_of};
-use crate::replica::request::{Extension, SessionUpdate};
 use crate::routing::assignments::Via;
-use crate::routing::frame::PublicationId;
-use crate::routing::groups::PassStep;
-use crate::routing::subscription::Options;
 use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::qos0::state::OverlapStep;
 use crate::shard::Shard;
 use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
-use crate::timing::shard::CLOCK_SKEW_MS;
+use model::access::SessionRights;
+use model::drops::DropReason;
+use model::routing::frame::PublicationId;
+use model::routing::groups::PassStep;
+use model::routing::subscription::Options;
+use model::timing::shard::CLOCK_SKEW_MS;
+use replica::SessionGroup;
+use replica::item::{Delivery, QueueItem};
+use replica::notice::{BacklogSummary, FetchPurpose};
+use replica::queue::{HORIZON, packet_id, position_of};
+use replica::request::{Extension, SessionUpdate};
 
 /// Mailbox size in bytes above which further messages stay on disk.
 const MAILBOX_BYTES: usize = 128 << 10;
@@ -260,7 +260,9 @@ impl Shard {
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
         let affinity = next.item.affinity;
-        let (Some(queued), Some(attachment)) = (next.into_queued(), self.sessions.outbox.attachment_mut(slot)) else {
+        let (Some(queued), Some(attachment)) =
+            (QueuedMessage::from_delivery(next), self.sessions.outbox.attachment_mut(slot))
+        else {
             return;
         };
         attachment.has_qos0 |= queued.options().qos == 0;
@@ -406,10 +408,10 @@ pub(super) fn queued_message_bytes(queued: &QueuedMessage) -> usize {
     size_of::<QueuedMessage>() + queued.message.as_bytes().len()
 }
 
-impl Delivery {
-    pub(crate) fn into_queued(self) -> Option<QueuedMessage> {
-        let QueueItem { position, options, group, .. } = self.item;
-        Some(QueuedMessage { publication: PublicationId(position), message: self.message?, options, group })
+impl QueuedMessage {
+    pub(crate) fn from_delivery(Delivery { item, message }: Delivery) -> Option<QueuedMessage> {
+        let QueueItem { position, options, group, .. } = item;
+        Some(QueuedMessage { publication: PublicationId(position), message: message?, options, group })
     }
 }
 

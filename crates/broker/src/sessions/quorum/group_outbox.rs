@@ -8,20 +8,20 @@ use mqtt::Now;
 
 use super::feed::GroupReads;
 use super::wait::{AfterCommit, CommitWait};
-use crate::collections::shrink::Shrink;
-use crate::drops::DropReason;
-use crate::replica::SessionGroup;
-use crate::replica::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
-use crate::replica::division::DivisionAck;
-use crate::replica::id_filter::IdFilter;
-use crate::replica::log_position::LogPosition;
-use crate::replica::notice::ReplicaMode;
-use crate::replica::patience::QuorumWaitPolicy;
-use crate::replica::request::{RequestBatch, withdraw_refused};
-use crate::routing::routes::{RouteKnowledge, Table};
-use crate::routing::subscription::Target;
-use crate::timing::replica::LAG_MS;
-use crate::timing::shard::{FETCH_LIMIT_MS, LAZY_MS};
+use model::collections::shrink::Shrink;
+use model::drops::DropReason;
+use model::routing::routes::{RouteKnowledge, Table};
+use model::routing::subscription::Target;
+use model::timing::replica::LAG_MS;
+use model::timing::shard::{FETCH_LIMIT_MS, LAZY_MS};
+use replica::SessionGroup;
+use replica::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
+use replica::division::DivisionAck;
+use replica::id_filter::IdFilter;
+use replica::log_position::LogPosition;
+use replica::notice::ReplicaMode;
+use replica::patience::QuorumWaitPolicy;
+use replica::request::{RequestBatch, withdraw_refused};
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
 /// its own limit, so that a subgroup without a quorum slows down only its own publishers.

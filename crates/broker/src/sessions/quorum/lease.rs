@@ -3,11 +3,11 @@
 
 use mqtt::{Now, Reason};
 
-use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::Client;
 use crate::effects::Effects;
-use crate::replica::SessionGroup;
 use crate::shard::Shard;
+use model::ending::ConnectionEndCause;
+use replica::SessionGroup;
 
 impl Shard {
     pub(super) fn end_expired_leases(&mut self, group: SessionGroup, now: Now, fx: &mut impl Effects) {

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use mqtt::{Message, MessageRef};
 
 use crate::clients::tickets::DeferredAck;
-use crate::collections::stable_hash::stable_hash;
 use crate::effects::Ticket;
-use crate::replica::SessionGroups;
-use crate::routing::groups::shared_key;
 use crate::routing::targets::Targets;
+use model::collections::stable_hash::stable_hash;
+use model::routing::groups::shared_key;
+use replica::SessionGroups;
 
 /// A hash of the publisher and the topic of a message, and its number.
 pub(crate) type KeptKey = (u64, u64);

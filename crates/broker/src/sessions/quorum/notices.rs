@@ -4,21 +4,19 @@ use std::collections::BTreeSet;
 
 use mqtt::{Now, Properties, Reason};
 
-use crate::base::ending::ConnectionEndCause;
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile, SubscribeDetails};
 use crate::observers::profile::OwnedProfile;
-use crate::replica::notice::{
-    AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent,
-};
-use crate::replica::queue::packet_id;
-use crate::replica::request::{self, ConnAddress, SessionUpdate};
-use crate::replica::{Notices, SessionGroup, SessionGroups};
-use crate::routing::subscription::Options;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::shard::Shard;
+use model::drops::DropReason;
+use model::ending::ConnectionEndCause;
+use model::routing::subscription::Options;
+use replica::notice::{AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent};
+use replica::queue::packet_id;
+use replica::request::{self, ConnAddress, SessionUpdate};
+use replica::{Notices, SessionGroup, SessionGroups};
 
 impl Shard {
     pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
@@ -219,7 +217,7 @@ impl Shard {
     }
 
     #[cfg(test)]
-    pub(crate) fn set_replica_mode(&mut self, mode: crate::replica::notice::ReplicaMode) {
+    pub(crate) fn set_replica_mode(&mut self, mode: replica::notice::ReplicaMode) {
         self.sessions.outbox.undivided.mode = mode;
     }
 }

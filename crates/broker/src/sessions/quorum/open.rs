@@ -3,22 +3,22 @@
 use mqtt::session::InflightState;
 use mqtt::{Epoch, Now, Reason};
 
-use crate::access::SessionRights;
-use crate::base::assignment::{is_marker, parse_marker};
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
-use crate::replica::SessionGroup;
-use crate::replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
-use crate::replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
-use crate::routing::routes::split_shared_filter;
-use crate::routing::subscription::Options;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
-use crate::timing::shard::ATTACH_RETRY_MS;
+use model::access::SessionRights;
+use model::assignment::{is_marker, parse_marker};
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Options;
+use model::timing::shard::ATTACH_RETRY_MS;
+use replica::SessionGroup;
+use replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
+use replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
 
 impl Shard {
     /// True if connections wait for [`Shard::open_next_session`].

@@ -6,14 +6,14 @@ use mqtt::{MessageRef, Now, QoS};
 
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::replica::log_position::LogPosition;
-use crate::replica::request::{ConnAddress, Extension};
-use crate::replica::trail::{RaftLogProgress, RecentPublishes};
-use crate::replica::{SessionGroup, SessionGroups};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
 use crate::shard::Shard;
-use crate::timing::replica::LAG_MS;
+use model::timing::replica::LAG_MS;
+use replica::log_position::LogPosition;
+use replica::request::{ConnAddress, Extension};
+use replica::trail::{RaftLogProgress, RecentPublishes};
+use replica::{SessionGroup, SessionGroups};
 
 /// The time after which a wait for all nodes ends anyway.
 #[derive(Clone, Copy)]

@@ -16,18 +16,18 @@ use super::qos0::state::PathChanges;
 use super::staged::StagedMessage;
 use super::switch_back_state::{SwitchBack, SwitchBackStep};
 use super::wait::{CommitWait, DeferredPings, PendingClaimRelease};
-use crate::base::will_time::client_hash;
 use crate::clients::client::Client;
 use crate::clients::mailbox::Mailbox;
-use crate::collections::shrink::Shrink;
-use crate::collections::slots::Slots;
-use crate::drops::Drops;
-use crate::replica::id_filter::IdFilter;
-use crate::replica::log_position::LogPosition;
-use crate::replica::notice::ReplicaMode;
-use crate::replica::trail::PublishedWills;
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::timing::shard::SWEEP_MS;
+use model::collections::shrink::Shrink;
+use model::collections::slots::Slots;
+use model::drops::Drops;
+use model::timing::shard::SWEEP_MS;
+use model::will_time::client_hash;
+use replica::id_filter::IdFilter;
+use replica::log_position::LogPosition;
+use replica::notice::ReplicaMode;
+use replica::trail::PublishedWills;
+use replica::{SessionGroup, SessionGroups};
 
 /// Names the copy of a will in the Raft log.
 pub(crate) struct WillCopyKey {

@@ -17,7 +17,7 @@ impl Shard {
         let group = outbox.group_of(&client.id);
         outbox.mark_urgent(group.into());
         let position = outbox.latest_position(group.into());
-        let until = now.plus(crate::replica::short_wait_ms(client.zone.session_quorum_wait));
+        let until = now.plus(replica::short_wait_ms(client.zone.session_quorum_wait));
         let first = DeferredPings { slot, position, until, count: 0 };
         let earlier = self.sessions.outbox.pings.remove(&client.serial).unwrap_or(first);
         self.answer_or_defer_pings(

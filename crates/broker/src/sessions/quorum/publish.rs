@@ -5,15 +5,15 @@ use mqtt::{MessageRef, Now, Reason};
 
 use crate::clients::client::{Client, State};
 use crate::clients::tickets::DeferredAck;
-use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
-use crate::replica::SessionGroups;
-use crate::replica::request::{Extension, Publisher};
-use crate::routing::frame::{self, FrameHeader, FrameRecipients};
 use crate::sessions::allowance::SPARED_MAX;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::relay_order::encode_publish_once;
 use crate::shard::Shard;
+use model::drops::DropReason;
+use model::routing::frame::{self, FrameHeader, FrameRecipients};
+use replica::SessionGroups;
+use replica::request::{Extension, Publisher};
 
 impl Shard {
     /// Delays the acknowledgement of a PUBLISH if the Raft log has to commit it first, and then returns true. `staged` is

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use mqtt::{Now, QoS};
 
-use crate::drops::DropReason;
-use crate::replica::log_position::LogPosition;
-use crate::replica::notice::ReplicaMode;
-use crate::replica::records::{Buffer, PendingRecord, PublishOrigin, RecordTrigger, Records};
-use crate::replica::relay::RelayLimit;
-use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
+use model::drops::DropReason;
+use replica::log_position::LogPosition;
+use replica::notice::ReplicaMode;
+use replica::records::{Buffer, PendingRecord, PublishOrigin, RecordTrigger, Records};
+use replica::relay::RelayLimit;
+use replica::{SessionGroup, SessionGroups, short_wait_ms};
 
 impl Shard {
     /// False if [`Shard::backpressure`] returns `None` for every sink buffer.

@@ -7,18 +7,18 @@ use mqtt::{MessageRef, Now, QoS};
 use super::relay_state::{HeldMessage, RelayWait};
 use super::staged::StagedMessage;
 use crate::clients::client::State;
-use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
-use crate::replica::log_position::LogPosition;
-use crate::replica::records::Buffer;
-use crate::replica::relay::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
-use crate::replica::request::{Extension, Publisher, Request};
-use crate::replica::trail::RecentPublishes;
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::frame;
-use crate::routing::groups::shared_key;
 use crate::shard::Shard;
-use crate::timing::replica::LAG_MS;
+use model::drops::DropReason;
+use model::routing::frame;
+use model::routing::groups::shared_key;
+use model::timing::replica::LAG_MS;
+use replica::log_position::LogPosition;
+use replica::records::Buffer;
+use replica::relay::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
+use replica::request::{Extension, Publisher, Request};
+use replica::trail::RecentPublishes;
+use replica::{SessionGroup, SessionGroups};
 
 impl Shard {
     /// Tracks a client's message for the groups of a divided cluster. Returns true if it has QoS 0 and goes through the Raft

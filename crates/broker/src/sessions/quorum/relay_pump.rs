@@ -9,17 +9,17 @@ use mqtt::{Message, Now};
 
 use super::feed::{FetchRequester, fill_in_message};
 use super::relay_state::{RelayTransfer, TransferStep};
-use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::replica::admission::ShortageRefusal;
-use crate::replica::item::Delivery;
-use crate::replica::relay::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::frame::HOPS_MAX;
-use crate::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
-use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
+use model::drops::DropReason;
+use model::routing::frame::HOPS_MAX;
+use model::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
+use model::routing::routes::Destination;
+use replica::admission::ShortageRefusal;
+use replica::item::Delivery;
+use replica::relay::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
+use replica::{SessionGroup, SessionGroups};
 
 /// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a shared one is
 /// sent by the known routes. A deposed leader gets no further offer, so it drops nothing.

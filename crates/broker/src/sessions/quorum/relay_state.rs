@@ -7,10 +7,10 @@ use mqtt::Now;
 use mqtt::session::AckTicket;
 
 use crate::effects::Ticket;
-use crate::replica::log_position::LogPosition;
-use crate::replica::relay::RelayOffer;
-use crate::replica::request::Publisher;
-use crate::replica::{SessionGroup, SessionGroups};
+use replica::log_position::LogPosition;
+use replica::relay::RelayOffer;
+use replica::request::Publisher;
+use replica::{SessionGroup, SessionGroups};
 
 #[derive(Default)]
 pub(crate) struct ShardRelays {

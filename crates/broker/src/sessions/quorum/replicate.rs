@@ -8,17 +8,17 @@ use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
 use crate::effects::{Effects, Ticket};
-use crate::replica::log_position::LogPosition;
-use crate::replica::{RequestBatch, request, short_wait_ms};
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::subscription::Subscription;
 use crate::sessions::quorum::group_outbox::GroupOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
+use model::routing::subscription::Subscription;
+use replica::log_position::LogPosition;
+use replica::{RequestBatch, request, short_wait_ms};
+use replica::{SessionGroup, SessionGroups};
 
 /// Functions that the driver of the shard calls.
 impl Shard {
-    /// The next batch of this turn, for [`crate::replica::Replicas::submit`]. Each session group may have one.
+    /// The next batch of this turn, for [`replica::Replicas::submit`]. Each session group may have one.
     pub fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
         let batch = self.sessions.outbox.take_batch(now);
         self.stats.messages_dropped += std::mem::take(&mut self.sessions.outbox.dropped);

@@ -3,9 +3,9 @@
 use consensus::codec::{self, Raw};
 use mqtt::{Message, MessageRef};
 
-use crate::replica::SessionGroups;
-use crate::replica::request::{Publisher, Request};
-use crate::replica::run;
+use replica::SessionGroups;
+use replica::request::{Publisher, Request};
+use replica::run;
 
 /// One message, with its frame for each session group that gets it.
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl StagedMessage {
 
     /// The message. A large one lacks its payload.
     pub fn message(&self) -> Option<MessageRef<'_>> {
-        mqtt::message::decode(crate::routing::frame::parse(&self.frame)?.message).ok()
+        mqtt::message::decode(model::routing::frame::parse(&self.frame)?.message).ok()
     }
 
     /// Encodes the request that publishes `frame`, completed by the payload of a large message.

@@ -7,11 +7,11 @@ use mqtt::{Message, QoS};
 
 use super::outbox::{RaftOutbox, SlowedUntil};
 use super::staged::StagedMessage;
-use crate::drops::DropReason;
-use crate::replica::log_position::LogPosition;
-use crate::replica::request::Publisher;
-use crate::replica::run;
-use crate::replica::{SessionGroup, SessionGroups};
+use model::drops::DropReason;
+use replica::log_position::LogPosition;
+use replica::request::Publisher;
+use replica::run;
+use replica::{SessionGroup, SessionGroups};
 
 /// Uncommitted bytes of one group above which its messages and CONNECTs are refused.
 const BYTES_MAX: usize = 32 << 20;

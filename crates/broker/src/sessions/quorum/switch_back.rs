@@ -19,20 +19,20 @@ use config::SessionDurability;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
 
-use crate::base::ending::ConnectionEndCause;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, RouteSyncScope};
-use crate::replica::item::QueueItem;
-use crate::replica::request::Extension;
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::subscription::{Options, Subscription};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::switch_back_state::{SwitchBackStep, SwitchedSession};
 use crate::sessions::step::SessionStep;
 use crate::shard::Shard;
-use crate::timing::shard::{FLUSH_LIMIT_MS, SHARD_HOP_MS, SWITCH_BACK_PAUSE_MS};
+use model::ending::ConnectionEndCause;
+use model::routing::subscription::{Options, Subscription};
+use model::timing::shard::{FLUSH_LIMIT_MS, SHARD_HOP_MS, SWITCH_BACK_PAUSE_MS};
+use replica::item::QueueItem;
+use replica::request::Extension;
+use replica::{SessionGroup, SessionGroups};
 
 /// Maximum number of clients whose sessions move from the Raft log back into memory together, and of slots scanned.
 const CLIENTS_MAX: usize = 1_000;

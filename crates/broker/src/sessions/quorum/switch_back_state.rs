@@ -7,11 +7,11 @@ use consensus::Blob;
 use mqtt::Now;
 
 use crate::clients::mailbox::QueuedMessage;
-use crate::replica::SessionGroups;
+use replica::SessionGroups;
 
 #[derive(Default)]
 pub(crate) struct SwitchBack {
-    /// The groups that have sent [`crate::replica::notice::Notice::Unwanted`]. Sessions move only while all have.
+    /// The groups that have sent [`replica::notice::Notice::Unwanted`]. Sessions move only while all have.
     pub wanted: SessionGroups,
     /// The number of the current flush.
     pub round: u64,
@@ -44,7 +44,7 @@ pub(crate) enum SwitchBackStep {
     Drained,
 }
 
-/// A session that is in memory, and still in the Raft log: see [`crate::replica::request::Extension::Release`].
+/// A session that is in memory, and still in the Raft log: see [`replica::request::Extension::Release`].
 pub(crate) struct SwitchedSession {
     pub id: Arc<str>,
     pub attachment: u64,

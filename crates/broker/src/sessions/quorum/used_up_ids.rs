@@ -8,10 +8,10 @@ use mqtt::session::InflightEntry;
 
 use super::feed::BlockedConnection;
 use crate::clients::client::State;
-use crate::replica::queue::{HORIZON, position_of};
-use crate::replica::request::Extension;
 use crate::shard::Shard;
-use crate::timing::shard::USED_UP_IDS_MS;
+use model::timing::shard::USED_UP_IDS_MS;
+use replica::queue::{HORIZON, position_of};
+use replica::request::Extension;
 
 impl Shard {
     /// Watches a connection that has been sent all before the position `fed`, if it holds the identifier of the next message.

@@ -9,20 +9,20 @@ use smallvec::SmallVec;
 
 use crate::effects::Ticket;
 use crate::observers::review::UnroutedPublish;
-use crate::replica::SessionGroup;
-use crate::replica::log_position::LogPosition;
 use crate::sessions::quorum::missed::KeptKey;
 use crate::sessions::transit::SessionRequest;
+use replica::SessionGroup;
+use replica::log_position::LogPosition;
 
 /// An action for a connection that waits until a batch is committed to the Raft log.
 pub(crate) struct CommitWait {
     pub batch: u64,
     pub slot: u32,
-    /// The serial number of the connection, or of its [`crate::replica::request::ConnAddress`] before the connection is accepted.
+    /// The serial number of the connection, or of its [`replica::request::ConnAddress`] before the connection is accepted.
     pub serial: u64,
     pub since: Now,
     pub until: Now,
-    /// True if [`crate::replica::patience::QuorumWaitPolicy`] may extend the deadline.
+    /// True if [`replica::patience::QuorumWaitPolicy`] may extend the deadline.
     pub is_patient: bool,
     pub then: AfterCommit,
 }

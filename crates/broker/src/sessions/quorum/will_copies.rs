@@ -4,14 +4,14 @@ use config::SessionDurability;
 use mqtt::Now;
 
 use super::outbox::{RaftOutbox, WillCopyKey};
-use crate::base::will_time::ConnectionEnd;
 use crate::clients::client::Client;
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
-use crate::replica::SessionGroup;
-use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
+use model::will_time::ConnectionEnd;
+use replica::SessionGroup;
+use replica::request::{self, Extension, SessionUpdate, WillRequest};
 
 /// Maximum number of wills that one sweep sends to all groups together.
 const SWEEP_MAX: usize = 4_096;

@@ -8,23 +8,23 @@ use mqtt::Now;
 
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::Event;
 use crate::observers::profile::OwnedProfile;
-use crate::replica::SessionGroup;
-use crate::replica::item::Delivery;
-use crate::replica::log_position::LogPosition;
-use crate::replica::notice::FetchPurpose;
-use crate::replica::relay::RelayRequest;
-use crate::replica::request::{Extension, Request, SessionUpdate};
-use crate::routing::frame::HOPS_MAX;
-use crate::routing::groups::{GroupTargets, PassStep};
-use crate::routing::routes::{Destination, split_shared_filter};
-use crate::routing::subscription::Target;
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
-use crate::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
+use model::drops::DropReason;
+use model::routing::frame::HOPS_MAX;
+use model::routing::groups::{GroupTargets, PassStep};
+use model::routing::routes::{Destination, split_shared_filter};
+use model::routing::subscription::Target;
+use model::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
+use replica::SessionGroup;
+use replica::item::Delivery;
+use replica::log_position::LogPosition;
+use replica::notice::FetchPurpose;
+use replica::relay::RelayRequest;
+use replica::request::{Extension, Request, SessionUpdate};
 
 impl Shard {
     /// Handles the notice that a session group has messages in the work queue of a shared group.
@@ -108,7 +108,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let affinity = next.item.affinity;
-        let Some(queued) = next.into_queued() else {
+        let Some(queued) = QueuedMessage::from_delivery(next) else {
             let count = usize::from(!errand.is_for_observers());
             return self.record_group_drops("", count, DropReason::Damaged, fx);
         };

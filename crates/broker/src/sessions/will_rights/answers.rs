@@ -3,12 +3,12 @@
 use mqtt::Now;
 
 use super::checks::{DueKey, DueWill};
-use crate::access::{AclAnswer, Verdict, WillQuery, WillQueryKind};
-use crate::base::info::ConnId;
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::shard::Shard;
-use crate::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};
+use model::access::{AclAnswer, Verdict, WillQuery, WillQueryKind};
+use model::info::ConnId;
+use model::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};
 
 impl Shard {
     /// Takes the answers for [`crate::NodeEffects::ask_about_will`]. Returns a connection for which [`Shard::awaits_will`] may

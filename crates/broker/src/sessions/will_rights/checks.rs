@@ -6,11 +6,11 @@ use std::sync::Arc;
 use cluster::earlier;
 use mqtt::Now;
 
-use crate::access::{WillQuery, WillQueryKind};
 use crate::clients::will::Will;
 use crate::observers::profile::OwnedProfile;
 use crate::sessions::transit::SessionRequest;
-use crate::timing::shard::{DUE_INTERVAL_MS, WILL_RETRY_MS};
+use model::access::{WillQuery, WillQueryKind};
+use model::timing::shard::{DUE_INTERVAL_MS, WILL_RETRY_MS};
 
 /// Maximum number of wills that wait for their verdict in one shard.
 const DUE_MAX: usize = 1 << 18;

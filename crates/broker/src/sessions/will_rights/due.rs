@@ -4,19 +4,19 @@ use cluster::Stamp;
 use mqtt::Now;
 
 use super::checks::{DueKey, DueWill};
-use crate::access::{Verdict, WillDropCause, WillQueryKind};
 use crate::clients::client::{Client, State};
 use crate::clients::will::{Will, WillPermission};
 use crate::effects::Effects;
 use crate::observers::event::Profile;
 use crate::observers::profile::OwnedProfile;
-use crate::replica::request::{Request, SessionUpdate};
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::local::session_log::SessionHeader;
 use crate::sessions::quorum::outbox::WillCopyKey;
 use crate::sessions::transit::SessionRequest;
 use crate::shard::Shard;
-use crate::timing::shard::WILL_CHECK_LEAD_MS;
+use model::access::{Verdict, WillDropCause, WillQueryKind};
+use model::timing::shard::WILL_CHECK_LEAD_MS;
+use replica::request::{Request, SessionUpdate};
 
 impl DueWill {
     fn new(will: Will, client: &Client, due_at: Now) -> DueWill {

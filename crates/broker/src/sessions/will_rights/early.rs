@@ -4,12 +4,12 @@
 use mqtt::Now;
 
 use super::answers::{all_allow, lasting_verdict};
-use crate::access::{AclAnswer, WillQuery, WillQueryKind};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
 use crate::sessions::calls::changes::Changed;
 use crate::shard::Shard;
+use model::access::{AclAnswer, WillQuery, WillQueryKind};
 
 /// Maximum number of wills that are looked at in one turn.
 const WILLS_A_TURN: usize = 1_024;

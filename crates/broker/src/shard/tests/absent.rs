@@ -3,9 +3,9 @@
 use mqtt::{Now, Reason};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::drops::DropReason;
 use crate::routing::group_backlog::BYTES_MAX;
-use crate::routing::routes::Change;
+use model::drops::DropReason;
+use model::routing::routes::Change;
 
 const PATIENT: ConnectOptions<'static> = ConnectOptions { keep_alive: 0, ..PERSISTENT };
 

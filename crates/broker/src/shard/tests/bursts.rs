@@ -4,7 +4,7 @@ use mqtt::{Now, Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::PacketInput;
-use crate::routing::groups::Rng;
+use model::routing::groups::Rng;
 
 const V3: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
 

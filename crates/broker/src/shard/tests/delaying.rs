@@ -4,7 +4,7 @@ use mqtt::Version;
 
 use super::harness::{Conn, ConnectOptions, Harness, V5};
 use crate::Settings;
-use crate::delayed::due_time;
+use model::delayed::due_time;
 
 fn harness() -> (Harness, Conn, Conn) {
     let mut harness = Harness::with(1, 1, Settings { delayed: true, ..Settings::default() });

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::*;
-use crate::routing::routes::Destination;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{EvictionOptions, SessionMoveCounts, Settings, StoredSessions};
+use model::routing::routes::Destination;
 
 const NOTHING: [&str; 0] = [];
 

@@ -2,8 +2,8 @@ use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptio
 use mqtt::{Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
-use crate::access::{Access, AclSubject, Operation, Verdict};
-use crate::routing::routes::Destination;
+use model::access::{Access, AclSubject, Operation, Verdict};
+use model::routing::routes::Destination;
 
 fn harness(nodes: usize, shards: u16) -> Harness {
     let mut harness = Harness::new(nodes, shards);

@@ -7,9 +7,9 @@ use mqtt::{Now, Packet, Properties, QoS, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use super::storing::restart;
-use crate::access::{Access, AclAnswer, AclSubject, Operation, Verdict};
 use crate::clients::gateway_clients::GATEWAY_PUBLISHERS_MAX;
 use crate::{Completion, ConnectionEndCause, Gateway, PacketInput, Pressure};
+use model::access::{Access, AclAnswer, AclSubject, Operation, Verdict};
 
 const WITH_WILL: ConnectOptions<'_> = ConnectOptions { will: Some(("will", "first", 0)), ..V5 };
 

@@ -26,13 +26,13 @@ pub use driver::Driver;
 pub use packets::{Conn, ConnectOptions, PERSISTENT, V5, q};
 
 use crate::LogEntry;
-use crate::access::AllowAll;
 use crate::routing::exclusive::{ExclusiveClaims, RoundId};
-use crate::routing::routes::{Change, Destination, GroupCount, Interest};
 use crate::sessions::handoff::holders::{HolderAnnouncement, Holders};
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::settings::Settings;
 use crate::shard::{Shard, ShardConfig};
+use model::access::AllowAll;
+use model::routing::routes::{Change, Destination, GroupCount, Interest};
+use model::settings::Settings;
 
 /// A shard with its driver.
 pub struct Machine {

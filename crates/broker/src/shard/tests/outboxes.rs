@@ -5,11 +5,11 @@ use mqtt::{Now, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::ConnectionEndCause;
-use crate::replica::division::DivisionAck;
-use crate::replica::notice::{AttachAnswer, Notice, ReplicaMode};
-use crate::replica::request::RequestBatch;
-use crate::replica::{Notices, SessionGroup, SessionGroups};
-use crate::routing::routes::{Change, Destination};
+use model::routing::routes::{Change, Destination};
+use replica::division::DivisionAck;
+use replica::notice::{AttachAnswer, Notice, ReplicaMode};
+use replica::request::RequestBatch;
+use replica::{Notices, SessionGroup, SessionGroups};
 
 const UNDIVIDED: SessionGroup = SessionGroup::UNDIVIDED;
 const A: SessionGroup = SessionGroup::FIRST;

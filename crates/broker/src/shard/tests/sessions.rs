@@ -6,12 +6,12 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
-use crate::access::Verdict;
-use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{Completion, ConnectionEndCause, RouteSyncScope};
+use model::access::Verdict;
+use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use model::routing::routes::Destination;
 
 const OLD: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
 

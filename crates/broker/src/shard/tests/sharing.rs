@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use config::SharedStrategy;
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::settings::Settings;
+use model::settings::Settings;
 
 fn group(harness: &mut Harness, destinations: &[(usize, &str)]) -> Vec<Conn> {
     let members: Vec<Conn> = destinations.iter().map(|(at, id)| harness.connect(*at, id, PERSISTENT)).collect();

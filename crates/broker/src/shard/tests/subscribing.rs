@@ -3,7 +3,7 @@ use mqtt::{Now, Version};
 
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::Completion;
-use crate::settings::Settings;
+use model::settings::Settings;
 
 #[test]
 fn a_message_reaches_every_subscriber_on_every_shard_and_node_once_per_subscription() {
@@ -432,8 +432,8 @@ fn hostile_frames_are_counted_and_dropped() {
     let mut harness = Harness::new(2, 1);
     let m = &mut harness.machines[0];
     for bytes in [&[][..], &[1, 0], &[1; 40], b"\x01\0\0\0\0\0\0\0\0\0\0\0nonsense"] {
-        m.shard.receive_forwarded(crate::routing::routes::Destination::peer(1), bytes, &mut m.driver);
-        m.shard.receive_handoff(crate::routing::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
+        m.shard.receive_forwarded(model::routing::routes::Destination::peer(1), bytes, &mut m.driver);
+        m.shard.receive_handoff(model::routing::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
     }
     assert_eq!(m.shard.stats().frames_bad, 8);
 }

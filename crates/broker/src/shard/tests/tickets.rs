@@ -4,10 +4,10 @@ use config::SessionDurability;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::replica::notice::{Notice, ReplicaMode};
-use crate::replica::{Notices, SessionGroup};
-use crate::routing::routes::{Change, Destination};
 use crate::{Completion, ConnectionEndCause, Ticket};
+use model::routing::routes::{Change, Destination};
+use replica::notice::{Notice, ReplicaMode};
+use replica::{Notices, SessionGroup};
 
 const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSISTENT };
 

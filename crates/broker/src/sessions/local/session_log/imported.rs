@@ -12,7 +12,7 @@ use super::record::LogEntryWriter;
 use super::{CurrentMessage, SessionHeader};
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::routing::subscription::Options;
+use model::routing::subscription::Options;
 
 /// Size at which an entry is full. Its last record may exceed this size.
 const ENTRY_BYTES: usize = 16 << 20;

@@ -9,10 +9,10 @@ use mqtt::session::InflightEntry;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 
 use super::CurrentMessage;
-use crate::access::Grant;
 use crate::clients::client::Client;
-use crate::routing::frame::{put_bytes, put_text};
-use crate::routing::subscription::Options;
+use model::access::Grant;
+use model::routing::frame::{put_bytes, put_text};
+use model::routing::subscription::Options;
 
 pub(super) const VERSION: u8 = 1;
 

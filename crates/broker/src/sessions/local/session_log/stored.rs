@@ -10,14 +10,14 @@ use mqtt::session::{InflightEntry, InflightState};
 use mqtt::{Message, Version};
 
 use super::record::*;
-use crate::access::Grant;
-use crate::base::endpoint::Endpoint;
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
 use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
-use crate::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
-use crate::routing::subscription::Options;
 use crate::sessions::handoff::migration::MovingSession;
+use model::access::Grant;
+use model::endpoint::Endpoint;
+use model::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
+use model::routing::subscription::Options;
 
 const DISCARDS_OLDER: u8 = 1;
 const IS_BRIDGE: u8 = 2;

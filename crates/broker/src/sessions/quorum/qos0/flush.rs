@@ -6,10 +6,10 @@ use mqtt::Now;
 
 use super::state::{FlushWaiter, RelayedFlush};
 use crate::effects::Effects;
-use crate::replica::SessionGroup;
-use crate::replica::relay::RelayRequest;
-use crate::replica::request::Extension;
 use crate::shard::Shard;
+use replica::SessionGroup;
+use replica::relay::RelayRequest;
+use replica::request::Extension;
 
 impl Shard {
     pub(in crate::sessions) fn on_paths_flushed(

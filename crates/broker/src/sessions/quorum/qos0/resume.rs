@@ -11,13 +11,13 @@ use mqtt::Now;
 
 use super::state::{FlushWaiter, GroupFlush, LoggedMessages, OverlapStep, PathOverlap};
 use crate::effects::Effects;
-use crate::replica::SessionGroup;
-use crate::replica::notice::OF_RUNNING_NODES;
-use crate::replica::request::Extension;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
-use crate::timing::replica::LAG_MS;
+use model::timing::replica::LAG_MS;
+use replica::SessionGroup;
+use replica::notice::OF_RUNNING_NODES;
+use replica::request::Extension;
 
 /// The number of messages at the end of a resumed queue whose direct copies may still be in flight.
 const RECENT_MAX: u64 = 4_096;

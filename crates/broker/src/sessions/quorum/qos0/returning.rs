@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use mqtt::Now;
 
 use crate::effects::Effects;
-use crate::replica::SessionGroups;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
-use crate::timing::replica::{LAG_MS, SHORT_WAIT_MS};
+use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
+use replica::SessionGroups;
 
 impl Shard {
     /// The groups whose leader this node lacks, or has lacked a moment ago.

@@ -12,13 +12,7 @@ use mqtt::{MessageRef, Now};
 
 use super::state::{FlushWaiter, OverlapStep, STAND_IN_SLOTS, StandIn};
 use crate::clients::mailbox::QueuedMessage;
-use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::replica::SessionGroup;
-use crate::replica::request::{CheckedMessageBytes, Extension, MissedMessages};
-use crate::routing::frame::PublicationId;
-use crate::routing::linked;
-use crate::routing::subscription::{Options, Target};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::fetch::{LIVE, queued_message_bytes};
 use crate::sessions::quorum::order::WaitLimit;
@@ -27,7 +21,13 @@ use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::state::ShardSessions;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
-use crate::timing::replica::{LAG_MS, SHORT_WAIT_MS};
+use model::drops::DropReason;
+use model::routing::frame::PublicationId;
+use model::routing::linked;
+use model::routing::subscription::{Options, Target};
+use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
+use replica::SessionGroup;
+use replica::request::{CheckedMessageBytes, Extension, MissedMessages};
 
 /// Maximum bytes of the messages of all stand-ins of a shard. The Raft log gets a copy for each session.
 const BYTES_MAX: usize = 8 << 20;

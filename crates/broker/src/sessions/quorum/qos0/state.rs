@@ -7,9 +7,9 @@ use consensus::Blob;
 use mqtt::{Message, Now};
 
 use crate::clients::mailbox::QueuedMessage;
-use crate::collections::stable_hash::stable_hash;
-use crate::replica::{SessionGroup, SessionGroups};
-use crate::routing::subscription::Subscription;
+use model::collections::stable_hash::stable_hash;
+use model::routing::subscription::Subscription;
+use replica::{SessionGroup, SessionGroups};
 
 /// The first slot of the stand-ins in the subscription index, and their number. Clients have lower slots, features higher ones.
 pub(super) const STAND_IN_SLOTS: u32 = 1 << 29;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use mqtt::{Now, Reason};
 
-use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::replica::SessionGroups;
 use crate::sessions::quorum::relay_state::{HeldMessage, RelayWait};
 use crate::shard::Shard;
+use model::drops::DropReason;
+use replica::SessionGroups;
 
 impl Shard {
     pub(in crate::sessions::quorum) fn on_relays_drained(&mut self, number: u64, now: Now, fx: &mut impl Effects) {

@@ -8,21 +8,21 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::access::{Operation, WillQuery};
-use crate::base::ending::ConnectionEndCause;
-use crate::base::info::ConnId;
-use crate::delayed::{self, Key};
-use crate::drops::DropReason;
 use crate::effects::{
     AllowedPackets, Completion, ConnectionEffects, InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure,
     RouteSyncScope, StorageEffects, Ticket,
 };
 use crate::observers::event::Event;
-use crate::replica::Records;
-use crate::retained::{Retained, RetainedSearch};
-use crate::routing::routes::{Destination, Interest};
 use crate::sessions::handoff::holders::HolderChange;
 use crate::{ByteChain, ClientNames, PostponedMessage, Profile, Rewritable, Rewritten};
+use model::access::{Operation, WillQuery};
+use model::delayed::{self, Key};
+use model::drops::DropReason;
+use model::ending::ConnectionEndCause;
+use model::info::ConnId;
+use model::retained::{Retained, RetainedSearch};
+use model::routing::routes::{Destination, Interest};
+use replica::Records;
 
 pub struct Driver {
     pub interest: Interest,

@@ -6,7 +6,7 @@ use super::driver::ExclusiveEffect;
 use super::{Harness, Machine};
 use crate::effects::NodeEffects;
 use crate::routing::exclusive::{ClaimRequester, Effect, ExclusiveClaims};
-use crate::routing::routes::Destination;
+use model::routing::routes::Destination;
 
 impl Harness {
     /// Gives an input to the exclusive claims of a node, and carries out the effects.

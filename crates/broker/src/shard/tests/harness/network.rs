@@ -6,8 +6,8 @@ use cluster::Stamp;
 use mqtt::{Now, Reason};
 
 use super::{Harness, peer};
-use crate::routing::routes::{Change, Destination};
 use crate::sessions::handoff::registry::AbsenceReason;
+use model::routing::routes::{Change, Destination};
 
 impl Harness {
     /// Splits the network: nodes on different sides count as out of reach. Everything that was in flight is delivered before.

@@ -12,9 +12,9 @@ use mqtt::packet::{
 use mqtt::{Now, Properties, Property, QoS, Reason, Version};
 
 use super::Harness;
-use crate::base::ending::ConnectionEndCause;
-use crate::base::info::ConnId;
 use crate::{ConnInfo, Endpoint, Gateway};
+use model::ending::ConnectionEndCause;
+use model::info::ConnId;
 
 /// A connection of a test.
 #[derive(Clone, Copy, Debug)]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use mqtt::Now;
 
 use super::Harness;
-use crate::routing::routes::{Change, Destination, GroupCount};
 use crate::sessions::handoff::holders::HolderAnnouncement;
+use model::routing::routes::{Change, Destination, GroupCount};
 
 impl Harness {
     /// Updates the interest of every machine to the current subscriptions of all others.
@@ -37,7 +37,7 @@ impl Harness {
         }
         for (machine, wanted) in self.machines.iter_mut().zip(wanted) {
             let change = |destination: Destination, key: &str, count: Option<GroupCount>| {
-                if crate::routing::routes::split_shared_filter(key).is_some() {
+                if model::routing::routes::split_shared_filter(key).is_some() {
                     return Change::Members { destination, key: key.into(), count: count.unwrap_or_default() };
                 }
                 match count {

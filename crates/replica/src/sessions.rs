@@ -1,0 +1,475 @@
+//! The replicated state machine. Its state depends only on the Raft log: not on settings, clocks or the order of a hash table. A
+//! change in the effect of a request needs a new [`Sessions::MACHINE_VERSION`].
+
+mod adoption;
+mod audience;
+pub(crate) mod buffers;
+pub(crate) mod delayed;
+mod division;
+mod events;
+mod groups;
+mod limits;
+mod machine;
+mod merge;
+mod messages;
+mod presence;
+mod qos0;
+mod queues;
+mod readers;
+mod relayed;
+mod relays;
+mod release;
+mod renumbering;
+mod silence;
+#[cfg(test)]
+mod tests;
+mod tracing;
+mod versions;
+pub(crate) mod wills;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::once;
+use std::sync::Arc;
+
+use consensus::{EntryInfo, JournaledBytes, MACHINE_VERSION_2, NodeKey, WorkSinceCheckpoint};
+use mqtt::Message;
+use serde::{Deserialize, Serialize};
+
+use crate::backlog::BlockPool;
+use crate::division::DivisionState;
+use crate::ended::EndedSubscriptions;
+use crate::filters::{Subscriber, SubscriptionIndex};
+use crate::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
+use crate::relay::RelayProgress;
+use crate::remote::audience::Audience;
+use crate::request::{AttachmentToken, SessionUpdate, Subscription};
+use crate::session::{DetachReason, Session, SessionPresence};
+use crate::table::SessionTable;
+use crate::trace::ReplicaTrace;
+use crate::walk::{QueueOwner, WorkQueues};
+use model::queue_step::QueueStepKind;
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Target;
+use model::session_group::SessionGroup;
+use model::will_time::ConnectionEnd;
+use queues::{PinnedAddresses, QueueFill};
+use readers::AbsentReader;
+
+/// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
+const MACHINE_VERSION_3: u8 = 3;
+const MACHINE_VERSION_4: u8 = 4;
+const MACHINE_VERSION_5: u8 = 5;
+/// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
+const UPDATE_STEPS: u64 = 8;
+/// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
+pub(crate) const ITEM_BYTES: u64 = 20;
+const SUBSCRIPTION_BYTES: u64 = 4;
+/// Maximum memory for one more queue item, and memory for a queue without items. A session takes a multiple of its snapshot
+/// size.
+const ITEM_MEMORY_BYTES: u64 = 24;
+const QUEUE_MEMORY_BYTES: u64 = 305;
+const MEMORY_PER_IMAGE: u64 = 4;
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Counters {
+    /// The number of the last attachment of a connection to a session.
+    pub attachments: u64,
+    /// The index of the last Raft log entry with a new subscription or a barrier.
+    pub subscribed_in: u64,
+    /// The state machine version that the last applied Raft log entry has named.
+    pub machine_version: u8,
+    /// Until this Raft log index, another node may have served the same sessions in a separate Raft history.
+    pub forked_until: u64,
+    /// True while the read rules of absent sessions may be out of date, and so deny nothing. It has its own image record.
+    #[serde(skip)]
+    pub are_readers_suspended: bool,
+}
+
+/// The timer of a session, see [`Session::next_timer_at`]. Most offline sessions have a timer, so the struct is packed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed(4))]
+struct Timer {
+    at: u64,
+    slot: u32,
+}
+
+/// Progress of adding a series of messages to the queues of their subscribers. The series is split into chunks, and each
+/// chunk is added to all queues before the next chunk.
+struct FanOut {
+    targets: Vec<Target>,
+    chunk_len: usize,
+    /// The indexes of the next chunk and of the next target.
+    chunk: usize,
+    target: usize,
+}
+
+/// A will that is being added to the queues of its subscribers.
+struct DueWill {
+    message: Message,
+    end: ConnectionEnd,
+    node: NodeKey,
+    address: u64,
+    owner: Option<Box<StoredProfile>>,
+    fan_out: Option<FanOut>,
+}
+
+/// All replicated sessions of one session group.
+pub struct Sessions {
+    seed: u64,
+    pub(crate) group: SessionGroup,
+    pub(crate) division: DivisionState,
+    pub(crate) relays: RelayProgress,
+    pub(crate) ended: EndedSubscriptions,
+    pub(crate) audience: Audience,
+    pub(crate) table: SessionTable,
+    pub(crate) filters: SubscriptionIndex,
+    timers: BTreeSet<Timer>,
+    /// The sessions that have a connection, as node and slot.
+    pub(crate) attached: BTreeSet<(NodeKey, u32)>,
+    /// The sessions that a lost node may still serve, as node, [`Session::silent_since`] and slot.
+    silent: BTreeSet<(NodeKey, u64, u32)>,
+    /// The number of offline sessions and of their subscriptions, by the node of the last connection.
+    pub(crate) detached: BTreeMap<NodeKey, (usize, usize)>,
+    /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
+    pub(crate) buffers: BTreeSet<u32>,
+    /// The absent sessions that may not read all messages of their subscriptions, by slot.
+    readers: BTreeMap<u32, AbsentReader>,
+    /// Messages that were not queued for these sessions while this node was the leader, until a shard has counted them.
+    pub(crate) denied: u64,
+    pub(crate) work_queues: WorkQueues,
+    pub(crate) wills: wills::ReplicatedWills,
+    pub(crate) delayed: delayed::DelayedCopies,
+    pub(crate) counters: Counters,
+    /// The number of messages in all queues, and their bytes.
+    pub(crate) queued: u64,
+    pub(crate) queued_bytes: u64,
+    /// The number of queues that are not empty.
+    used_queues: u64,
+    /// The size of a snapshot of the sessions, without their queues.
+    session_bytes: u64,
+    /// Queues that are near their limit, and whether each refuses its publishers.
+    pub(crate) crowded: BTreeMap<QueueOwner, bool>,
+    /// The filters of the queues that refuse their publishers, each with the number of such queues.
+    pub(crate) refusing: BTreeMap<Arc<str>, u32>,
+    /// Messages that this process has seen dropped from full queues.
+    pub(crate) dropped: u64,
+    /// The dropped messages by reason and client, until the driver takes them.
+    pub(crate) drops: model::drops::Drops,
+    /// The position of the Raft log entry that is being applied.
+    pub(crate) at: EntryInfo,
+    /// The pending notices for each shard of this node.
+    pub(crate) notices: Vec<Vec<Notice>>,
+    /// Sessions of the connections of this node and its guests whose backlog has changed.
+    pub(crate) backlogs: BTreeSet<u32>,
+    /// Slots of absent sessions that may need new limits or read rules, as their connection has ended or their facts have changed.
+    pub(crate) parted: Vec<u32>,
+    /// The flushes in progress, by the node and the shard that wait for each, and by whether running nodes suffice.
+    pub(crate) flushes: BTreeMap<(NodeKey, u16, bool), FlushBarrier>,
+    pub(crate) loans: PinnedAddresses,
+    pool: BlockPool,
+    pub(crate) wanted: WantedEvents,
+    /// `None` unless a message trace runs on this node.
+    trace: Option<Box<ReplicaTrace>>,
+    work: WorkSinceCheckpoint,
+    /// The current slot of each session, by attachment number. After Raft log entries were lost, a session may be in another
+    /// slot than its [`AttachmentToken`] says.
+    slots_after_gap: Option<BTreeMap<u64, u32>>,
+    /// The bytes of messages that the current entry has created, such as wills.
+    new_blobs: Vec<u8>,
+    /// A reusable buffer for the targets of a message. It is empty between requests.
+    targets: Vec<Target>,
+    /// The remaining work budget of the current time slice, in steps.
+    budget: u64,
+    /// Number of bytes already applied of a proposal that the work budget has interrupted. `fan_out` is the unfinished part
+    /// of the proposal's next request.
+    applied_bytes: usize,
+    fan_out: Option<FanOut>,
+    due_wills: VecDeque<DueWill>,
+    /// Wills that were published while this node was lost. Its shards get them when it has caught up.
+    missed_wills: wills::MissedWills,
+    /// The numbers of session timers and of will copy timers that the current entry has run.
+    timers_run: (usize, usize),
+}
+
+impl Sessions {
+    /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`].
+    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_5;
+    /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
+    /// queue.
+    pub const SLICE: u64 = 8_192;
+
+    /// Creates an empty state for a node with this many shards. `seed` is the seed for hashing client ids and filters.
+    pub fn new(shards: usize, seed: u64) -> Sessions {
+        Sessions {
+            seed,
+            group: SessionGroup::UNDIVIDED,
+            division: DivisionState::default(),
+            relays: RelayProgress::default(),
+            ended: EndedSubscriptions::default(),
+            audience: Audience::default(),
+            table: SessionTable::new(seed),
+            filters: SubscriptionIndex::new(seed),
+            timers: BTreeSet::new(),
+            attached: BTreeSet::new(),
+            silent: BTreeSet::new(),
+            detached: BTreeMap::new(),
+            buffers: BTreeSet::new(),
+            readers: BTreeMap::new(),
+            denied: 0,
+            work_queues: WorkQueues::new(),
+            wills: wills::ReplicatedWills::new(seed),
+            delayed: Default::default(),
+            counters: Counters::default(),
+            queued: 0,
+            queued_bytes: 0,
+            used_queues: 0,
+            session_bytes: 0,
+            crowded: BTreeMap::new(),
+            refusing: BTreeMap::new(),
+            dropped: 0,
+            drops: model::drops::Drops::default(),
+            at: EntryInfo::default(),
+            notices: (0..shards).map(|_| Vec::new()).collect(),
+            backlogs: BTreeSet::new(),
+            parted: Vec::new(),
+            flushes: BTreeMap::new(),
+            loans: PinnedAddresses::default(),
+            pool: BlockPool::default(),
+            wanted: WantedEvents::default(),
+            trace: None,
+            work: WorkSinceCheckpoint::default(),
+            slots_after_gap: None,
+            new_blobs: Vec::new(),
+            targets: Vec::new(),
+            budget: u64::MAX,
+            applied_bytes: 0,
+            fan_out: None,
+            due_wills: VecDeque::new(),
+            missed_wills: wills::MissedWills::default(),
+            timers_run: (0, 0),
+        }
+    }
+
+    /// Like [`Sessions::new`], for any group.
+    pub fn for_group(group: SessionGroup, shards: usize, seed: u64) -> Sessions {
+        Sessions { group, ..Sessions::new(shards, seed) }
+    }
+
+    pub fn group(&self) -> SessionGroup {
+        self.group
+    }
+
+    pub(crate) fn has_version_3(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_3
+    }
+
+    pub fn has_version_4(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_4
+    }
+
+    /// True while the rules of release 0.6 apply, which they do only if no member has 0.5.
+    pub fn has_version_5(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_5
+    }
+
+    /// True if messages in flight keep their packet identifiers for as long as possible, see [`renumbering`].
+    #[inline]
+    fn renumbers_sparingly(&self) -> bool {
+        self.counters.forked_until > 0 && self.has_version_4()
+    }
+
+    pub fn supports_extensions(&self) -> bool {
+        self.counters.machine_version >= MACHINE_VERSION_2
+    }
+
+    pub fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The number of messages in all queues.
+    pub fn queued(&self) -> u64 {
+        self.queued
+    }
+
+    /// The number of additional queue items that certainly fit into `bytes` of memory.
+    pub(crate) fn items_fitting_in(&self, bytes: u64) -> u64 {
+        let for_queues = (self.len() as u64).saturating_sub(self.used_queues) * QUEUE_MEMORY_BYTES;
+        (bytes / (QUEUE_MEMORY_BYTES + ITEM_MEMORY_BYTES)).max(bytes.saturating_sub(for_queues) / ITEM_MEMORY_BYTES)
+    }
+
+    pub(crate) fn new_empty_like(&self) -> Sessions {
+        Sessions::for_group(self.group, self.notices.len(), self.seed)
+    }
+
+    fn spend_budget(&mut self, steps: u64) {
+        self.budget = self.budget.saturating_sub(steps);
+    }
+
+    /// The slot of a connection's session, if the connection is still attached to that session.
+    fn attached_slot(&self, from: NodeKey, handle: AttachmentToken) -> Option<u32> {
+        let moved = self.slots_after_gap.as_ref().and_then(|slots| slots.get(&handle.attachment));
+        let slot = moved.copied().or_else(|| self.division.slot_of(handle.attachment)).unwrap_or(handle.slot);
+        let session = self.table.pages.get(slot).filter(|session| session.node == from)?;
+        matches!(session.presence, SessionPresence::Attached { attachment, .. } if attachment == handle.attachment)
+            .then_some(slot)
+    }
+
+    fn apply_session_update(&mut self, slot: u32, change: SessionUpdate<'_>, proposal: JournaledBytes<'_>) {
+        match change {
+            SessionUpdate::Taken(id) => self.remove_acknowledged(slot, once(id)),
+            SessionUpdate::Received(id) => self.change_queue(slot, |editor| editor.queue.mark_pubrec_received(id)),
+            SessionUpdate::Released(id) => self.table[slot].awaiting_rel.release(id),
+            SessionUpdate::Subscribe(subscription) => self.subscribe(slot, subscription),
+            SessionUpdate::Unsubscribe(filter) => {
+                let old = self.set_subscription(slot, filter, None);
+                old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
+                self.return_to_groups(slot, old.is_none().then_some(filter));
+                if let Some(old) = old.filter(|_| self.group.is_subgroup()) {
+                    self.keep_ended_subscription(slot, old);
+                }
+            }
+            SessionUpdate::Retained { message, options, since } => {
+                self.queue_retained(slot, message, proposal, options, since)
+            }
+            SessionUpdate::Will(will) => self.update_session(slot, |session| session.will = will.map(Box::new)),
+            SessionUpdate::Detach { sent, expiry, will } => {
+                self.detach(slot, DetachReason::Disconnected, sent, |session| {
+                    (session.rules.expiry, session.will) = (expiry, will.map(Box::new));
+                })
+            }
+            SessionUpdate::End => {
+                self.trace_session_end(slot, QueueStepKind::SessionEnded);
+                self.end_session(slot)
+            }
+        }
+    }
+
+    fn subscribe(&mut self, slot: u32, mut new: Subscription) {
+        self.filters.intern(&mut new.filter);
+        if self.group.is_subgroup()
+            && split_shared_filter(&new.filter).is_some()
+            && !self.filters.groups.contains_key(&new.filter)
+        {
+            self.ended.forget_last_member(&new.filter);
+        }
+        self.set_subscription(slot, &new.filter, Some(&new));
+        self.counters.subscribed_in = self.at.index;
+        self.refill_from_work_queues(slot);
+    }
+
+    /// Sets or ends a subscription of a session. Returns the previous subscription.
+    fn set_subscription(&mut self, slot: u32, filter: &str, new: Option<&Subscription>) -> Option<Subscription> {
+        self.remove_from_indexes(slot);
+        let session = &mut self.table[slot];
+        let (old, by) = (session.set_subscription(filter, new.cloned()), Subscriber::from_session(slot, session));
+        self.filters.update_subscription(self.group, old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
+        self.add_to_indexes(slot);
+        self.session_bytes =
+            self.session_bytes + new.map_or(0, subscription_bytes) - old.as_ref().map_or(0, subscription_bytes);
+        if self.crowded.get(&QueueOwner::Session(slot)) == Some(&true) && split_shared_filter(filter).is_none() {
+            self.adjust_full_queue_count(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
+        }
+        old
+    }
+
+    pub(crate) fn insert(&mut self, slot: u32, mut session: Session) {
+        let by = Subscriber::from_session(slot, &session);
+        for subscription in &mut session.subscriptions {
+            self.filters.intern(&mut subscription.filter);
+            self.session_bytes += subscription_bytes(subscription);
+            self.filters.update_subscription(self.group, None, Some((by, subscription)));
+        }
+        self.audience.add_id(&session.id);
+        self.table.insert(slot, session);
+        self.add_to_indexes(slot);
+    }
+
+    fn remove(&mut self, slot: u32) -> Session {
+        self.remove_from_indexes(slot);
+        self.account_queue_change(
+            &QueueOwner::Session(slot),
+            QueueFill::from_queue(&self.table[slot].queue()),
+            QueueFill::default(),
+            0,
+        );
+        let session = self.table.remove(slot);
+        for subscription in &session.subscriptions {
+            self.filters.update_subscription(
+                self.group,
+                Some((Subscriber::from_session(slot, &session), subscription)),
+                None,
+            );
+        }
+        self.session_bytes -= session.subscriptions.iter().map(subscription_bytes).sum::<u64>();
+        self.work.freed += 2 * session.snapshot_bytes();
+        self.spend_budget(UPDATE_STEPS);
+        session
+    }
+
+    /// Changes the presence, rules or will of a session, and updates its timer and its routes to match.
+    fn update_session<R>(&mut self, slot: u32, change: impl FnOnce(&mut Session) -> R) -> R {
+        self.remove_from_indexes(slot);
+        let session = &mut self.table[slot];
+        let was = Subscriber::from_session(slot, session);
+        let result = change(session);
+        let is = Subscriber::from_session(slot, session);
+        for subscription in &session.subscriptions {
+            self.filters.update_subscription(self.group, Some((was, subscription)), Some((is, subscription)));
+        }
+        self.audience.has_presence_changed |= !session.is_buffer();
+        self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
+        self.spend_budget(UPDATE_STEPS);
+        self.add_to_indexes(slot);
+        result
+    }
+
+    fn add_to_indexes(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        self.session_bytes += session.snapshot_bytes();
+        if session.is_attached() {
+            self.attached.insert((session.node, slot));
+            return;
+        }
+        if session.is_buffer() {
+            self.buffers.insert(slot);
+            return;
+        }
+        self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
+        self.silent.extend(session.silent_since().map(|index| (session.node, index, slot)));
+        self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
+        let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
+        (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscription_count());
+    }
+
+    fn remove_from_indexes(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        self.session_bytes -= session.snapshot_bytes();
+        if session.is_attached() {
+            debug_assert!(self.attached.contains(&(session.node, slot)), "each attached session is in the index");
+            self.attached.remove(&(session.node, slot));
+            return;
+        }
+        if self.buffers.remove(&slot) {
+            return;
+        }
+        self.readers.remove(&slot);
+        if let Some(index) = session.silent_since() {
+            self.silent.remove(&(session.node, index, slot));
+        }
+        if let Some(at) = session.next_timer_at() {
+            debug_assert!(self.timers.contains(&Timer { at, slot }), "a will or an expiry changes only with its timer");
+            self.timers.remove(&Timer { at, slot });
+        }
+        if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
+            self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscription_count()));
+        }
+    }
+}
+
+fn subscription_bytes(subscription: &Subscription) -> u64 {
+    SUBSCRIPTION_BYTES + subscription.filter.len() as u64
+}

@@ -1,0 +1,192 @@
+//! The versions of the state machine. Version 0 remains for stored entries of the releases 0.2 and 0.3, and applies until each
+//! member has reported a later version to the leader. Version 2 adds the [`Extension`]s, windows, byte limits and work queues.
+//! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
+//! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
+//! messages (ADR 0060 to 0062, 0094).
+//!
+//! Version 4, of release 0.5, keeps that layout too.
+//! It relays a shared message without known members to a group whose routes the leader lacks (ADR 0113).
+//! It lets no session expire that a silent node may still serve, and takes the end time of its will from that node (ADR 0114).
+//! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
+//! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
+//!
+//! Version 5, of release 0.6, has the rules of version 4 (ADR 0144). Release 0.5 must be able to read its checkpoints, and replays
+//! its entries as version 4. So a rule that depends on [`Sessions::has_version_5`] sets `work.needs_new_version` when it changes
+//! the outcome, and [`Sessions::change_machine_version`] drops the state of that rule when the version falls.
+
+use consensus::NodeKey;
+
+use super::Sessions;
+use super::merge::SessionImport;
+use crate::item::QueueItem;
+use crate::notice::Notice;
+use crate::pace::DeliveryRate;
+use crate::relay;
+use crate::request::{Extension, Recipient, Request};
+use crate::run::RequestReader;
+
+impl Sessions {
+    /// Converts the state to another version of the state machine.
+    #[cold]
+    pub(super) fn change_machine_version(&mut self, version: u8) {
+        self.counters.machine_version = version;
+        while let Some(&(.., slot)) = self.silent.first().filter(|_| !self.has_version_4()) {
+            self.begin_expiry(slot);
+        }
+        self.forget_all_qos0_since();
+        if !self.has_version_3() {
+            self.forget_fingerprints();
+            self.counters.are_readers_suspended = false;
+        }
+        let slots: Vec<u32> = self
+            .table
+            .iter()
+            .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
+            .filter(|(_, session)| relay::target_of(&session.id).is_none())
+            .map(|(slot, _)| slot)
+            .collect();
+        if self.supports_extensions() {
+            return slots.into_iter().for_each(|slot| self.return_to_groups(slot, None));
+        }
+        self.counters.forked_until = 0;
+        (self.wills, self.delayed) = (super::wills::ReplicatedWills::new(self.seed), Default::default());
+        for slot in slots {
+            self.change_queue(slot, |editor| {
+                editor.queue.pace = DeliveryRate::NONE;
+                editor.queue.remove_qos0(u64::MAX);
+                editor.queue.retain(|item| {
+                    item.affinity = 0;
+                    true
+                });
+            });
+        }
+        for key in self.work_queues.keys().cloned().collect::<Vec<_>>() {
+            for (item, n) in self.take_work_queue(&key).iter(0).zip(0..) {
+                self.redispatch_to_group(&key, item.affinity.checked_sub(1).map_or(n, u64::from), &item);
+            }
+        }
+    }
+
+    fn forget_fingerprints(&mut self) {
+        let have_some = self.table.iter().filter(|(_, session)| !session.awaiting_rel.fingerprints.is_empty());
+        for slot in have_some.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.table[slot].awaiting_rel.fingerprints.clear();
+        }
+    }
+
+    pub(super) fn apply_extension<'a>(
+        &mut self,
+        from: NodeKey,
+        extension: Extension<'a>,
+        others: &mut RequestReader<'a>,
+    ) {
+        let unix = self.at.unix;
+        match extension {
+            _ if !self.supports_extensions() => {}
+            Extension::Passed(handle, end) => {
+                if let Some(slot) = self.attached_slot(from, handle) {
+                    self.remove_sent_qos0(slot, end);
+                }
+            }
+            Extension::Imported(will, _, true) if self.has_version_3() && self.has_will_client_returned(will) => {
+                self.work.needs_new_version = true
+            }
+            Extension::Imported(message, recipients, _) => {
+                if let Some(stored) = message.to_journal_message(others.proposal) {
+                    for recipient in &recipients {
+                        if let Recipient::Session { id, options, group } = *recipient
+                            && let Some(target) = relay::target_of(id)
+                        {
+                            let item = QueueItem { options, group, ..QueueItem::default() };
+                            self.queue_imported_relay_item(target, &item, message.0, others.proposal);
+                        } else {
+                            self.queue_imported(stored, recipient);
+                        }
+                    }
+                }
+            }
+            Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
+            Extension::Abandon(key) if !self.filters.groups.contains_key(key) => self.abandon_work_queue(key),
+            Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
+                self.report_expired(slot);
+                self.count_expired(|all| {
+                    all.change_queue(slot, |editor| {
+                        editor.queue.backlog.remove_expired(unix);
+                        editor.dedup_all_blocks();
+                    })
+                });
+            }
+            Extension::ExpireInGroup(key) => {
+                self.report_expired_work(key);
+                self.count_expired(|all| {
+                    all.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix))
+                });
+            }
+            Extension::Import { subscribes, past } => {
+                if let Some(Request::Adopt(adopted)) = others.next_request()
+                    && relay::target_of(adopted.terms.id).is_none()
+                {
+                    let past = past.filter(|_| self.has_version_3());
+                    self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.proposal);
+                }
+            }
+            Extension::Fingerprint(handle, fingerprint) => {
+                if let Some(slot) = self.attached_slot(from, handle).filter(|_| self.has_version_3()) {
+                    self.table[slot].awaiting_rel.set_fingerprint(fingerprint);
+                }
+            }
+            Extension::Will(request) => self.apply_will_request(from, request),
+            Extension::Delayed(request) => self.apply_delayed_request(from, request, others.proposal),
+            Extension::Buffer(id, request) => self.apply_buffer_request(from, id, request),
+            Extension::Relay(request) => self.apply_relay_request(from, request, others.proposal),
+            Extension::Divide(step) => self.apply_divide_step(from, step),
+            Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
+            Extension::Shorten(slot, most) if self.has_version_3() => self.shorten_session_queue(slot, most),
+            Extension::ShortenGroup(key, most) if self.has_version_3() => self.shorten_work_queue(key, most),
+            Extension::Limit { id, attached_in, queue, expiry } if self.has_version_3() => {
+                self.set_limits(id, attached_in, queue, expiry)
+            }
+            Extension::ReadRules { id, attached_in, rules } if self.has_version_3() => {
+                self.set_read_rules(id, attached_in, rules)
+            }
+            Extension::SuspendReaders(is_suspended) if self.has_version_3() => {
+                (self.counters.are_readers_suspended, self.work.needs_new_version) = (is_suspended, true)
+            }
+            Extension::ForgetReader(handle) => self
+                .attached_slot(from, handle)
+                .filter(|_| self.has_version_3())
+                .into_iter()
+                .for_each(|it| self.forget_reader(it)),
+            Extension::DirectQos0(handle) => self.end_logged_qos0(from, handle),
+            Extension::DropQos0(handle, first) => self.drop_logged_qos0(from, handle, first),
+            Extension::MissedQos0(missed) if self.has_version_4() => self.insert_missed(from, missed, others.proposal),
+            Extension::Retain(stamp, message) => {
+                cluster::Stamp::decode(&stamp).inspect(|stamp| self.notify_shard(0, Notice::Retain(message.0, *stamp)));
+            }
+            Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
+            Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
+            Extension::Release { id, attachment, received } if self.has_version_3() => {
+                self.release_to_memory(from, id, attachment, received)
+            }
+            Extension::Barrier if self.has_version_3() => self.counters.subscribed_in = self.at.index,
+            Extension::Abandon(_)
+            | Extension::Barrier
+            | Extension::MissedQos0(_)
+            | Extension::Limit { .. }
+            | Extension::ReadRules { .. }
+            | Extension::SuspendReaders(_)
+            | Extension::Release { .. }
+            | Extension::Expire(_)
+            | Extension::Shorten(..)
+            | Extension::ShortenGroup(..) => {}
+        }
+    }
+
+    fn count_expired(&mut self, remove: impl FnOnce(&mut Sessions)) {
+        let before = self.queued;
+        remove(self);
+        if self.at.is_author {
+            self.notify_shard(0, Notice::Expired(before - self.queued));
+        }
+    }
+}
