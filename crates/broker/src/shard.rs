@@ -21,6 +21,7 @@
 mod access;
 mod acknowledge;
 mod admin;
+mod after_review;
 mod answers;
 mod burst;
 mod connect;
@@ -43,11 +44,10 @@ pub(crate) mod received_acks;
 mod refuse;
 mod regroup;
 mod replay;
+mod resume_check;
 pub(crate) mod retained_wills;
 mod review;
-mod reviewed;
 mod rewrite;
-mod screening;
 mod send_frames;
 mod subscribe;
 #[cfg(test)]

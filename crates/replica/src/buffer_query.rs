@@ -6,7 +6,7 @@ use consensus::Bytes;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
-use crate::item::BufferRecordId;
+use crate::queues::item::BufferRecordId;
 use crate::records::Buffer;
 use model::routing::groups::stable_hash;
 use model::session_group::SessionGroup;

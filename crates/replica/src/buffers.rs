@@ -14,9 +14,9 @@ use crate::buffer_query::{
     BufferSizes, BufferStatus, DeadLetterQuery,
 };
 use crate::instance::{ProposalOrigin, Replica};
-use crate::item::{BufferRecordId, QueueItem};
 use crate::notice::{Notice, ReplicaMode};
-use crate::queue::Queue;
+use crate::queues::item::{BufferRecordId, QueueItem};
+use crate::queues::queue::Queue;
 use crate::records::{
     Buffer, DEAD_LETTERS, RECORDS, encode_append_record, encode_create_buffer, encode_record_message,
 };

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::admission::filter_weight;
 use crate::request::Subscription;
 use crate::session::Session;
+use crate::shortage::admission::filter_weight;
 use model::assignment::is_marker;
 use model::collections::slots::Slots;
 use model::routing::routes::{GroupCount, Table, split_shared_filter};

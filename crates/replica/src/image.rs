@@ -10,18 +10,18 @@ use consensus::codec::{self, Raw};
 use consensus::{AddressMap, Blob, LiveBlobSet};
 use serde::{Deserialize, Serialize};
 
-use crate::backlog::ItemDeltaCodec;
 use crate::division::DivisionProgress;
-use crate::ended::EndedSubscription;
-use crate::item::{JournalMessage, QueueItem};
-use crate::pace::DeliveryRate;
-use crate::queue::Queue;
+use crate::queues::backlog::ItemDeltaCodec;
+use crate::queues::item::{JournalMessage, QueueItem};
+use crate::queues::pace::DeliveryRate;
+use crate::queues::queue::Queue;
+use crate::queues::walk::{QueueOwner, QueueWalk};
+use crate::relays::ended::EndedSubscription;
 use crate::session::{Session, SessionPresence};
 use crate::sessions::delayed::DelayedRecord;
 use crate::sessions::wills::WillRecord;
 use crate::sessions::{Counters, Sessions};
 use crate::unreleased::Fingerprint;
-use crate::walk::{QueueOwner, QueueWalk};
 
 /// Prefix of a fake group key that stores a session's slot and QoS 2 fingerprints in a snapshot. A fake group is used
 /// because release 0.3 refuses unknown record kinds, but ignores an empty group after the last session.

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use consensus::codec::{self, Raw};
 use consensus::{Blob, BlobContents, EntryInfo, Fork, NodeKey, PendingPiece};
 
-use crate::backlog::{Backlog, BlockPool};
-use crate::item::{PRESUMED_WILL, QueueItem, WILL};
-use crate::queue::{Queue, packet_id};
-use crate::relay::{self, AppliedMarks};
+use crate::queues::backlog::{Backlog, BlockPool};
+use crate::queues::item::{PRESUMED_WILL, QueueItem, WILL};
+use crate::queues::queue::{Queue, packet_id};
+use crate::relays::formats::{self, AppliedMarks};
 use crate::request::{AdoptedSession, Extension, ImportedSessionState, Recipient, Request, SessionParameters};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::sessions::Sessions;
@@ -100,7 +100,7 @@ impl Sessions {
         };
         let mut pool = BlockPool::default();
         for (_, session) in self.table.iter() {
-            if let Some(other) = relay::target_of(&session.id) {
+            if let Some(other) = formats::target_of(&session.id) {
                 remainder.relays.insert(other, (session.queue().backlog.clone(), AppliedMarks::decode(&session.facts)));
                 continue;
             }
@@ -148,7 +148,7 @@ impl Sessions {
     pub(crate) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
         let is_wanted =
-            |session: &Session| was_used_since_fork(session, fork) && relay::target_of(&session.id).is_none();
+            |session: &Session| was_used_since_fork(session, fork) && formats::target_of(&session.id).is_none();
         for (_, session) in self.table.iter().filter(|(_, session)| is_wanted(session)) {
             encode_session_import(next_proposal(&mut proposals), session, fork, self.at);
         }

@@ -19,14 +19,14 @@ use crate::buffers::BufferConsumers;
 use crate::copies::BackupCopyState;
 use crate::id_filter::IdFilter;
 use crate::notice::{Notice, Notices, ReplicaMode};
+use crate::queues::sweep::{QueueMetrics, Sweep, TopQueues};
 use crate::remote::state::Remote;
 use crate::remote::wire::{self, Call};
 use crate::request::{Extension, RequestBatch, has_only_node_reports, has_subscription, withdraw_refused};
-use crate::rezoning::ZoneLimitUpdater;
 use crate::route_feed::{self, RouteFeed};
 use crate::sessions::Sessions;
-use crate::shortage::ShortageState;
-use crate::sweep::{QueueMetrics, Sweep, TopQueues};
+use crate::shortage::reaction::ShortageState;
+use crate::shortage::rezoning::ZoneLimitUpdater;
 use model::collections::shrink::Shrink;
 use model::routing::routes::{Change, RouteKnowledge};
 use model::session_group::SessionGroup;
@@ -319,7 +319,7 @@ impl Replica {
             self.run_background_sweeps(now);
         }
         self.maintain_backup_copies(now);
-        self.relieve_shortage(now);
+        self.trim_queues(now);
         self.update_zone_limits(now);
         self.begin_calls_of_guests(now);
         self.run_raft_group(now);
@@ -370,7 +370,7 @@ impl Replica {
     /// The time at which [`Replica::turn`] has to be called if no input arrives.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         if self.consumers.needs_turn
-            || self.shortages.relief.is_in_progress()
+            || self.shortages.trimming.is_in_progress()
             || self.rezoning.needs_turn
             || self.has_new_fetches
         {

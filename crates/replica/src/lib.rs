@@ -2,74 +2,53 @@
 //! the [`Replicas`] of their node, whose [`Replica`] of that group proposes them to its Raft log. Each replica applies the
 //! Raft log to its [`Sessions`], and tells the shards by [`Notices`] what concerns their clients.
 //!
-//! | file | task |
+//! | part | task |
 //! |---|---|
-//! | `replicas`, `replicas/` | all groups on one node: the interface of the drivers |
-//! | `division` | the steps from one group to twelve |
-//! | `remote`, `remote/` | guests, which have no replica of a group, and their upstreams |
-//! | `relay`, `relay_feed` | messages that wait for another session group, and their way to a shard of the leader |
-//! | `ended` | subscriptions that have ended while a relayed message may be on its way to them |
-//! | `request`, `run`, `notice`, `log_position` | what shards and replica say to each other |
-//! | `session`, `queue`, `packed`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
-//! | `trail` | recent messages and wills, which later messages must not overtake |
-//! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
-//! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
-//! | `walk`, `image`, `import`, `sweep` | walks through all queues: for checkpoints and snapshots, imports, maintenance |
-//! | `instance`, `route_feed`, `standing`, `listing`, `queue_view` | the machine on one node: towards shards, `Interest`, members and operators |
-//! | `admission`, `census`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
-//! | `rezoning`, `readers` | new limits and read rules for absent sessions |
-//! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
-//! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
-//! | `patience`, `unreleased` | the time that clients wait for a quorum; QoS 2 messages that a client may repeat |
+//! | `replicas`, `division` | all groups on one node, as the interface of the drivers; the steps from one group to twelve |
+//! | `instance`, `remote` | this node in one group: with a replica, or as a guest of another node |
+//! | `request`, `run`, `notice` | the messages between shards and replica |
+//! | `sessions` | the replicated state machine: the effect of each request |
+//! | `session`, `table`, `filters`, `queues` | its state: sessions, their subscriptions, and the addresses of their messages |
+//! | `image`, `import` | checkpoints and snapshots; the merge of two Raft histories |
+//! | `relays` | messages that wait for another session group |
+//! | `shortage` | the admission of messages, and the queues on which a shortage falls |
+//! | `copies` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
+//! | `records`, `buffers` | the buffers of sinks |
+//! | `views` | lists and traces for operators |
 //!
 //! The side of a shard is in `broker::sessions::quorum`. The crate is pure: it has no clock, sockets, threads or randomness of its own.
 #![forbid(unsafe_code)]
 
-pub mod admission;
-mod backlog;
 mod buffer_query;
 mod buffers;
-mod census;
 mod copies;
 pub mod division;
-mod ended;
 mod filters;
 pub mod id_filter;
 mod image;
 mod import;
 mod instance;
-pub mod item;
-mod lazy;
-mod listing;
+mod lazy_list;
 pub mod log_position;
+mod membership;
 pub mod notice;
-mod pace;
-mod packed;
 mod paged;
-pub mod patience;
-pub mod queue;
-mod queue_view;
+pub mod queues;
+pub mod quorum_timeout;
 mod readers;
 pub mod records;
-pub mod relay;
-mod relay_feed;
-mod relief;
+pub mod relays;
 mod remote;
 mod replicas;
 pub mod request;
-mod rezoning;
 mod route_feed;
 pub mod run;
 mod session;
 mod sessions;
-mod shortage;
-mod standing;
-mod sweep;
+pub mod shortage;
 mod table;
-mod trace;
-pub mod trail;
 pub mod unreleased;
-mod walk;
+mod views;
 
 pub use buffer_query::{
     BufferAnswer, BufferCursor, BufferOperation, BufferPoll, BufferQuery, BufferReadResult, BufferSelector,
@@ -79,10 +58,12 @@ pub use copies::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks};
 pub use import::known::{ImportScope, SurvivingQueues};
 pub use import::{DivergedState, Import};
 pub use instance::{Replica, ReplicaMetrics, ReplicaOutput};
-pub use item::BufferRecordId;
 pub use log_position::LogPosition;
+pub use membership::member_states;
 pub use notice::Notices;
-pub use patience::{long_wait_ms, short_wait_ms};
+pub use queues::item::BufferRecordId;
+pub use queues::sweep::{QueueMetrics, TopQueues};
+pub use quorum_timeout::{long_wait_ms, short_wait_ms};
 pub use readers::ReadRuleSource;
 pub use records::{Buffer, PublishOrigin, RecordTrigger, Records};
 pub use replicas::{
@@ -90,8 +71,6 @@ pub use replicas::{
 };
 pub use request::RequestBatch;
 pub use sessions::Sessions;
-pub use standing::member_states;
-pub use sweep::{QueueMetrics, TopQueues};
 
 pub use model::session_group::{SessionGroup, SessionGroups};
 pub use model::timing::replica::INHERIT_MS;

@@ -8,11 +8,11 @@ use consensus::{BlobContents, CommitOutlook, NodeKey};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
-use crate::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
 use crate::id_filter::IdFilter;
-use crate::item::{Delivery, QueueItem};
-use crate::relay::{RelayEnds, RelayLimit, RelayNotice};
+use crate::queues::item::{Delivery, QueueItem};
+use crate::relays::formats::{RelayEnds, RelayLimit, RelayNotice};
 use crate::request::{AttachmentToken, ConnAddress, Subscription};
+use crate::shortage::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
 use model::drops::DropReason;
 use model::ending::ConnectionEndCause;
 use model::ending::SessionChange;
@@ -131,7 +131,7 @@ pub enum Notice {
     ReplayedWill(Box<LoggedWill>),
     /// The connection's queue has a will before the given position. The other number is the hash of the will's client id.
     QueuedWill(ConnAddress, u64, u64),
-    Errand(Box<(FetchPurpose, Delivery)>),
+    ReadTask(Box<(FetchPurpose, Delivery)>),
     /// The queue of this shared group in the Raft log has messages. The shard with `is_in_charge` also deletes that queue if
     /// the group has no members.
     Offer {

@@ -29,12 +29,12 @@ use consensus::{
 };
 
 use crate::buffer_query::{BufferAnswer, BufferQuery};
-use crate::census::Census;
 use crate::copies::{DelayedCopyAnswer, DelayedCopyQuery};
 use crate::instance::{Replica, ReplicaMetrics};
 use crate::notice::{Notices, WantedEvents};
 use crate::readers::ReadRuleSource;
 use crate::request::RequestBatch;
+use crate::shortage::census::Census;
 use dividing::LocalDivision;
 use growth::QueueGrowth;
 use imports::PendingImports;
@@ -217,7 +217,8 @@ impl Replicas {
                     participant.group.seen_index()
                 }
                 participant => {
-                    participant.unwrap_or(&self.participants[0]).group.seen_index() | crate::relay::OUT_OF_TOUCH
+                    participant.unwrap_or(&self.participants[0]).group.seen_index()
+                        | crate::relays::formats::OUT_OF_TOUCH
                 }
             });
         }

@@ -12,8 +12,8 @@ use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::division::{DivideStep, DivisionAck};
-use crate::item::{BufferRecordId, JournalMessage};
-use crate::relay::RelayRequest;
+use crate::queues::item::{BufferRecordId, JournalMessage};
+use crate::relays::formats::RelayRequest;
 use crate::unreleased::Fingerprint;
 use model::delayed::Key;
 use model::ownership::{OwnerIdentity, TakeoverRestriction};
@@ -314,7 +314,7 @@ pub enum WillRequest<'a> {
     Follows { id: &'a str, stamp: u64 },
 }
 
-/// The session or shared group that gets an imported message. The fields are those of [`crate::item::QueueItem`].
+/// The session or shared group that gets an imported message. The fields are those of [`crate::queues::item::QueueItem`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Recipient<'a> {
     Session { id: &'a str, options: u32, group: u32 },
@@ -547,7 +547,7 @@ pub struct AdoptedSession<'a> {
     pub subscriptions: Vec<Subscription>,
     pub will: Option<Will>,
     pub awaiting_rel: Vec<u16>,
-    /// Each message as packet identifier (0 if not sent), bytes, options and group, as in [`crate::item::QueueItem`].
+    /// Each message as packet identifier (0 if not sent), bytes, options and group, as in [`crate::queues::item::QueueItem`].
     pub messages: Vec<(u16, Option<CheckedMessageBytes<'a>>, u32, u32)>,
 }
 

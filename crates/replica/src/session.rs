@@ -6,11 +6,11 @@ use consensus::{EntryInfo, NodeKey, codec};
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
-use crate::item::QueueItem;
-use crate::lazy::LazyList;
+use crate::lazy_list::LazyList;
 use crate::notice::BacklogSummary;
-use crate::packed::SessionQueue;
-use crate::queue::{Queue, QueueLimits};
+use crate::queues::item::QueueItem;
+use crate::queues::packed::SessionQueue;
+use crate::queues::queue::{Queue, QueueLimits};
 use crate::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
 use crate::unreleased::AwaitingRel;
 use model::assignment::markers_in;

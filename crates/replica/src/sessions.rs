@@ -35,18 +35,18 @@ use consensus::{EntryInfo, JournaledBytes, MACHINE_VERSION_2, NodeKey, WorkSince
 use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::backlog::BlockPool;
 use crate::division::DivisionState;
-use crate::ended::EndedSubscriptions;
 use crate::filters::{Subscriber, SubscriptionIndex};
 use crate::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
-use crate::relay::RelayProgress;
+use crate::queues::backlog::BlockPool;
+use crate::queues::walk::{QueueOwner, WorkQueues};
+use crate::relays::ended::EndedSubscriptions;
+use crate::relays::formats::RelayProgress;
 use crate::remote::audience::Audience;
 use crate::request::{AttachmentToken, SessionUpdate, Subscription};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::table::SessionTable;
-use crate::trace::ReplicaTrace;
-use crate::walk::{QueueOwner, WorkQueues};
+use crate::views::trace::ReplicaTrace;
 use model::queue_step::QueueStepKind;
 use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Target;

@@ -8,7 +8,7 @@ use consensus::Blob;
 use mqtt::session::AcceptedPublish;
 use serde::{Deserialize, Serialize};
 
-use crate::lazy::ShrinkableList;
+use crate::lazy_list::ShrinkableList;
 
 /// The packet id and checksum of a QoS 2 PUBLISH, by which a retransmission is told from a new message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

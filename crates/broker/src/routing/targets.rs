@@ -5,7 +5,7 @@ use model::routing::groups::{GroupTargets, LastSelections};
 use model::routing::routes::Destination;
 use model::routing::subscription::Target;
 use replica::SessionGroups;
-use replica::trail::RecentPublishes;
+use replica::relays::trail::RecentPublishes;
 
 /// Maximum number of sessions, and of groups, in the route cache of one publisher. If many clients publish to all the
 /// others, a list for each takes too much memory: the shard then caches only the targets of the last such topic.

@@ -13,7 +13,7 @@ use crate::sessions::quorum::fetch::LIVE;
 use crate::shard::Shard;
 use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume};
 use model::routing::groups::stable_hash;
-use replica::queue::position_of;
+use replica::queues::queue::position_of;
 
 /// Number of items in a chunk of a list that has no chunks of its own.
 const CHUNK: usize = 64;

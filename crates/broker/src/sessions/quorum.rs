@@ -3,7 +3,7 @@
 //! | file | task |
 //! |---|---|
 //! | `outbox`, `group_outbox` | the state of the shard, and its outbox for each session group |
-//! | `staged`, `staging`, `batches` | messages and other requests enter the batches of their groups |
+//! | `staged_message`, `enqueue`, `batches` | messages and other requests enter the batches of their groups |
 //! | `replicate`, `wait`, `commits` | the answers that wait for a commit |
 //! | `notices`, `division` | the input from the replicas; the change from the undivided group to the twelve groups |
 //! | `attach`, `open`, `attachment`, `lease` | a connection gets its session, and hands it back |
@@ -11,7 +11,7 @@
 //! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |
 //! | `qos0` | QoS 0 messages change between the direct path and the Raft log |
 //! | `relay_state`, `relay_pump`, `relay_order` | messages on their way from one session group to another |
-//! | `fetch`, `feed`, `errands`, `work_queues`, `acks`, `pings`, `used_up_ids` | messages on their way out, and the answers of their clients |
+//! | `fetch`, `feed`, `journal_reads`, `work_queues`, `acks`, `pings`, `used_up_ids` | messages on their way out, and the answers of their clients |
 //! | `adopt`, `switch_back`, `switch_back_state` | sessions move from memory into the Raft log, and back |
 
 mod acks;
@@ -22,10 +22,11 @@ mod attachment;
 mod batches;
 mod commits;
 mod division;
-mod errands;
+mod enqueue;
 mod feed;
 pub(super) mod fetch;
 mod group_outbox;
+mod journal_reads;
 mod lease;
 pub(super) mod missed;
 mod notices;
@@ -40,8 +41,7 @@ mod relay_order;
 mod relay_pump;
 pub(super) mod relay_state;
 mod replicate;
-mod staged;
-mod staging;
+mod staged_message;
 mod switch_back;
 pub(super) mod switch_back_state;
 mod used_up_ids;

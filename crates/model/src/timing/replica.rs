@@ -41,7 +41,7 @@ pub const DOUBT_MS: u64 = 3_000;
 /// Time within which every healthy node has applied a request.
 pub const LAG_MS: u64 = 3_000;
 /// Silence of a publisher after which its recent topics are forgotten. No node lacks those messages by then.
-pub const TRAIL_MS: u64 = 10 * LAG_MS;
+pub const RECENT_PUBLISH_MS: u64 = 10 * LAG_MS;
 /// Time that a SUBACK waits for a running node that does not confirm the route.
 pub const ROUTES_MS: u64 = LAG_MS;
 /// Time that a starting node waits for a Raft leader before it serves clients from its local state.
@@ -91,7 +91,7 @@ pub const GUEST_SILENCE_MS: u64 = 5_000;
 pub const UNSERVED_MS: u64 = 1_500;
 /// Time without an upstream after which a guest counts as unable to follow the leader.
 pub const ABANDONED_MS: u64 = 10_000;
-/// Time for which a replica keeps wills and errands for guests that change their upstream.
+/// Time for which a replica keeps wills and read tasks for guests that change their upstream.
 pub const RECENT_MS: u64 = ABANDONED_MS;
 /// Minimum time for which shards can still read a message from the journal after it has left its queue.
 pub const LOAN_MS: u64 = 30_000;
@@ -116,7 +116,7 @@ const _: () = {
         "a guest stays ready while it changes to its own replica"
     );
     assert!(UPSTREAM_LAG_MS < LAG_MS, "a guest leaves a lagging upstream before the others stop waiting");
-    assert!(RECENT_MS <= LOAN_MS, "the message of a repeated errand is still readable");
+    assert!(RECENT_MS <= LOAN_MS, "the message of a repeated task is still readable");
 };
 
 // The division, and the first replicas of a new node.
@@ -184,7 +184,7 @@ pub const SCRUB_FIRST_MS: u64 = 60_000;
 /// Time between two scrubs.
 pub const SCRUB_PAUSE_MS: u64 = 6 * 3_600_000;
 /// Pause between two rounds through the queues during a shortage.
-pub const RELIEF_PAUSE_MS: u64 = 50;
+pub const TRIM_PAUSE_MS: u64 = 50;
 /// Number of queues that add one millisecond to that pause.
 pub const QUEUES_PER_MS: u64 = 500;
 /// Time after which the growth of a tenant counts half, when the cause of a shortage is sought.

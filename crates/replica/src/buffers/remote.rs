@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::{Asker, ForwardedQuery, encode_deletions};
 use crate::buffer_query::{BufferAnswer, BufferOperation, BufferReadResult, BufferStatus, DeadLetterQuery};
 use crate::instance::Replica;
-use crate::item::BufferRecordId;
 use crate::notice::ReplicaMode;
+use crate::queues::item::BufferRecordId;
 use crate::records::Buffer;
 use model::timing::replica::QUERY_MS;
 

@@ -5,7 +5,7 @@ use consensus::codec::{self, Raw};
 use serde::Deserialize;
 
 use super::{ImageLoader, SessionRecord};
-use crate::item::QueueItem;
+use crate::queues::item::QueueItem;
 use crate::request::CheckedMessageBytes;
 use crate::sessions::Counters;
 

@@ -7,15 +7,15 @@ use consensus::{Blob, NodeKey};
 
 use super::{ImageRecord, SessionsImage};
 use crate::division::DivisionProgress;
-use crate::packed::SessionQueue;
 use crate::paged::PagedMap;
+use crate::queues::packed::SessionQueue;
+use crate::queues::walk::{QueueWalk, WorkQueues};
 use crate::session::Session;
 use crate::sessions::buffers::facts_in_subgroup;
 use crate::sessions::delayed::{DelayedRecord, MapByOwner};
 use crate::sessions::wills::{WillCopy, WillRecord};
 use crate::sessions::{Counters, Sessions};
 use crate::table::SessionPages;
-use crate::walk::{QueueWalk, WorkQueues};
 use model::delayed::group_of;
 use model::session_group::SessionGroup;
 

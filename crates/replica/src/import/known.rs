@@ -6,10 +6,10 @@ use std::sync::Arc;
 use consensus::NodeKey;
 use serde::{Deserialize, Serialize};
 
-use crate::queue::Queue;
+use crate::queues::queue::Queue;
+use crate::queues::walk::QueueWalk;
 use crate::session::Session;
 use crate::sessions::Sessions;
-use crate::walk::QueueWalk;
 use model::session_group::SessionGroup;
 
 /// A session or the work queue of a shared group.

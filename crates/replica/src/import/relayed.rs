@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{DivergedState, Import, QueueToImport};
-use crate::backlog::Backlog;
-use crate::relay::{RelayRecipients, history_of, queue_id};
+use crate::queues::backlog::Backlog;
+use crate::relays::formats::{RelayRecipients, history_of, queue_id};
 use model::session_group::SessionGroup;
 
 impl DivergedState {

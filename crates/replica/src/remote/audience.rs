@@ -1,4 +1,4 @@
-//! The guests that a replica feeds, and its recent wills and errands. A guest that changes its upstream gets these again. This
+//! The guests that a replica feeds, and its recent wills and read tasks. A guest that changes its upstream gets these again. This
 //! state is not replicated.
 
 use std::collections::VecDeque;
@@ -11,11 +11,11 @@ use super::notices::WireWill;
 use super::wire::{Call, CopyFlags, FeedItem, GroupTotals, GuestSettings, RecentKey, Subscribe};
 use crate::buffer_query::BufferSizes;
 use crate::id_filter::portable_hash;
-use crate::item::QueueItem;
 use crate::notice::LoggedWill;
+use crate::queues::item::QueueItem;
 use model::timing::replica::RECENT_MS;
 
-/// Maximum memory for the wills and errands of the last [`RECENT_MS`].
+/// Maximum memory for the wills and read tasks of the last [`RECENT_MS`].
 const RECENT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]
@@ -73,7 +73,7 @@ pub(super) struct ToldState {
     pub sizes: Option<BufferSizes>,
 }
 
-/// A will or an errand that is kept for repetition. A `Resync` would not bring it, as it is in no queue of a connection.
+/// A will or a read task that is kept for repetition. A `Resync` would not bring it, as it is in no queue of a connection.
 pub(super) struct Recent {
     key: RecentKey,
     time: u64,

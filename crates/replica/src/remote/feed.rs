@@ -7,8 +7,8 @@ use consensus::codec::{self, Raw};
 
 use super::notices::{CommonNotice, ShardNotice};
 use super::wire::{FeedItem, Frame};
-use crate::item::{Delivery, QueueItem};
 use crate::notice::Notice;
+use crate::queues::item::{Delivery, QueueItem};
 use crate::request::ConnAddress;
 
 /// Size at which a frame is closed.
@@ -183,7 +183,7 @@ mod tests {
     use mqtt::{Epoch, MessageRef, Properties, QoS};
 
     use super::*;
-    use crate::item::JournalMessage;
+    use crate::queues::item::JournalMessage;
 
     /// Delivers the message with this number to some connections, and returns the size of the message.
     fn deliver(feed: &mut Feed, number: u64, payload: usize, connections: u32) -> usize {

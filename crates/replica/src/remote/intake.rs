@@ -11,8 +11,8 @@ use super::wire::{FeedItem, Frame};
 use crate::filters::RouteChange;
 use crate::id_filter::IdFilterWriter;
 use crate::instance::Replica;
-use crate::item::{Delivery, JournalMessage, QueueItem};
 use crate::notice::Notice;
+use crate::queues::item::{Delivery, JournalMessage, QueueItem};
 use model::routing::routes::GroupCount;
 
 impl Replica {

@@ -7,12 +7,12 @@ use consensus::NodeKey;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
-use crate::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
-use crate::item::QueueItem;
 use crate::notice::{
     AttachAnswer, AttachedSession, BacklogSummary, CountedSessionEvent, LoggedWill, Notice, SessionEvent, StoredProfile,
 };
+use crate::queues::item::QueueItem;
 use crate::request::{CheckedMessage, ConnAddress, Subscription};
+use crate::shortage::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use model::ending::ConnectionEndCause;
 use model::ending::SessionChange;
 use model::will_time::ConnectionEnd;

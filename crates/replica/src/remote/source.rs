@@ -80,7 +80,7 @@ impl Replica {
         Some(position)
     }
 
-    /// The last will or errand that the shards have got; `None` after a start, when they need no earlier ones.
+    /// The last will or read task that the shards have got; `None` after a start, when they need no earlier ones.
     fn last_recent_key(&self, guest: &GuestState) -> Option<RecentKey> {
         let followed = self.group.followed().filter(|_| self.group.has_caught_up_since_start())?;
         Some(guest.recent.max((followed.index, u32::MAX)))

@@ -64,7 +64,7 @@ pub(crate) struct GuestState {
     /// The value of `reach` at the last periodic work. A local replica that has applied this entry has nearly caught up.
     pub(super) earlier_reach: u64,
     pub(super) recent: RecentKey,
-    /// The index of the snapshot with which the local replica has begun. It has no wills and errands from up to there.
+    /// The index of the snapshot with which the local replica has begun. It has no wills and read tasks from up to there.
     pub snapshot_index: u64,
     /// Route changes that the shards have not got yet; `None` while the node has no complete routes of the group.
     pub routes: Option<VecDeque<RouteChange>>,

@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::notices::{CommonNotice, ShardNotice, WireWill};
 use crate::buffer_query::BufferSizes;
 use crate::filters::Demand;
-use crate::item::{JournalMessage, QueueItem};
 use crate::notice::ResyncedSession;
+use crate::queues::item::{JournalMessage, QueueItem};
 use crate::request::{ConnAddress, QueueRules, SessionProbe};
 use model::delayed::Key;
 
@@ -78,12 +78,12 @@ pub(super) struct Subscribe {
     pub is_starting: bool,
     /// The position that the upstream must have applied before the feed begins.
     pub needed: Option<Position>,
-    /// The guest has got the wills and errands up to this one. `None` means that it wants no earlier ones.
+    /// The guest has got the wills and read tasks up to this one. `None` means that it wants no earlier ones.
     pub recent: Option<RecentKey>,
     pub settings: GuestSettings,
 }
 
-/// Identifies a will or an errand on all replicas: the index of its entry, and its number within that entry.
+/// Identifies a will or a read task on all replicas: the index of its entry, and its number within that entry.
 pub(super) type RecentKey = (u64, u32);
 
 /// The settings of a guest that its upstream applies for it.

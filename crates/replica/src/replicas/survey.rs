@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Replicas;
 use super::envelope::Envelopes;
 use crate::import::known::{ImportScope, KnownQueue, QueueName, SurvivingQueues};
-use crate::walk::QueueWalk;
+use crate::queues::walk::QueueWalk;
 use model::session_group::{SessionGroup, SessionGroups};
 use model::timing::replica::{SURVEY_IDLE_MS, SURVEY_RETRY_MS};
 

@@ -5,9 +5,9 @@ use consensus::{Bytes, Capacity, Effect, Event, NodeKey, Now, ReplicaBudget, Tra
 use super::envelope::{self, Envelopes};
 use super::{Replicas, ReplicasOutput, position};
 use crate::buffers::share_buffer_sizes;
-use crate::census::Census;
 use crate::instance::{Replica, ReplicaOutput};
-use crate::shortage::{ParticipantLoad, resource_index};
+use crate::shortage::census::Census;
+use crate::shortage::reaction::{ParticipantLoad, resource_index};
 use model::routing::routes::Change;
 use model::session_group::{SessionGroup, SessionGroups};
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use consensus::{JournaledBytes, NodeKey};
 
 use super::Sessions;
-use crate::item::QueueItem;
-use crate::lazy::LazyList;
-use crate::queue::FlowControl;
+use crate::lazy_list::LazyList;
+use crate::queues::item::QueueItem;
+use crate::queues::queue::FlowControl;
 use crate::request::{AdoptedSession, SessionParameters, Subscription};
 use crate::session::DetachReason;
 use crate::unreleased::AwaitingRel;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use consensus::NodeKey;
 
 use super::Sessions;
-use crate::item::{Delivery, QueueItem};
 use crate::notice::{FetchPurpose, LoggedWill, Notice, ResyncedSession};
+use crate::queues::item::{Delivery, QueueItem};
 use crate::request::{AttachmentToken, ConnAddress};
 use crate::session::{Session, SessionPresence};
 
@@ -108,14 +108,14 @@ impl Sessions {
 
     pub(crate) fn give_yielded_to_shard(&mut self, shard: u16, key: &Arc<str>, items: &[QueueItem]) {
         for item in items {
-            self.give_errand(shard, FetchPurpose::Yielded(key.clone()), (*item).into());
+            self.give_read_task(shard, FetchPurpose::Yielded(key.clone()), (*item).into());
         }
     }
 
     /// Gives a shard of this node a task on a message, which stays readable although it is in no queue.
-    pub(super) fn give_errand(&mut self, shard: u16, errand: FetchPurpose, delivery: Delivery) {
+    pub(super) fn give_read_task(&mut self, shard: u16, task: FetchPurpose, delivery: Delivery) {
         self.loans.add(&delivery.item);
-        self.notify_shard(shard, Notice::Errand(Box::new((errand, delivery))));
+        self.notify_shard(shard, Notice::ReadTask(Box::new((task, delivery))));
     }
 
     /// Sends the summaries of the backlogs that have changed. `own` is this node, unless an upstream feeds it.

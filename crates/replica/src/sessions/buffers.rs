@@ -7,8 +7,8 @@ use mqtt::message::EncodedMessage;
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
-use crate::item::{ArrivingMessage, QueueItem};
-use crate::queue::FlowControl;
+use crate::queues::item::{ArrivingMessage, QueueItem};
+use crate::queues::queue::FlowControl;
 use crate::records::RECORDS;
 use crate::request::{BufferRequest, CheckedMessageBytes};
 use crate::run::RequestReader;

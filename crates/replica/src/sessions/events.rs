@@ -4,8 +4,8 @@
 use consensus::{NodeKey, codec};
 
 use super::Sessions;
-use crate::item::QueueItem;
 use crate::notice::{FetchPurpose, Notice, SessionEvent, StoredProfile, UNREAD_DROPS_MAX};
+use crate::queues::item::QueueItem;
 use crate::request::{ConnectionFacts, SessionUpdate};
 use crate::session::Session;
 use model::assignment::is_marker;
@@ -101,7 +101,7 @@ impl Sessions {
         }
         for item in items {
             if let Some(client) = session_profile(&self.table[slot]) {
-                self.give_errand(0, FetchPurpose::Dropped(client, reason), item.into());
+                self.give_read_task(0, FetchPurpose::Dropped(client, reason), item.into());
             }
         }
     }

@@ -12,11 +12,11 @@ use super::Sessions;
 use super::messages::delivery_options;
 use super::queues::{QueueEditor, QueueFill};
 use super::tracing::unsearched;
-use crate::backlog::Backlog;
-use crate::item::{ArrivingMessage, Delivery, JournalMessage, QueueItem};
 use crate::notice::{FetchPurpose, Notice};
-use crate::queue::AHEAD;
-use crate::relay::{RelayLimit, RelayNotice, RelayRecipients};
+use crate::queues::backlog::Backlog;
+use crate::queues::item::{ArrivingMessage, Delivery, JournalMessage, QueueItem};
+use crate::queues::queue::AHEAD;
+use crate::relays::formats::{RelayLimit, RelayNotice, RelayRecipients};
 use crate::session::{Session, connected_at};
 use model::drops::DropReason;
 use model::queue_step::QueueStepKind;
@@ -57,7 +57,7 @@ impl Sessions {
             let hops = if let FrameRecipients::Picks(hops) = reach { hops } else { HOPS_MAX };
             if let Some(hops) = hops.checked_sub(1).filter(|_| self.at.is_author) {
                 let item = QueueItem { stored: Some(arrival.stored), ..QueueItem::default() };
-                self.give_errand(
+                self.give_read_task(
                     0,
                     FetchPurpose::Orphan { key: key.into(), hops },
                     Delivery { item, message: arrival.message() },
@@ -123,7 +123,7 @@ impl Sessions {
         } else if self.at.is_author {
             let item = QueueItem { stored: Some(arrival.stored), group, ..QueueItem::default() };
             let next = PassStep(step.0 - attempt + PassStep::TRIES_MAX);
-            self.give_errand(0, FetchPurpose::Denied(next), Delivery { item, message });
+            self.give_read_task(0, FetchPurpose::Denied(next), Delivery { item, message });
         }
     }
 
@@ -305,7 +305,7 @@ impl Sessions {
         for (key, items) in groups.into_values() {
             let Some(key) = key else {
                 if let Some(first) = items.front().filter(|_| self.at.is_author) {
-                    self.give_errand(0, FetchPurpose::Left(id.clone()), first.into());
+                    self.give_read_task(0, FetchPurpose::Left(id.clone()), first.into());
                 }
                 continue;
             };
@@ -337,7 +337,7 @@ impl Sessions {
                     let recipients = RelayRecipients::inherited(item.group, item.affinity, item.position as u32);
                     item.stored.into_iter().for_each(|stored| self.relay(self.group, &stored.into(), recipients));
                 }
-                None if self.at.is_author => self.give_errand(0, FetchPurpose::Stray, item.into()),
+                None if self.at.is_author => self.give_read_task(0, FetchPurpose::Stray, item.into()),
                 None => {}
             }
         }

@@ -1,4 +1,4 @@
-//! New limits for a session. `replica/rezoning.rs` requests them for absent clients, and a shard for a client that goes to sleep.
+//! New limits for a session. `replica/shortage/rezoning.rs` requests them for absent clients, and a shard for a client that goes to sleep.
 
 use consensus::codec;
 

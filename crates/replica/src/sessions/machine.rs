@@ -10,7 +10,7 @@ use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
 use crate::division::DivisionProgress;
 use crate::image::{ImageLoader, SessionsImage};
 use crate::notice::Notice;
-use crate::queue::PACKET_IDS;
+use crate::queues::queue::PACKET_IDS;
 use crate::request::{Extension, Request, SessionUpdate, WillRequest};
 use crate::run::RequestReader;
 use crate::session::DetachReason;

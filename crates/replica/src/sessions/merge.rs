@@ -6,9 +6,9 @@ use consensus::{EntryInfo, JournaledBytes, NodeKey};
 
 use super::Sessions;
 use super::adoption::adopted_items;
-use crate::item::{JournalMessage, QueueItem};
-use crate::lazy::LazyList;
-use crate::queue::{FlowControl, packet_id, position_of};
+use crate::lazy_list::LazyList;
+use crate::queues::item::{JournalMessage, QueueItem};
+use crate::queues::queue::{FlowControl, packet_id, position_of};
 use crate::request::{AdoptedSession, ImportedSessionState, Recipient, SessionParameters, Subscription, Will};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::unreleased::AwaitingRel;

@@ -10,10 +10,10 @@ use smallvec::SmallVec;
 
 use super::renumbering::Renumbering;
 use super::{DueWill, FanOut, Sessions};
-use crate::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
 use crate::notice::{LoggedWill, Notice, StoredProfile};
-use crate::queue::Queue;
-use crate::relay::{OUT_OF_TOUCH, RelayRecipients};
+use crate::queues::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
+use crate::queues::queue::Queue;
+use crate::relays::formats::{OUT_OF_TOUCH, RelayRecipients};
 use crate::request::{CheckedMessageBytes, Publisher};
 use crate::run::RequestReader;
 use crate::session::{DetachReason, Session, SessionPresence};

@@ -5,7 +5,7 @@ use mqtt::Epoch;
 
 use super::Sessions;
 use crate::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, LOGS_QOS0, Notice};
-use crate::pace::DeliveryRate;
+use crate::queues::pace::DeliveryRate;
 use crate::request::{
     ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionParameters, SessionRules,
 };

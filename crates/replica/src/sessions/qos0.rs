@@ -6,9 +6,9 @@ use consensus::{JournaledBytes, NodeKey};
 use mqtt::message::EncodedMessage;
 
 use super::Sessions;
-use crate::item::{ArrivingMessage, JournalMessage, QueueItem};
 use crate::notice::Notice;
-use crate::queue::FlowControl;
+use crate::queues::item::{ArrivingMessage, JournalMessage, QueueItem};
+use crate::queues::queue::FlowControl;
 use crate::request::{AttachmentToken, MissedMessages};
 use crate::session::{DetachReason, SessionPresence};
 use model::queue_step::QueueStepKind;

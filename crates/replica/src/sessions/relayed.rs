@@ -9,10 +9,10 @@ use mqtt::message::EncodedMessage;
 
 use super::Sessions;
 use super::messages::MessageAge;
-use crate::ended::EndedSubscription;
-use crate::item::{ArrivingMessage, QueueItem};
+use crate::queues::item::{ArrivingMessage, QueueItem};
 use crate::records::{RECORDS, buffer_parameters};
-use crate::relay::{AppliedMarks, OUT_OF_TOUCH, RelayRecipients};
+use crate::relays::ended::EndedSubscription;
+use crate::relays::formats::{AppliedMarks, OUT_OF_TOUCH, RelayRecipients};
 use crate::request::Subscription;
 use crate::session::DetachReason;
 use model::routing::frame::{FrameRecipients, HOPS_MAX};

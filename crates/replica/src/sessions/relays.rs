@@ -7,10 +7,10 @@ use mqtt::message::EncodedMessage;
 
 use super::Sessions;
 use super::messages::{MessageAge, delivery_options};
-use crate::item::{ArrivingMessage, JournalMessage, QueueItem};
 use crate::notice::Notice;
-use crate::queue::Queue;
-use crate::relay::{
+use crate::queues::item::{ArrivingMessage, JournalMessage, QueueItem};
+use crate::queues::queue::Queue;
+use crate::relays::formats::{
     AppliedMarks, NO_PACKET_ID, OUT_OF_TOUCH, RelayEnds, RelayFence, RelayLimit, RelayRecipients, RelayRequest,
     RelayWaiter, history_of, queue_id,
 };

@@ -5,7 +5,7 @@
 //! history that has forked: it moves none until the identifiers are used up, and leaves the PUBRELs of an import.
 
 use super::Sessions;
-use crate::queue::Queue;
+use crate::queues::queue::Queue;
 
 /// The renumbering of one queue by one request.
 pub(super) struct Renumbering {
@@ -43,8 +43,8 @@ impl Renumbering {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::item::QueueItem;
-    use crate::queue::{FlowControl, packet_id};
+    use crate::queues::item::QueueItem;
+    use crate::queues::queue::{FlowControl, packet_id};
 
     #[test]
     fn pubrels_that_stay_in_flight_stop_nothing() {

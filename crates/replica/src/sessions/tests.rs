@@ -7,8 +7,8 @@ use consensus::{AddressMap, Image as _, LiveBlobSet, Machine};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::*;
-use crate::item::QueueItem;
-use crate::queue::packet_id;
+use crate::queues::item::QueueItem;
+use crate::queues::queue::packet_id;
 use crate::request::{
     AdoptedSession, AttachRequest, CheckedMessage, CheckedMessageBytes, ConnAddress, Extension, ImportedSessionState,
     Publisher, Request, SessionParameters, SessionRules, Will,

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::Sessions;
-use crate::item::{ArrivingMessage, Delivery, QueueItem};
 use crate::notice::{FetchPurpose, WantedEvents};
-use crate::trace::ReplicaTrace;
+use crate::queues::item::{ArrivingMessage, Delivery, QueueItem};
+use crate::views::trace::ReplicaTrace;
 use model::queue_step::{QueueStep, QueueStepKind, TraceScope};
 use model::routing::subscription::Target;
 
@@ -133,6 +133,6 @@ impl Sessions {
     fn send_step(&mut self, arrival: &ArrivingMessage<'_>, step: QueueStep) {
         let message = arrival.message().or_else(|| self.trace.as_ref()?.kept_message(arrival.stored.blob.sum));
         let item = QueueItem { stored: Some(arrival.stored), ..QueueItem::default() };
-        self.give_errand(0, FetchPurpose::Traced(Box::new(step)), Delivery { item, message });
+        self.give_read_task(0, FetchPurpose::Traced(Box::new(step)), Delivery { item, message });
     }
 }

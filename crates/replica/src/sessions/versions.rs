@@ -18,10 +18,10 @@ use consensus::NodeKey;
 
 use super::Sessions;
 use super::merge::SessionImport;
-use crate::item::QueueItem;
 use crate::notice::Notice;
-use crate::pace::DeliveryRate;
-use crate::relay;
+use crate::queues::item::QueueItem;
+use crate::queues::pace::DeliveryRate;
+use crate::relays::formats;
 use crate::request::{Extension, Recipient, Request};
 use crate::run::RequestReader;
 
@@ -42,7 +42,7 @@ impl Sessions {
             .table
             .iter()
             .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
-            .filter(|(_, session)| relay::target_of(&session.id).is_none())
+            .filter(|(_, session)| formats::target_of(&session.id).is_none())
             .map(|(slot, _)| slot)
             .collect();
         if self.supports_extensions() {
@@ -95,7 +95,7 @@ impl Sessions {
                 if let Some(stored) = message.to_journal_message(others.proposal) {
                     for recipient in &recipients {
                         if let Recipient::Session { id, options, group } = *recipient
-                            && let Some(target) = relay::target_of(id)
+                            && let Some(target) = formats::target_of(id)
                         {
                             let item = QueueItem { options, group, ..QueueItem::default() };
                             self.queue_imported_relay_item(target, &item, message.0, others.proposal);
@@ -124,7 +124,7 @@ impl Sessions {
             }
             Extension::Import { subscribes, past } => {
                 if let Some(Request::Adopt(adopted)) = others.next_request()
-                    && relay::target_of(adopted.terms.id).is_none()
+                    && formats::target_of(adopted.terms.id).is_none()
                 {
                     let past = past.filter(|_| self.has_version_3());
                     self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.proposal);

@@ -78,7 +78,7 @@ impl Shard {
             }
             Changed::Permission => {
                 if let Some(own) = outbox.attachment_mut(slot) {
-                    (own.rights, own.screened_until) = (SessionRights::Reduced, u64::MAX);
+                    (own.rights, own.checked_until) = (SessionRights::Reduced, u64::MAX);
                 }
                 session_log.mark_changed(slot, client, false);
             }

@@ -6,8 +6,8 @@ use mqtt::{MessageRef, QoS};
 use crate::shard::Shard;
 use model::delayed::Key;
 use replica::SessionGroup;
-use replica::admission::ShortageRefusal;
 use replica::request::{CheckedMessageBytes, DelayedRequest, Extension};
+use replica::shortage::admission::ShortageRefusal;
 
 impl Shard {
     /// True if the Raft log keeps copies of the delayed messages of this client, or of the node itself if `publisher` is

@@ -16,7 +16,7 @@ use crate::shard::deliver::delivery_qos;
 use model::drops::DropReason;
 use model::routing::frame::PublicationId;
 use model::routing::subscription::{Options, Target};
-use replica::queue::packet_id;
+use replica::queues::queue::packet_id;
 
 /// Maximum number of messages that are held for a session during a handoff, unless its mailbox limit is higher.
 const MOVING_MAX: usize = 10_000;

@@ -15,8 +15,8 @@ use model::routing::frame::{self, FrameHeader};
 use model::routing::groups::{GroupTargets, MemberSelector};
 use model::routing::routes::Destination;
 use replica::records::PublishOrigin;
+use replica::relays::trail::RecentPublishes;
 use replica::request::{CheckedMessage, Extension};
-use replica::trail::RecentPublishes;
 use replica::unreleased::Fingerprint;
 use replica::{SessionGroup, SessionGroups};
 

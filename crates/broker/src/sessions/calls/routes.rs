@@ -23,7 +23,7 @@ impl Shard {
         let outbox = &mut self.sessions.outbox;
         let groups = Some(fx.interest().knowledge().incomplete()).filter(|groups| !groups.is_empty())?;
         let (own, groups) = (outbox.attachment_mut(slot)?.group, outbox.resolve(groups));
-        let refuses = |group| !outbox[group].patience.may_wait_longer(now, now) || outbox[group].is_unavailable();
+        let refuses = |group| !outbox[group].quorum_timeout.may_wait_longer(now, now) || outbox[group].is_unavailable();
         (!groups.without(own.into()).iter().any(refuses)).then_some(groups)
     }
 

@@ -10,8 +10,8 @@ use model::drops::DropReason;
 use model::ending::SessionChange;
 use model::queue_step::{QueueStep, QueueStepKind};
 use replica::SessionGroups;
-use replica::item::QueueItem;
 use replica::notice::FetchPurpose;
+use replica::queues::item::QueueItem;
 
 /// Maximum number of queued messages that an ending session reports. They are the last ones of its mailbox.
 const ENDED_MESSAGES_MAX: usize = 1_000;

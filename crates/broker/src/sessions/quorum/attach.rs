@@ -221,7 +221,7 @@ impl Shard {
     pub(in crate::sessions) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         // Wait for the commit even during a Raft election, because the new connection has to wait for the election anyway.
         let outbox = &self.sessions.outbox;
-        let may_commit = |group| outbox[group].is_ready() || outbox[group].patience.reaches_quorum();
+        let may_commit = |group| outbox[group].is_ready() || outbox[group].quorum_timeout.reaches_quorum();
         let expects_commit = outbox.paths.has_stand_in(client)
             || outbox.releasing.get(client).is_some_and(|release| release.groups().any(may_commit));
         match self.sessions.outbox.releasing.get_mut(client) {

@@ -3,8 +3,8 @@
 use super::feed::DeliveryFeed;
 use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
 use model::access::SessionRights;
-use replica::item::Delivery;
 use replica::notice::{AttachedSession, BacklogSummary};
+use replica::queues::item::Delivery;
 use replica::request::AttachmentToken;
 use replica::unreleased::Fingerprint;
 use replica::{SessionGroup, SessionGroups};
@@ -27,7 +27,7 @@ pub(crate) struct Attachment {
     /// Says whether the ACL has ended a subscription for which the Raft log may still have messages.
     pub rights: SessionRights,
     /// Messages before this queue position may have to be withheld, see `shard/screening.rs`.
-    pub screened_until: u64,
+    pub checked_until: u64,
     /// Number of messages that the connection was allowed to publish despite a shortage of disk space or memory.
     pub spared: u8,
     pub feed: Option<Box<DeliveryFeed>>,

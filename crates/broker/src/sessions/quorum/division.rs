@@ -185,6 +185,6 @@ impl RaftOutbox {
                 self[subgroup].reads.waiting.push_back(reader);
             }
         }
-        reads.errands.into_iter().for_each(|(errand, next)| self.queue_fetch_task(SessionGroup::FIRST, errand, next));
+        reads.tasks.into_iter().for_each(|(task, next)| self.queue_fetch_task(SessionGroup::FIRST, task, next));
     }
 }

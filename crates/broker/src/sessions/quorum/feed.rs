@@ -10,8 +10,8 @@ use super::qos0::state::PathOverlap;
 use crate::clients::mailbox::QueuedMessage;
 use crate::observers::profile::OwnedProfile;
 use replica::SessionGroup;
-use replica::item::Delivery;
 use replica::notice::FetchPurpose;
+use replica::queues::item::Delivery;
 
 /// Maximum number of bytes that a shard has in running reads from the journal of the undivided group, and from that of one
 /// subgroup.
@@ -66,7 +66,7 @@ pub(crate) enum FetchRequester {
         slot: u32,
         serial: u64,
     },
-    Errands,
+    ReadTasks,
     /// The relay, with its own number for the read.
     Relay(u64),
 }
@@ -79,7 +79,7 @@ pub(crate) struct GroupReads {
     under_way: BTreeMap<u64, (FetchRequester, Vec<Blob>)>,
     bytes: u64,
     /// Messages that the shard must read from disk but not for a connection. The first is being read.
-    pub errands: VecDeque<(FetchPurpose<OwnedProfile>, Delivery)>,
+    pub tasks: VecDeque<(FetchPurpose<OwnedProfile>, Delivery)>,
 }
 
 impl GroupReads {

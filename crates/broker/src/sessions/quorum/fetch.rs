@@ -21,9 +21,9 @@ use model::routing::groups::PassStep;
 use model::routing::subscription::Options;
 use model::timing::shard::CLOCK_SKEW_MS;
 use replica::SessionGroup;
-use replica::item::{Delivery, QueueItem};
 use replica::notice::{BacklogSummary, FetchPurpose};
-use replica::queue::{HORIZON, packet_id, position_of};
+use replica::queues::item::{Delivery, QueueItem};
+use replica::queues::queue::{HORIZON, packet_id, position_of};
 use replica::request::{Extension, SessionUpdate};
 
 /// Mailbox size in bytes above which further messages stay on disk.
@@ -188,9 +188,9 @@ impl Shard {
         if item.expires_at() <= fx.epoch().0 && !has_begun {
             self.record_drops(Some(slot), 1, DropReason::Expired, fx);
             if self.wants_event(EventKind::DroppedOnDisk) {
-                let errand = FetchPurpose::Dropped(OwnedProfile::from_client(&self.clients[slot]), DropReason::Expired);
+                let task = FetchPurpose::Dropped(OwnedProfile::from_client(&self.clients[slot]), DropReason::Expired);
                 let group = self.sessions.outbox.group_of(&self.clients[slot].id);
-                self.sessions.outbox.queue_fetch_task(group, errand, item.into());
+                self.sessions.outbox.queue_fetch_task(group, task, item.into());
             }
             self.trace_expired_item(slot, item);
             self.sessions.outbox.mark_item_skipped(slot, &item);
@@ -267,9 +267,9 @@ impl Shard {
         };
         attachment.has_qos0 |= queued.options().qos == 0;
         let rights = attachment.rights;
-        let is_screened = queued.publication.0 < attachment.screened_until
+        let is_checked = queued.publication.0 < attachment.checked_until
             || self.clients[slot].is_barred_from_message(&queued.message);
-        if is_screened && self.drops_at_screening(slot, &queued, rights, fx) {
+        if is_checked && self.drops_at_resume_check(slot, &queued, rights, fx) {
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         if self.clients[slot].zone.checks_deliveries()
@@ -291,7 +291,7 @@ impl Shard {
     /// Counts a message from the Raft log as dropped and returns true, if it has to be withheld.
     #[cold]
     #[inline(never)]
-    fn drops_at_screening(
+    fn drops_at_resume_check(
         &mut self,
         slot: u32,
         queued: &QueuedMessage,
@@ -374,9 +374,9 @@ impl Shard {
         let group = self.sessions.outbox.source_of(group);
         while let Some(reader) = self.sessions.outbox[group].reads.next_waiting_requester(group) {
             let (hint, blobs) = match reader {
-                FetchRequester::Errands => {
-                    let errands = self.sessions.outbox[group].reads.errands.iter();
-                    (None, first_missing_blobs(errands.map(|(_, next)| next), MAILBOX_BYTES))
+                FetchRequester::ReadTasks => {
+                    let tasks = self.sessions.outbox[group].reads.tasks.iter();
+                    (None, first_missing_blobs(tasks.map(|(_, next)| next), MAILBOX_BYTES))
                 }
                 FetchRequester::Connection { slot, serial } => {
                     let share = self.fetch_budget_bytes(slot);

@@ -15,13 +15,13 @@ use model::routing::subscription::Target;
 use model::timing::replica::LAG_MS;
 use model::timing::shard::{FETCH_LIMIT_MS, LAZY_MS};
 use replica::SessionGroup;
-use replica::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
 use replica::division::DivisionAck;
 use replica::id_filter::IdFilter;
 use replica::log_position::LogPosition;
 use replica::notice::ReplicaMode;
-use replica::patience::QuorumWaitPolicy;
+use replica::quorum_timeout::QuorumWaitPolicy;
 use replica::request::{RequestBatch, withdraw_refused};
+use replica::shortage::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
 /// its own limit, so that a subgroup without a quorum slows down only its own publishers.
@@ -49,7 +49,7 @@ struct UncommittedBatch {
 pub(crate) struct GroupOutbox {
     group: SessionGroup,
     pub mode: ReplicaMode,
-    pub patience: QuorumWaitPolicy,
+    pub quorum_timeout: QuorumWaitPolicy,
     /// The time at which the replica's mode last changed, or at which this shard last missed updates from the replica.
     pub disturbed_at: Now,
     /// The time at which a subgroup first had a leader. Changes of the mode up to then do not set `disturbed_at`.
@@ -117,7 +117,7 @@ impl GroupOutbox {
         let mut subgroup = GroupOutbox {
             group,
             mode: ReplicaMode::Waiting,
-            patience: self.patience.clone(),
+            quorum_timeout: self.quorum_timeout.clone(),
             disturbed_at: if self.is_ready() { self.disturbed_at } else { now },
             opened_at: NOT_YET,
             outage: if self.mode == ReplicaMode::Waiting { self.outage } else { (now, None) },
@@ -361,7 +361,7 @@ impl GroupOutbox {
                 && !(matches!(w.then, AfterCommit::ReleaseApplied(_)) && now.since(w.since) >= FETCH_LIMIT_MS - LAG_MS)
         };
         let is_overdue =
-            |w: &&CommitWait| w.until <= now && !(is_patient(w) && self.patience.may_wait_longer(w.since, now));
+            |w: &&CommitWait| w.until <= now && !(is_patient(w) && self.quorum_timeout.may_wait_longer(w.since, now));
         let mut serials: Vec<u64> = self.waits.iter().filter(is_overdue).map(|w| w.serial).collect();
         serials.sort_unstable();
         serials.dedup();
@@ -387,7 +387,7 @@ impl GroupOutbox {
         }
         let check_at = match self.mode {
             _ if !self.waits.is_empty() || self.has_wills_to_send() => Some(sweep_at),
-            ReplicaMode::Waiting => self.patience.lease_check_at.map(|at| at.max(sweep_at)),
+            ReplicaMode::Waiting => self.quorum_timeout.lease_check_at.map(|at| at.max(sweep_at)),
             _ => None,
         };
         cluster::earlier(check_at, self.send_at)

@@ -12,7 +12,9 @@ use replica::SessionGroup;
 impl Shard {
     pub(super) fn end_expired_leases(&mut self, group: SessionGroup, now: Now, fx: &mut impl Effects) {
         let outbox = &mut self.sessions.outbox[group];
-        let Some(outage_ms) = outbox.patience.begin_lease_check(now).filter(|_| !outbox.is_ready()) else { return };
+        let Some(outage_ms) = outbox.quorum_timeout.begin_lease_check(now).filter(|_| !outbox.is_ready()) else {
+            return;
+        };
         // The client has the other half of its expiry interval to resume the session on another node.
         let is_due = |client: &Client| u64::from(client.expiry) * 1_000 / 2 <= outage_ms;
         for slot in self.clients.slots() {

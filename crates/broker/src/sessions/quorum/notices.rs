@@ -14,7 +14,7 @@ use model::drops::DropReason;
 use model::ending::ConnectionEndCause;
 use model::routing::subscription::Options;
 use replica::notice::{AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent};
-use replica::queue::packet_id;
+use replica::queues::queue::packet_id;
 use replica::request::{self, ConnAddress, SessionUpdate};
 use replica::{Notices, SessionGroup, SessionGroups};
 
@@ -100,7 +100,7 @@ impl Shard {
             Notice::Count(CountedSessionEvent::TakenOver) => self.stats.session_takeovered += 1,
             Notice::Count(CountedSessionEvent::Discarded) => self.stats.session_discarded += 1,
             Notice::Count(CountedSessionEvent::Terminated) => self.stats.session_terminated += 1,
-            Notice::Errand(errand) => self.run_or_queue_errand(group, errand.0.convert(), errand.1, fx),
+            Notice::ReadTask(task) => self.run_or_queue_read_task(group, task.0.convert(), task.1, fx),
             Notice::RenewWills => self.schedule_all_will_copies(group),
             Notice::WillPublished(id, stamp) => {
                 let is_copy = |slot: &u32| self.sessions.outbox.wills.stamps.get(slot) == Some(&stamp);
@@ -143,7 +143,7 @@ impl Shard {
             // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
             Notice::Outlook(outlook) => {
                 let groups = outbox.resolve(group.into()).union(group.into());
-                groups.iter().for_each(|group| outbox[group].patience.set_outlook(outlook, now));
+                groups.iter().for_each(|group| outbox[group].quorum_timeout.set_outlook(outlook, now));
             }
             Notice::Scarcity(scarcity) => outbox[group].scarcity = scarcity,
             Notice::Weights(weights) => outbox[group].weights = weights,

@@ -140,7 +140,7 @@ impl Shard {
         let is_steady = outbox.is_ready() && outbox.disturbed_at < since && !had_split;
         let is_in_touch = is_steady && self.settings.registry && !self.sessions.registry.has_unreachable_peer();
         let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
-        may_wait && (is_in_touch || outbox.patience.is_alone() || is_later)
+        may_wait && (is_in_touch || outbox.quorum_timeout.is_alone() || is_later)
     }
 
     /// Opens the session that the Raft log has attached. Returns true if the session existed before.
@@ -170,15 +170,15 @@ impl Shard {
         let inflight = InflightState::from_parts(Default::default(), awaiting_rel);
         self.open_connection(slot, pending, Some(inflight), now, fx);
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
-        let screened_until = match is_present && self.needs_screening(slot) {
+        let checked_until = match is_present && self.needs_resume_check(slot) {
             // The waiting messages of a shared group enter the queue later, at any position.
             true if subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_some()) => u64::MAX,
             true => backlog.end,
             false => 0,
         };
-        let (rights, screened_until) = match is_present && pending.is_reduced {
-            true => (SessionRights::Reduced, screened_until.max(backlog.end)),
-            false => (SessionRights::Kept, screened_until),
+        let (rights, checked_until) = match is_present && pending.is_reduced {
+            true => (SessionRights::Reduced, checked_until.max(backlog.end)),
+            false => (SessionRights::Kept, checked_until),
         };
         let attachment = Attachment {
             group,
@@ -189,7 +189,7 @@ impl Shard {
             sent,
             awaits_retained: false,
             rights,
-            screened_until,
+            checked_until,
             spared: 0,
             feed: None,
             backlog,

@@ -11,8 +11,8 @@ use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease
 use crate::shard::Shard;
 use model::timing::replica::LAG_MS;
 use replica::log_position::LogPosition;
+use replica::relays::trail::{RaftLogProgress, RecentPublishes};
 use replica::request::{ConnAddress, Extension};
-use replica::trail::{RaftLogProgress, RecentPublishes};
 use replica::{SessionGroup, SessionGroups};
 
 /// The time after which a wait for all nodes ends anyway.
@@ -49,7 +49,7 @@ impl Shard {
         let own = SessionGroups::from(outbox.group_of(&self.clients[slot].id));
         // A group that is electing its leader would get the next message before the relayed will.
         let may_commit = |group: SessionGroup| {
-            (since == now && outbox[group].is_ready()) || outbox[group].patience.may_wait_longer(since, now)
+            (since == now && outbox[group].is_ready()) || outbox[group].quorum_timeout.may_wait_longer(since, now)
         };
         let others: SessionGroups = targets.without(own).iter().filter(|group| may_commit(*group)).collect();
         if others.is_empty() || !own.iter().all(may_commit) {

@@ -13,7 +13,7 @@ use super::feed::{DeliveryFeed, MessageFetches};
 use super::group_outbox::GroupOutbox;
 use super::missed::MissedGroups;
 use super::qos0::state::PathChanges;
-use super::staged::StagedMessage;
+use super::staged_message::StagedMessage;
 use super::switch_back_state::{SwitchBack, SwitchBackStep};
 use super::wait::{CommitWait, DeferredPings, PendingClaimRelease};
 use crate::clients::client::Client;
@@ -26,7 +26,7 @@ use model::will_time::client_hash;
 use replica::id_filter::IdFilter;
 use replica::log_position::LogPosition;
 use replica::notice::ReplicaMode;
-use replica::trail::PublishedWills;
+use replica::relays::trail::PublishedWills;
 use replica::{SessionGroup, SessionGroups};
 
 /// Names the copy of a will in the Raft log.

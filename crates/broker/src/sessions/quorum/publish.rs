@@ -16,7 +16,7 @@ use replica::SessionGroups;
 use replica::request::{Extension, Publisher};
 
 impl Shard {
-    /// Delays the acknowledgement of a PUBLISH if the Raft log has to commit it first, and then returns true. `staged` is
+    /// Delays the acknowledgement of a PUBLISH if the Raft log has to commit it first, and then returns true. `staged_message` is
     /// the `staged_count` of the outbox before the message was dispatched.
     #[inline(never)]
     #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]

@@ -11,7 +11,7 @@ use model::drops::DropReason;
 use replica::log_position::LogPosition;
 use replica::notice::ReplicaMode;
 use replica::records::{Buffer, PendingRecord, PublishOrigin, RecordTrigger, Records};
-use replica::relay::RelayLimit;
+use replica::relays::formats::RelayLimit;
 use replica::{SessionGroup, SessionGroups, short_wait_ms};
 
 impl Shard {

@@ -5,7 +5,7 @@ use consensus::codec::{self, Raw};
 use mqtt::{MessageRef, Now, QoS};
 
 use super::relay_state::{HeldMessage, RelayWait};
-use super::staged::StagedMessage;
+use super::staged_message::StagedMessage;
 use crate::clients::client::State;
 use crate::effects::{Effects, Ticket};
 use crate::shard::Shard;
@@ -15,9 +15,9 @@ use model::routing::groups::shared_key;
 use model::timing::replica::LAG_MS;
 use replica::log_position::LogPosition;
 use replica::records::Buffer;
-use replica::relay::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
+use replica::relays::formats::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
+use replica::relays::trail::RecentPublishes;
 use replica::request::{Extension, Publisher, Request};
-use replica::trail::RecentPublishes;
 use replica::{SessionGroup, SessionGroups};
 
 impl Shard {
@@ -151,7 +151,7 @@ impl Shard {
     pub(super) fn relay_refusal(&self, source: SessionGroup, targets: SessionGroups, now: Now) -> Option<DropReason> {
         let outbox = &self.sessions.outbox;
         targets.iter().find_map(|target| match outbox[source].refusal_reason(RelayLimit::Full.filter(target)) {
-            _ if !outbox[target].patience.may_wait_longer(now, now) => Some(DropReason::NoQuorum),
+            _ if !outbox[target].quorum_timeout.may_wait_longer(now, now) => Some(DropReason::NoQuorum),
             Some(_) => Some(DropReason::NoCapacity),
             None => outbox[source].scarcity.refuses_buffer(queue_id(target)).then_some(DropReason::NoCapacity),
         })
@@ -161,7 +161,7 @@ impl Shard {
     /// the message again with each attempt of its publisher.
     pub(super) fn refusal_of_partial_commit(&self, now: Now) -> Option<DropReason> {
         let (outbox, groups) = (&self.sessions.outbox, self.sessions.outbox.staged().groups().iter());
-        let lacks_quorum = |group| !outbox[group].patience.may_wait_longer(now, now);
+        let lacks_quorum = |group| !outbox[group].quorum_timeout.may_wait_longer(now, now);
         (groups.clone().nth(1).is_some() && groups.clone().any(lacks_quorum)).then_some(DropReason::NoQuorum)
     }
 

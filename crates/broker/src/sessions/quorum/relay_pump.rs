@@ -16,9 +16,9 @@ use model::drops::DropReason;
 use model::routing::frame::HOPS_MAX;
 use model::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
 use model::routing::routes::Destination;
-use replica::admission::ShortageRefusal;
-use replica::item::Delivery;
-use replica::relay::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
+use replica::queues::item::Delivery;
+use replica::relays::formats::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
+use replica::shortage::admission::ShortageRefusal;
 use replica::{SessionGroup, SessionGroups};
 
 /// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a shared one is

@@ -8,7 +8,7 @@ use mqtt::session::AckTicket;
 
 use crate::effects::Ticket;
 use replica::log_position::LogPosition;
-use replica::relay::RelayOffer;
+use replica::relays::formats::RelayOffer;
 use replica::request::Publisher;
 use replica::{SessionGroup, SessionGroups};
 

@@ -67,7 +67,7 @@ impl Shard {
         let outbox = &self.sessions.outbox;
         now.since(since) < short_wait_ms(setting)
             || (setting.is_none()
-                && outbox.resolve(groups).iter().all(|group| outbox[group].patience.may_wait_longer(since, now)))
+                && outbox.resolve(groups).iter().all(|group| outbox[group].quorum_timeout.may_wait_longer(since, now)))
     }
 
     /// The number of connections that wait for the Raft log, and the longest wait in milliseconds.

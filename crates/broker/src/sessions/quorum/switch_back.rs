@@ -30,7 +30,7 @@ use crate::shard::Shard;
 use model::ending::ConnectionEndCause;
 use model::routing::subscription::{Options, Subscription};
 use model::timing::shard::{FLUSH_LIMIT_MS, SHARD_HOP_MS, SWITCH_BACK_PAUSE_MS};
-use replica::item::QueueItem;
+use replica::queues::item::QueueItem;
 use replica::request::Extension;
 use replica::{SessionGroup, SessionGroups};
 

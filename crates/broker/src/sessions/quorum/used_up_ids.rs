@@ -10,7 +10,7 @@ use super::feed::BlockedConnection;
 use crate::clients::client::State;
 use crate::shard::Shard;
 use model::timing::shard::USED_UP_IDS_MS;
-use replica::queue::{HORIZON, position_of};
+use replica::queues::queue::{HORIZON, position_of};
 use replica::request::Extension;
 
 impl Shard {

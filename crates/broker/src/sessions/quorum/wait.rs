@@ -22,7 +22,7 @@ pub(crate) struct CommitWait {
     pub serial: u64,
     pub since: Now,
     pub until: Now,
-    /// True if [`replica::patience::QuorumWaitPolicy`] may extend the deadline.
+    /// True if [`replica::quorum_timeout::QuorumWaitPolicy`] may extend the deadline.
     pub is_patient: bool,
     pub then: AfterCommit,
 }

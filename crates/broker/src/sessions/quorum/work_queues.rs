@@ -20,10 +20,10 @@ use model::routing::routes::{Destination, split_shared_filter};
 use model::routing::subscription::Target;
 use model::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
 use replica::SessionGroup;
-use replica::item::Delivery;
 use replica::log_position::LogPosition;
 use replica::notice::FetchPurpose;
-use replica::relay::RelayRequest;
+use replica::queues::item::Delivery;
+use replica::relays::formats::RelayRequest;
 use replica::request::{Extension, Request, SessionUpdate};
 
 impl Shard {
@@ -100,19 +100,19 @@ impl Shard {
         })
     }
 
-    pub(super) fn run_errand(
+    pub(super) fn run_read_task(
         &mut self,
         group: SessionGroup,
-        errand: FetchPurpose<OwnedProfile>,
+        task: FetchPurpose<OwnedProfile>,
         next: Delivery,
         fx: &mut impl Effects,
     ) {
         let affinity = next.item.affinity;
         let Some(queued) = QueuedMessage::from_delivery(next) else {
-            let count = usize::from(!errand.is_for_observers());
+            let count = usize::from(!task.is_for_observers());
             return self.record_group_drops("", count, DropReason::Damaged, fx);
         };
-        match errand {
+        match task {
             FetchPurpose::Orphan { key, hops } => self.redispatch_to_group(&key, &queued.message, hops, fx),
             FetchPurpose::Yielded(key) => match self.least_loaded_member(&key) {
                 // The replicated member for which this message was meant has not checked it, so the same step is repeated.
@@ -154,7 +154,7 @@ impl Shard {
     fn request_group_messages(&mut self, group: SessionGroup, key: &str, fx: &impl Effects) {
         let outbox = &self.sessions.outbox;
         let last = outbox[group].last_yield;
-        let has_work = outbox[group].reads.errands.iter().any(|(errand, _)| !errand.is_for_observers());
+        let has_work = outbox[group].reads.tasks.iter().any(|(task, _)| !task.is_for_observers());
         let is_idle = !has_work
             && (outbox.is_being_filled(group, last)
                 || outbox.is_committed(LogPosition { groups: group.into(), batch: last }));

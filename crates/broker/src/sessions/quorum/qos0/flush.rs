@@ -8,7 +8,7 @@ use super::state::{FlushWaiter, RelayedFlush};
 use crate::effects::Effects;
 use crate::shard::Shard;
 use replica::SessionGroup;
-use replica::relay::RelayRequest;
+use replica::relays::formats::RelayRequest;
 use replica::request::Extension;
 
 impl Shard {

@@ -72,7 +72,7 @@ impl Shard {
         outbox.push_extension(group, &Extension::DirectQos0(handle));
         let until = match skips_from {
             Some(_) => Now(u64::MAX),
-            None if outbox[group].patience.reaches_quorum() || outbox[group].is_ready() => now.plus(LAG_MS),
+            None if outbox[group].quorum_timeout.reaches_quorum() || outbox[group].is_ready() => now.plus(LAG_MS),
             None => now,
         };
         let (batch, then) = (outbox.next_batch(), AfterCommit::DirectQos0);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mqtt::Message;
 
-use crate::item::ArrivingMessage;
+use crate::queues::item::ArrivingMessage;
 use model::queue_step::{QueueStep, QueueStepKind, TraceScope};
 use model::session_group::SessionGroup;
 

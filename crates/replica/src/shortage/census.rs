@@ -6,10 +6,10 @@ use std::sync::Arc;
 use consensus::{Now, Shortage};
 
 use crate::SessionGroup;
-use crate::relief::{FREED_SHARE, LARGE_SHARE, STEP_QUEUES, backlog_usage};
+use crate::queues::walk::QueueOwner;
 use crate::sessions::Sessions;
-use crate::walk::QueueOwner;
-use model::timing::replica::{GROWTH_HALF_LIFE_MS, QUEUES_PER_MS, RELIEF_PAUSE_MS};
+use crate::shortage::queue_trimming::{FREED_SHARE, LARGE_SHARE, STEP_QUEUES, backlog_usage};
+use model::timing::replica::{GROWTH_HALF_LIFE_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 /// The name of a tenant. It is empty for all queues outside the tenants.
 pub(crate) type TenantName = Box<str>;
@@ -63,7 +63,7 @@ impl Census {
         for _ in 0..STEP_QUEUES {
             let Some(sessions) = groups.get(position) else {
                 let queues: usize = groups.iter().map(|sessions| sessions.len()).sum();
-                self.next_at = now.at + RELIEF_PAUSE_MS + queues as u64 / QUEUES_PER_MS;
+                self.next_at = now.at + TRIM_PAUSE_MS + queues as u64 / QUEUES_PER_MS;
                 // The reserves have room for queues whose cut would free next to nothing.
                 let harmless = if let Shortage::Disk(_) = shortage { disk_reserve / FREED_SHARE } else { u64::MAX };
                 return self.end_round(harmless, now);

@@ -10,7 +10,7 @@ use consensus::codec::Raw;
 use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::item::{Delivery, QueueItem};
+use crate::queues::item::{Delivery, QueueItem};
 use model::routing::groups::MemberSelector;
 use model::session_group::{SessionGroup, SessionGroups};
 

@@ -14,7 +14,7 @@ use model::routing::subscription::{Options, Subscription};
 
 impl Shard {
     /// True if waiting messages may be withheld from a client that has kept all its subscriptions.
-    pub(crate) fn needs_screening(&self, slot: u32) -> bool {
+    pub(crate) fn needs_resume_check(&self, slot: u32) -> bool {
         self.settings.rechecks_publishers || self.clients[slot].grant().is_some_and(|it| !it.attributes.is_empty())
     }
 
@@ -50,19 +50,19 @@ impl Shard {
 
     /// Takes the messages that a client must not get out of its inflight window and its mailbox. The caller gives them to
     /// [`Shard::withhold`].
-    pub(super) fn screen_resumed_session(
+    pub(super) fn check_resumed_queue(
         &mut self,
         slot: u32,
         rights: SessionRights,
         fx: &impl Effects,
     ) -> Vec<(QueuedMessage, DropReason)> {
-        let is_screened =
-            rights == SessionRights::Reduced || self.needs_screening(slot) || self.has_barred_messages(slot);
-        if !is_screened && !self.clients[slot].zone.checks_deliveries() {
+        let is_checked =
+            rights == SessionRights::Reduced || self.needs_resume_check(slot) || self.has_barred_messages(slot);
+        if !is_checked && !self.clients[slot].zone.checks_deliveries() {
             return Vec::new();
         }
-        let mut withheld = self.screen_inflight(slot, rights, fx);
-        if is_screened {
+        let mut withheld = self.check_resumed_inflight(slot, rights, fx);
+        if is_checked {
             let mut mailbox = std::mem::take(&mut self.clients[slot].mailbox);
             let reason = |it: &QueuedMessage| self.withholding_reason(slot, &it.message, it.options().qos, rights, fx);
             for queued in mailbox.extract(|queued| reason(queued).is_some()) {
@@ -85,7 +85,7 @@ impl Shard {
     }
 
     #[cold]
-    fn screen_inflight(
+    fn check_resumed_inflight(
         &mut self,
         slot: u32,
         rights: SessionRights,

@@ -1,4 +1,4 @@
-//! Hands the messages that were read from a journal to their readers: a connection, the relay, or an errand. An *errand* is
+//! Hands the messages that were read from a journal to their readers: a connection, the relay, or a read task. A *read task* is
 //! a task on a queued message that belongs to no connection.
 
 use std::collections::BTreeMap;
@@ -13,23 +13,23 @@ use crate::observers::profile::OwnedProfile;
 use crate::shard::Shard;
 use model::drops::DropReason;
 use replica::SessionGroup;
-use replica::item::Delivery;
 use replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
+use replica::queues::item::Delivery;
 
 impl Shard {
-    pub(super) fn run_or_queue_errand(
+    pub(super) fn run_or_queue_read_task(
         &mut self,
         group: SessionGroup,
-        errand: FetchPurpose<OwnedProfile>,
+        task: FetchPurpose<OwnedProfile>,
         next: Delivery,
         fx: &mut impl Effects,
     ) {
-        // A step of a trace gets its time when it is reported, so it does not wait for the reads of other errands.
-        let is_next = self.sessions.outbox[group].reads.errands.is_empty() || matches!(errand, FetchPurpose::Traced(_));
+        // A step of a trace gets its time when it is reported, so it does not wait for the reads of other read tasks.
+        let is_next = self.sessions.outbox[group].reads.tasks.is_empty() || matches!(task, FetchPurpose::Traced(_));
         if is_next && next.missing_blob().is_none() {
-            return self.run_errand(group, errand, next, fx);
+            return self.run_read_task(group, task, next, fx);
         }
-        self.sessions.outbox.queue_fetch_task(group, errand, next);
+        self.sessions.outbox.queue_fetch_task(group, task, next);
         self.start_fetches(group);
     }
 
@@ -44,7 +44,7 @@ impl Shard {
             let read = self.sessions.outbox.fetches.share_messages(&blobs, contents);
             match reader {
                 FetchRequester::Connection { slot, serial } => self.fill_delivery_feed(slot, serial, read, fx),
-                FetchRequester::Errands => self.run_loaded_errands(group, &BTreeMap::from_iter(read), fx),
+                FetchRequester::ReadTasks => self.run_loaded_read_tasks(group, &BTreeMap::from_iter(read), fx),
                 FetchRequester::Relay(number) => self.on_relay_read(group, number, &BTreeMap::from_iter(read)),
             }
         }
@@ -71,31 +71,31 @@ impl Shard {
         self.feed_mailbox(slot, fx);
     }
 
-    fn run_loaded_errands(
+    fn run_loaded_read_tasks(
         &mut self,
         group: SessionGroup,
         read: &BTreeMap<u64, Option<Message>>,
         fx: &mut impl Effects,
     ) {
         let is_due = |(_, next): &mut (_, Delivery)| !fill_in_message(next, read) || next.missing_blob().is_none();
-        while let Some((errand, next)) = self.sessions.outbox[group].reads.errands.pop_front_if(is_due) {
-            self.run_errand(group, errand, next, fx);
+        while let Some((task, next)) = self.sessions.outbox[group].reads.tasks.pop_front_if(is_due) {
+            self.run_read_task(group, task, next, fx);
         }
         let reads = &mut self.sessions.outbox[group].reads;
-        reads.waiting.extend(reads.errands.front().map(|_| FetchRequester::Errands));
+        reads.waiting.extend(reads.tasks.front().map(|_| FetchRequester::ReadTasks));
     }
 }
 
 impl RaftOutbox {
     /// Queues a task on a message of a group until that message has been read from disk.
-    pub(crate) fn queue_fetch_task(&mut self, group: SessionGroup, errand: FetchPurpose<OwnedProfile>, next: Delivery) {
+    pub(crate) fn queue_fetch_task(&mut self, group: SessionGroup, task: FetchPurpose<OwnedProfile>, next: Delivery) {
         let source = self.source_of(group);
         let reads = &mut self[source].reads;
-        if reads.errands.is_empty() {
-            reads.waiting.push_back(FetchRequester::Errands);
+        if reads.tasks.is_empty() {
+            reads.waiting.push_back(FetchRequester::ReadTasks);
         }
-        if reads.errands.len() < UNREAD_DROPS_MAX || !errand.is_for_observers() {
-            reads.errands.push_back((errand, next));
+        if reads.tasks.len() < UNREAD_DROPS_MAX || !task.is_for_observers() {
+            reads.tasks.push_back((task, next));
         }
     }
 }

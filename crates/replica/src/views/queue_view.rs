@@ -6,8 +6,8 @@ use std::ops::Range;
 use consensus::Now;
 
 use crate::Replica;
-use crate::item::QueueItem;
-use crate::queue::Queue;
+use crate::queues::item::QueueItem;
+use crate::queues::queue::Queue;
 use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, resume};
 use model::routing::subscription::Options;
 

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use crate::backlog::Backlog;
-use crate::item::{BufferRecordId, QueueItem};
-use crate::pace::DeliveryRate;
+use crate::queues::backlog::Backlog;
+use crate::queues::item::{BufferRecordId, QueueItem};
+use crate::queues::pace::DeliveryRate;
 use crate::request::BacklogSize;
 
 pub(crate) const PACKET_IDS: u64 = 65_535;
@@ -441,7 +441,7 @@ mod tests {
     use consensus::Blob;
 
     use super::*;
-    use crate::item::JournalMessage;
+    use crate::queues::item::JournalMessage;
 
     fn push(queue: &mut Queue, count: u64, options: u32, len: u32) {
         let stored = Some(JournalMessage {

@@ -6,7 +6,7 @@
 use mqtt::{Message, QoS};
 
 use super::outbox::{RaftOutbox, SlowedUntil};
-use super::staged::StagedMessage;
+use super::staged_message::StagedMessage;
 use model::drops::DropReason;
 use replica::log_position::LogPosition;
 use replica::request::Publisher;

@@ -3,10 +3,10 @@
 
 use consensus::{Blob, Now};
 
-use crate::queue::Queue;
+use crate::queues::queue::Queue;
+use crate::queues::walk::QueueOwner;
 use crate::request::Extension;
 use crate::sessions::Sessions;
-use crate::walk::QueueOwner;
 use model::timing::replica::{EXPIRY_MS, SCRUB_FIRST_MS, SCRUB_PAUSE_MS};
 
 /// Number of queues that one step of a sweep visits.

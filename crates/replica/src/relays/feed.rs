@@ -4,9 +4,9 @@
 use consensus::Now;
 
 use crate::instance::Replica;
-use crate::item::{Delivery, QueueItem};
 use crate::notice::Notice;
-use crate::relay::{OfferedItems, RelayNotice, RelayOffer, history_of};
+use crate::queues::item::{Delivery, QueueItem};
+use crate::relays::formats::{OfferedItems, RelayNotice, RelayOffer, history_of};
 use crate::sessions::Sessions;
 use model::session_group::{SessionGroup, SessionGroups};
 use model::timing::replica::{LAG_MS, RELAY_RETRY_MS};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::item::QueueItem;
-use crate::queue::Queue;
+use crate::queues::item::QueueItem;
+use crate::queues::queue::Queue;
 use crate::session::Session;
 use crate::sessions::Sessions;
 use crate::table::SessionPages;

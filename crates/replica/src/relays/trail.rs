@@ -8,7 +8,7 @@ use mqtt::{Epoch, MessageRef, Now};
 
 use crate::log_position::LogPosition;
 use model::session_group::SessionGroups;
-use model::timing::replica::{LAG_MS, TRAIL_MS};
+use model::timing::replica::{LAG_MS, RECENT_PUBLISH_MS};
 use model::will_time::client_hash;
 
 /// The recent messages of one publisher in the Raft log, which its later QoS 0 messages must not overtake.
@@ -48,7 +48,7 @@ impl RecentPublishes {
 
     #[inline]
     pub fn record_message(&mut self, message: &MessageRef<'_>, groups: SessionGroups, batch: u64) {
-        if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= TRAIL_MS {
+        if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= RECENT_PUBLISH_MS {
             (self.topics, self.groups, self.relayed) = Default::default();
         }
         self.groups = self.groups.union(groups);

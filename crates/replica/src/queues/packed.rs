@@ -3,9 +3,9 @@
 
 use std::borrow::Cow;
 
-use crate::backlog::ItemDeltaCodec;
-use crate::pace::DeliveryRate;
-use crate::queue::{Queue, QueueLimits};
+use crate::queues::backlog::ItemDeltaCodec;
+use crate::queues::pace::DeliveryRate;
+use crate::queues::queue::{Queue, QueueLimits};
 
 pub(crate) const PACKED_LEN_MAX: u64 = 8;
 

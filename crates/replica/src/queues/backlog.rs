@@ -11,7 +11,7 @@ use consensus::{Blob, codec};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::item::{JournalMessage, QueueItem};
+use crate::queues::item::{JournalMessage, QueueItem};
 
 const BLOCK_BYTES: usize = 4 << 10;
 const ITEM_BYTES_MAX: usize = 80;

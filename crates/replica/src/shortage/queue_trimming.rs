@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use consensus::{Machine, Now, Shortage, StateSize};
 
-use crate::admission::{FilterSums, StalledBacklogs};
-use crate::backlog::Backlog;
-use crate::census::{Causes, TenantName};
-use crate::queue::{Queue, SHORTENED_MAX};
-use crate::relay::{RelayLimit, target_of};
+use crate::queues::backlog::Backlog;
+use crate::queues::queue::{Queue, SHORTENED_MAX};
+use crate::queues::walk::QueueOwner;
+use crate::relays::formats::{RelayLimit, target_of};
 use crate::request::{BacklogSize, Extension};
 use crate::sessions::{ITEM_BYTES, Sessions};
-use crate::walk::QueueOwner;
+use crate::shortage::admission::{FilterSums, StalledBacklogs};
+use crate::shortage::census::{Causes, TenantName};
 use model::routing::routes::split_shared_filter;
-use model::timing::replica::{EFFECT_MS, QUEUES_PER_MS, RELIEF_PAUSE_MS};
+use model::timing::replica::{EFFECT_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 /// Shortening the queues during a shortage frees this fraction (1/N) of all backlogs.
 pub(crate) const FREED_SHARE: u64 = 4;
@@ -31,7 +31,7 @@ pub(crate) const STEP_QUEUES: usize = 8_192;
 
 /// The current shortage of disk or memory in the cluster, and whether this node may shorten queues to relieve it.
 #[derive(Clone, Copy)]
-pub(crate) struct ReliefConditions {
+pub(crate) struct TrimConditions {
     pub shortage: Shortage,
     /// True if the queues cause the shortage, and all nodes are able to shorten queues.
     pub is_shortening: bool,
@@ -43,7 +43,7 @@ pub(crate) struct ReliefConditions {
     /// is left until all messages are refused, as far as this node knows it.
     pub room: Option<u64>,
     /// The [`resource_usage`] of all subgroups on this node, that of their delayed messages, and the sum of
-    /// [`ShortageRelief::items`]. All three are 0 in an undivided cluster.
+    /// [`QueueTrimming::items`]. All three are 0 in an undivided cluster.
     pub node_usage: u64,
     pub node_delayed_usage: u64,
     pub node_items: BacklogItems,
@@ -73,14 +73,14 @@ impl std::ops::Add for BacklogItems {
 }
 
 #[derive(Default)]
-pub(crate) struct ShortageRelief {
-    round: Option<ReliefRound>,
+pub(crate) struct QueueTrimming {
+    round: Option<TrimRound>,
     next_at: u64,
     /// The size of all blobs from which another backlog may be large, so that the next round does not wait for its pause.
     outdated_from: Option<u64>,
     /// The time of the last cut, and the size of all backlogs before it.
     last_cut: Option<(u64, u64)>,
-    /// The lowest value of [`ReliefConditions::node_usage`] at which a cut of the current series has begun.
+    /// The lowest value of [`TrimConditions::node_usage`] at which a cut of the current series has begun.
     node_usage_at_cut: u64,
     pub items: BacklogItems,
     /// The bytes of the largest backlog, as of the last round of this shortage.
@@ -101,8 +101,8 @@ struct TenantBacklogs {
     droppable: u64,
 }
 
-struct ReliefRound {
-    need: ReliefConditions,
+struct TrimRound {
+    need: TrimConditions,
     last: Option<QueueOwner>,
     tenants: BTreeMap<TenantName, TenantBacklogs>,
     /// The results of the second pass; `None` during the first pass.
@@ -122,7 +122,7 @@ struct SecondPassResults {
     spares_short: bool,
 }
 
-impl ReliefConditions {
+impl TrimConditions {
     /// True if the large backlogs that cannot be shortened have little of the node's memory. They do not cause the shortage
     /// then, so their messages need not be refused.
     fn can_spare(&self, kept_items: u64, group_items: u64) -> bool {
@@ -140,7 +140,7 @@ impl ReliefConditions {
     }
 }
 
-impl ShortageRelief {
+impl QueueTrimming {
     pub fn is_in_progress(&self) -> bool {
         self.round.is_some()
     }
@@ -159,7 +159,7 @@ impl ShortageRelief {
 
     /// Returns true, and records the cut, if backlogs with the size `total` may be cut now. After a cut the next one waits for
     /// [`EFFECT_MS`], unless the backlogs of this group or of this node have grown back to their earlier size.
-    fn begin_cut_if_due(&mut self, total: u64, need: ReliefConditions, now: Now) -> bool {
+    fn begin_cut_if_due(&mut self, total: u64, need: TrimConditions, now: Now) -> bool {
         let recent = self.last_cut.filter(|(at, _)| now.at < at + EFFECT_MS);
         let is_refilled = need.node_usage > 0 && need.node_usage >= self.node_usage_at_cut;
         let is_due = is_refilled || recent.is_none_or(|(_, before)| total >= before);
@@ -174,14 +174,14 @@ impl ShortageRelief {
     pub fn step(
         &mut self,
         sessions: &Sessions,
-        need: ReliefConditions,
+        need: TrimConditions,
         causes: Option<&Causes>,
         now: Now,
         out: &mut Vec<u8>,
     ) -> Option<StalledBacklogs> {
         let new = || {
             let is_outdated = self.outdated_from.is_some_and(|bytes| sessions.size().blobs > bytes);
-            (now.at + if is_outdated { RELIEF_PAUSE_MS } else { 0 } >= self.next_at).then(|| ReliefRound {
+            (now.at + if is_outdated { TRIM_PAUSE_MS } else { 0 } >= self.next_at).then(|| TrimRound {
                 need,
                 last: None,
                 tenants: BTreeMap::new(),
@@ -194,7 +194,7 @@ impl ShortageRelief {
             if round.last.is_some() {
                 round.visit_current_queue(sessions, out);
             } else if let Some(SecondPassResults { mut filters, mut buffers, items, large, .. }) = round.findings {
-                self.next_at = now.at + RELIEF_PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
+                self.next_at = now.at + TRIM_PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
                 let is_memory = matches!(round.need.shortage, Shortage::Memory(_));
@@ -218,9 +218,9 @@ impl ShortageRelief {
 
     fn end_first_pass(
         &mut self,
-        round: &mut ReliefRound,
+        round: &mut TrimRound,
         sessions: &Sessions,
-        need: ReliefConditions,
+        need: TrimConditions,
         causes: Option<&Causes>,
         now: Now,
     ) -> SecondPassResults {
@@ -266,7 +266,7 @@ impl ShortageRelief {
     }
 }
 
-impl ReliefRound {
+impl TrimRound {
     /// Returns the tenant to cut, if it has backlogs in this group.
     fn victim(&self, causes: Option<&Causes>) -> Option<TenantName> {
         let Some(causes) = causes.filter(|causes| causes.has_choice) else {

@@ -1,0 +1,9 @@
+//! The queue of a session or a shared group: its items and their storage, and the walks through all queues.
+
+pub(crate) mod backlog;
+pub mod item;
+pub(crate) mod pace;
+pub(crate) mod packed;
+pub mod queue;
+pub(crate) mod sweep;
+pub(crate) mod walk;
