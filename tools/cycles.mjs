@@ -17,7 +17,7 @@ const FILES_MAX = 7;
 const CALLING_FILES = {
   "broker::Shard": 7,
   "replica::Sessions": 7,
-  "cluster::Node": 15,
+  "cluster::Machine": 15,
   "node::Worker": 18,
   "sim::World": 9,
   "*": 6,

@@ -22,7 +22,7 @@ pub struct CommandId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// A request received from another node, to be answered with [`crate::Node::respond`].
+/// A request received from another node, to be answered with [`crate::Machine::respond`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IncomingRequest {
     /// The node that sent the request.
@@ -61,7 +61,7 @@ pub trait Records {
     fn buckets(&self) -> &BucketDigests;
 }
 
-/// The driver of a [`crate::Node`], and the consumer of the data that it receives.
+/// The driver of a [`crate::Machine`], and the consumer of the data that it receives.
 pub trait Effects {
     /// Connects to the node of that name: resolves the host, runs [`crate::bus::handshake::Handshake`] with
     /// [`crate::bus::handshake::ConnectionPurpose::Control`], then calls `link_up` or `dial_failed`.
@@ -91,7 +91,7 @@ pub trait Effects {
     fn node_down(&mut self, node: NodeId, how: DownReason);
     /// The process of a silent node has ended: its host refuses connections.
     fn node_ended(&mut self, node: NodeId);
-    /// Reports that `node` had counted the local node as down, so messages sent to it by [`crate::Node::cast`] may be lost.
+    /// Reports that `node` had counted the local node as down, so messages sent to it by [`crate::Machine::cast`] may be lost.
     /// Messages that wait for an answer must be sent again.
     fn one_way_messages_lost(&mut self, node: NodeId);
     /// Reports that a node is up, in that incarnation. Its tables become valid again, atomically.
@@ -102,7 +102,7 @@ pub trait Effects {
 
     /// A one-way message from another node: in order per link, and at most once.
     fn receive_one_way_message(&mut self, from: NodeId, kind: u16, body: &[u8]);
-    /// A request from another node, to be answered with [`crate::Node::respond`], now or later.
+    /// A request from another node, to be answered with [`crate::Machine::respond`], now or later.
     fn receive_request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]);
     /// The response to a request of this node, or the reason why there is none.
     fn receive_response(&mut self, request: RequestId, answer: Result<&[u8], Cause>);
@@ -232,9 +232,9 @@ pub enum Event {
         cause: Cause,
     },
     /// Nothing has arrived on the link to this node for a while. Other layers may check on their own connections whether it
-    /// is alive, and call [`crate::Node::record_peer_activity`]. Repeated several times a second while the silence lasts.
+    /// is alive, and call [`crate::Machine::record_peer_activity`]. Repeated several times a second while the silence lasts.
     Quiet(NodeId),
-    /// The identity of this node has changed: handshakes must use the new [`crate::Node::identity`].
+    /// The identity of this node has changed: handshakes must use the new [`crate::Machine::identity`].
     Identity,
     /// The copy of a table differs from its owner's and is fetched again.
     Repair {

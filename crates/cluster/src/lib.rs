@@ -2,8 +2,8 @@
 //! values are bytes. It has no clock, sockets, threads or randomness of its own: the driver passes in bytes, the time
 //! and a seed, and carries out the [`Effects`].
 //!
-//! - [`Node`] is the machine: members, links, owned tables, replicated maps, and requests between nodes.
-//! - [`bus::handshake`] and [`bus::lane`] implement the protocol of a connection. [`Node`] drives the control lanes,
+//! - [`Machine`] is the machine: members, links, owned tables, replicated maps, and requests between nodes.
+//! - [`bus::handshake`] and [`bus::lane`] implement the protocol of a connection. [`Machine`] drives the control lanes,
 //!   the shards drive the data lanes.
 //! - [`NodeName`] and [`port_of`] define node names and the ports that nodes listen on.
 //! - [`discovery`] decides which of the discovered nodes to join.
@@ -16,9 +16,9 @@ mod digest;
 pub mod discovery;
 mod effects;
 mod id;
+mod machine;
 pub mod member;
 mod name;
-mod node;
 mod now;
 pub mod replica;
 mod table;
@@ -31,9 +31,9 @@ pub use effects::{
     Records, RequestId, TableId, VisitEntries, VisitRecords, WipeReason,
 };
 pub use id::{ClusterId, ClusterRank, Incarnation, NodeId, RankFactors};
-pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
-pub use node::{
-    DiscoveryMode, Identity, LinkState, MemberLink, Node, ReplacedMember, Setup, StartError, Status, TableDigest,
+pub use machine::{
+    DiscoveryMode, Identity, LinkState, Machine, MemberLink, ReplacedMember, Setup, StartError, Status, TableDigest,
 };
+pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use now::{Now, earlier};
 pub use replica::{Origin, Stamp};

@@ -1,4 +1,4 @@
-//! The machine of the control thread. It drives `cluster::Node`, keeps the tables of this node and of its peers, writes the routing
+//! The machine of the control thread. It drives `cluster::Machine`, keeps the tables of this node and of its peers, writes the routing
 //! table of the shards, and syncs with the peers. It knows clients only by their ids.
 //!
 //! A turn of the driver gives it the inputs that have arrived, and then calls [`Control::expire`] and [`Control::finish_turn`].
@@ -24,7 +24,7 @@ use std::hash::BuildHasher;
 use std::time::Duration;
 
 use broker::collections::shrink::Shrink;
-use cluster::{Effects, Event, Node, NodeId, Now, Setup, StartError, WipeReason};
+use cluster::{Effects, Event, Machine, NodeId, Now, Setup, StartError, WipeReason};
 use foldhash::fast::FixedState;
 
 use crate::replica::ClusterView;
@@ -41,7 +41,7 @@ const SLEEP_MAX_MS: u64 = 1_000;
 
 /// The state of the control thread, with its driver.
 pub struct Control<D> {
-    pub node: Node,
+    pub node: Machine,
     fx: Tables<D>,
     admission: Admission,
     /// The view that the replica has. `None` while the node joins or leaves a cluster.
@@ -65,7 +65,7 @@ impl<D: Driver> Control<D> {
     pub fn new(setup: Setup, shards: usize, driver: D) -> Result<Self, StartError> {
         let (now, discovers) = (driver.now(), setup.discovers);
         let mut fx = Tables::new(driver, shards, FixedState::default().hash_one(setup.seed));
-        let node = Node::new(setup, now, &mut fx)?;
+        let node = Machine::new(setup, now, &mut fx)?;
         let admission = Admission::new(&node, discovers);
         let mut control = Control { node, fx, admission, replica_view: None, periodic_at: 0 };
         control.update_admission();
@@ -82,7 +82,7 @@ impl<D: Driver> Control<D> {
     }
 
     /// Gives an input to the cluster machine.
-    pub fn input<T>(&mut self, input: impl FnOnce(&mut Node, Now, &mut dyn Effects) -> T) -> T {
+    pub fn input<T>(&mut self, input: impl FnOnce(&mut Machine, Now, &mut dyn Effects) -> T) -> T {
         input(&mut self.node, self.fx.driver.now(), &mut self.fx)
     }
 

@@ -1,11 +1,11 @@
 //! The members of the cluster, as the Raft group counts them.
 
-use cluster::Node;
+use cluster::Machine;
 use cluster::member::{Member, State};
 use consensus::MemberState;
 
 /// The other members and former members that a node knows of, for [`crate::Replica::set_nodes`].
-pub fn member_states(node: &Node) -> impl Iterator<Item = (&Member, MemberState)> {
+pub fn member_states(node: &Machine) -> impl Iterator<Item = (&Member, MemberState)> {
     let own = node.identity().id;
     // A node that joins under a stopped member's name replaces that member in the Raft group, even after autoclean.
     let has_successor = |old: &Member| {

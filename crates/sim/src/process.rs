@@ -240,7 +240,7 @@ impl Process {
     pub fn node_input<R>(
         &mut self,
         now: Now,
-        input: impl FnOnce(&mut cluster::Node, &mut dyn cluster::Effects) -> R,
+        input: impl FnOnce(&mut cluster::Machine, &mut dyn cluster::Effects) -> R,
     ) -> R {
         self.control_input(now, |control| control.input(|node, _, fx| input(node, fx)))
     }

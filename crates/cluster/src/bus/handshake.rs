@@ -49,7 +49,7 @@ const REFUSE: u8 = 4;
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConnectionPurpose {
-    /// The control lane of [`crate::Node`].
+    /// The control lane of [`crate::Machine`].
     Control,
     /// The data lane with this number, from the shard of that number at the dialler.
     Data(u16),

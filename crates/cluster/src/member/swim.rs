@@ -1,5 +1,5 @@
 //! Failure detection by SWIM (the library foca), with its messages in frames of the control lanes. It reports only
-//! whether nodes respond to a direct or an indirect probe; [`crate::node`] decides what follows. It never changes the
+//! whether nodes respond to a direct or an indirect probe; [`crate::machine`] decides what follows. It never changes the
 //! membership.
 
 use std::collections::BTreeMap;

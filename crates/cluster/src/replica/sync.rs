@@ -2,7 +2,7 @@
 
 use super::{BucketBitmap, Stamp, bucket_of, contains_bucket};
 use crate::effects::{MapId, Records};
-use crate::node::frame;
+use crate::machine::frame;
 use crate::wire::{Reader, put_bytes};
 
 /// Approximate size of a chunk.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::digest::{Digest, hash};
 use crate::effects::{Effects, TableId};
 use crate::id::Incarnation;
-use crate::node::frame;
+use crate::machine::frame;
 use crate::wire::{Reader, put_bytes};
 
 /// Maximum size of the log. It is trimmed to half of this, and a peer that is further behind gets a snapshot.

@@ -1,6 +1,6 @@
 //! The admission of clients while a node changes its cluster, and the steps of that change in the control machine.
 
-use cluster::{DiscoveryMode, Node, NodeName, WipeReason};
+use cluster::{DiscoveryMode, Machine, NodeName, WipeReason};
 use mqtt::Now;
 
 use super::driver::Effect;
@@ -26,7 +26,7 @@ enum RuleEngineJoinState {
 }
 
 impl Admission {
-    pub fn new(node: &Node, discovers: bool) -> Admission {
+    pub fn new(node: &Machine, discovers: bool) -> Admission {
         let (joined_rules, has_started_alone) = (RuleEngineJoinState::Running, node.members().nth(1).is_none());
         Admission { waits_for_join: false, joined_rules, is_closed: false, discovers, has_started_alone }
     }
@@ -92,7 +92,7 @@ impl<D: Driver> Control<D> {
 
     /// Resumes the cluster state machine as an empty node after a wipe.
     pub fn resume_after_wipe(&mut self) {
-        self.input(Node::finish_wipe);
+        self.input(Machine::finish_wipe);
         if !self.node.awaits_map(ACCESS) {
             // Start discovery now, because the next regular round may be half a minute away.
             self.fx.driver.execute(Effect::Discover);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use broker::ByteChain;
-use cluster::{Cause, Node, NodeId};
+use cluster::{Cause, Machine, NodeId};
 
 use crate::wire_ids::{CAST_HANDOFF, CAST_HANDOFF_PIECE};
 
@@ -51,7 +51,7 @@ impl HandoffQueue {
     }
 
     /// Sends as much as the links have capacity for.
-    pub(super) fn send(&mut self, node: &mut Node) {
+    pub(super) fn send(&mut self, node: &mut Machine) {
         self.outgoing.retain(|peer, outgoing| {
             while let Some(message) = outgoing.messages.front() {
                 let end = outgoing.sent + PIECE_BYTES;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::member::State;
-use cluster::{DownReason, Event, Node, NodeId, NodeName};
+use cluster::{DownReason, Event, Machine, NodeId, NodeName};
 use serde_json::json;
 
 use super::state_file::SavedState;
@@ -58,7 +58,7 @@ impl MemberAlarms {
     }
 
     /// Deactivates the alarms whose cause is over, and activates the alarms whose grace period has passed.
-    pub fn update(&mut self, node: &Node, at: u64, alarms: &mut Alarms) {
+    pub fn update(&mut self, node: &Machine, at: u64, alarms: &mut Alarms) {
         let is_over = |id: &NodeId| node.member(*id).is_none() || node.is_running(*id);
         for (_, name) in self.absent.extract_if(.., |id, _| is_over(id)) {
             alarms.deactivate(&format!("node_down/{name}"));
@@ -79,7 +79,7 @@ impl MemberAlarms {
         alarms.activate(&format!("node_down/{name}"), json!({ "node": name.as_str() }), message);
     }
 
-    fn update_not_joined_alarm(&mut self, node: &Node, at: u64, alarms: &mut Alarms) {
+    fn update_not_joined_alarm(&mut self, node: &Machine, at: u64, alarms: &mut Alarms) {
         let Some(member) = node.replaced_member().and_then(|replaced_member| replaced_member.members.first()) else {
             if self.waits_since.take().is_some() {
                 alarms.deactivate(NOT_JOINED);

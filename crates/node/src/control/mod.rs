@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use cluster::{Cause, Digest, Node};
+use cluster::{Cause, Digest, Machine};
 pub use control::{node_key, wire_ids};
 use discovery::DiscoveryHandle;
 use platform::abort_on_panic::AbortOnPanic;
@@ -172,7 +172,7 @@ impl Control {
             }
             self.finish_turn();
         }
-        self.machine.input(Node::stop);
+        self.machine.input(Machine::stop);
         self.data().release_retained_lock();
         tokio::time::sleep(control::lifecycle::FAREWELL).await;
     }

@@ -75,7 +75,7 @@ pub(super) fn claim_name(local: &mut LocalState, clock: &mut HybridClock, now: N
     }
 }
 
-impl Node {
+impl Machine {
     /// Dials a node of this cluster that discovery has found under `name`, unless it has a link. The members may know that
     /// node by another name, or not at all.
     pub fn dial_discovered(&mut self, name: &NodeName, now: Now, fx: &mut dyn Effects) {

@@ -10,7 +10,7 @@ pub(super) const FORCE_LEAVE_LIMIT: u64 = 3_000;
 /// make all nodes leave at once, and one node must keep the data.
 const LAST_LEAVES_AFTER: u64 = 500;
 
-impl Node {
+impl Machine {
     pub(super) fn leave(&mut self, command: CommandId, fx: &mut dyn Effects) {
         if !self.is_changing_membership() && self.decline_replacement() {
             return fx.report_command_outcome(command, Outcome::Done);

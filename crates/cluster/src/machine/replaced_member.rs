@@ -31,7 +31,7 @@ impl MemberList {
     }
 }
 
-impl Node {
+impl Machine {
     /// The absent member that this node has to replace by a join before it serves clients.
     pub fn replaced_member(&self) -> Option<&ReplacedMember> {
         self.local.replaced_member.as_ref()

@@ -255,14 +255,14 @@ fn without_discovery_a_renamed_member_refuses_to_start_and_explains_the_options(
         discovers: false,
     };
     assert_eq!(setup.identity_before_rename(), None);
-    let refused = Node::new(setup.clone(), Now::default(), &mut Driver::default()).err().expect("refused");
+    let refused = Machine::new(setup.clone(), Now::default(), &mut Driver::default()).err().expect("refused");
     let said = refused.to_string();
     for words in ["cluster leave", "If the old address is gone", "cluster.discovery", "cluster force-leave n1@h"] {
         assert!(said.contains(words), "{said}");
     }
     setup.discovers = true;
     assert_eq!(setup.identity_before_rename().expect("moves").name, name("n1@h"));
-    let node = Node::new(setup, Now::default(), &mut Driver::default()).expect("starts");
+    let node = Machine::new(setup, Now::default(), &mut Driver::default()).expect("starts");
     assert_eq!(node.identity().id, harness.node(1).identity().id);
 }
 

@@ -30,7 +30,7 @@ impl FrameSink for Inbox {
     }
 }
 
-impl Node {
+impl Machine {
     /// Processes bytes that have arrived on a link.
     pub fn receive(&mut self, link: LinkId, bytes: &[u8], now: Now, fx: &mut dyn Effects) {
         self.now = now;

@@ -53,7 +53,7 @@ impl Join {
     }
 }
 
-impl Node {
+impl Machine {
     /// Starts a join. The order of the checks matters, because it decides which error users see.
     pub(super) fn join(&mut self, command: CommandId, target: NodeName, mode: JoinMode, fx: &mut dyn Effects) {
         let outcome = if target == self.local.name {

@@ -4,7 +4,7 @@ use super::*;
 use crate::member::MemberChange;
 use crate::wire::{Reader, put, put_u64};
 
-impl Node {
+impl Machine {
     pub(super) fn set_member_state(
         &mut self,
         member: Member,

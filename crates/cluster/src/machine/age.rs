@@ -11,7 +11,7 @@ pub(super) const CLOCK_SETTLING: u64 = 600_000;
 /// The running time is persisted when it has grown by this fraction, and by at least [`SKEW_MAX`].
 const PERSIST_FRACTION: u64 = 8;
 
-impl Node {
+impl Machine {
     /// Reports whether this node holds data that a join would delete.
     pub fn set_has_data(&mut self, has_data: bool) {
         self.has_data = has_data;

@@ -1,7 +1,7 @@
 //! The state machine of a node: members, links, owned tables, replicated maps and requests.
 //!
-//! Each public method that takes an input ends in [`Node::finish_input`], which sends pending frames to peers and persists
-//! changed state. The driver calls [`Node::expire`] when the time of [`Node::wake_at`] has come.
+//! Each public method that takes an input ends in [`Machine::finish_input`], which sends pending frames to peers and persists
+//! changed state. The driver calls [`Machine::expire`] when the time of [`Machine::wake_at`] has come.
 
 mod admission;
 mod age;
@@ -75,7 +75,7 @@ pub struct Setup {
     pub seed: [u8; 32],
     /// The owned tables.
     pub tables: Vec<TableId>,
-    /// The replicated maps. The consumer reports the stamps of the records it already holds by [`Node::observe_stamp`].
+    /// The replicated maps. The consumer reports the stamps of the records it already holds by [`Machine::observe_stamp`].
     pub maps: Vec<MapId>,
     /// Time after which a stopped member is removed from the list; `None`: never.
     pub autoclean: Option<Duration>,
@@ -126,7 +126,7 @@ pub struct TableDigest {
 }
 
 /// The state machine of this node.
-pub struct Node {
+pub struct Machine {
     local: LocalState,
     autoclean: Option<u64>,
     autoheal: bool,
@@ -163,7 +163,7 @@ pub struct Node {
     ran_for_persisted: u64,
     /// Whether the layers above this crate hold data that a join would delete.
     has_data: bool,
-    /// See [`Node::set_expects_records`].
+    /// See [`Machine::set_expects_records`].
     expects_records: bool,
     tick_at: u64,
     digests_at: u64,
@@ -194,7 +194,7 @@ struct PendingRequest {
     retry: Option<Vec<u8>>,
 }
 
-impl Node {
+impl Machine {
     /// Creates a node from its saved state; it dials its members at once.
     ///
     /// # Errors
@@ -601,23 +601,23 @@ impl Node {
 }
 
 #[cfg(test)]
-#[path = "node/harness.rs"]
+#[path = "machine/harness.rs"]
 mod harness;
 #[cfg(test)]
-#[path = "node/harness_driver.rs"]
+#[path = "machine/harness_driver.rs"]
 mod harness_driver;
 #[cfg(test)]
-#[path = "node/tests.rs"]
+#[path = "machine/tests.rs"]
 mod tests;
 #[cfg(test)]
-#[path = "node/tests_rank.rs"]
+#[path = "machine/tests_rank.rs"]
 mod tests_rank;
 #[cfg(test)]
-#[path = "node/tests_rejoin.rs"]
+#[path = "machine/tests_rejoin.rs"]
 mod tests_rejoin;
 #[cfg(test)]
-#[path = "node/tests_repair.rs"]
+#[path = "machine/tests_repair.rs"]
 mod tests_repair;
 #[cfg(test)]
-#[path = "node/tests_replaced_member.rs"]
+#[path = "machine/tests_replaced_member.rs"]
 mod tests_replaced_member;

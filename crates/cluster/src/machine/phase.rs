@@ -58,7 +58,7 @@ impl MembershipPhase {
     }
 }
 
-impl Node {
+impl Machine {
     /// Whether this node is joining, leaving, or admitting another node.
     pub(super) fn is_changing_membership(&mut self) -> bool {
         let at = self.now.at;

@@ -4,7 +4,7 @@ use super::*;
 use crate::effects::{IncomingRequest, RequestId};
 use crate::wire::Reader;
 
-impl Node {
+impl Machine {
     /// Sends a request to another node. [`Effects::receive_response`] reports the response, or the reason why there is none,
     /// with a later input.
     ///

@@ -9,7 +9,7 @@ use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
 const CLOCK_SKEW_MS: u64 = 2_000;
 const CLOCK_SKEW_LASTS_MS: u64 = 10_000;
 
-impl Node {
+impl Machine {
     pub(super) fn send_table_position(&mut self, id: NodeId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let (incarnation, seq, is_complete) = peer.copy.report_position();

@@ -20,7 +20,7 @@ pub(crate) struct NameConflict {
     pub since: u64,
 }
 
-impl Node {
+impl Machine {
     pub(super) fn handle_join_request(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         self.answer_join(from, body.first() == Some(&1), fx);
     }

@@ -73,7 +73,7 @@ pub enum LinkState {
     Down,
 }
 
-impl Node {
+impl Machine {
     /// The connections to the other members, sorted by identity.
     pub fn member_links(&self, now: Now) -> Vec<MemberLink> {
         let others = self.local.members.members().filter(|member| member.id != self.local.id);

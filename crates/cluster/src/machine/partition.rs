@@ -2,7 +2,7 @@
 
 use super::*;
 
-impl Node {
+impl Machine {
     /// Reports the start and the end of a partition.
     pub(super) fn update_partition(&mut self, fx: &mut dyn Effects) {
         let is_cut_off = |m: &&Member| {

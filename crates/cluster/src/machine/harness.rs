@@ -1,4 +1,4 @@
-//! A cluster in memory for the tests of [`Node`]: hosts, and links that are slow, break and stall. One seed
+//! A cluster in memory for the tests of [`Machine`]: hosts, and links that are slow, break and stall. One seed
 //! determines the whole run.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -12,7 +12,7 @@ use crate::id::ClusterRank;
 
 pub(crate) struct Host {
     pub name: NodeName,
-    pub node: Option<Node>,
+    pub node: Option<Machine>,
     pub driver: Driver,
     pub cookie: &'static str,
     pub autoheal: bool,
@@ -121,7 +121,7 @@ impl Harness {
             autoheal: host.autoheal,
             discovers: host.discovers,
         };
-        let mut node = Node::new(setup, now, &mut host.driver).expect("starts");
+        let mut node = Machine::new(setup, now, &mut host.driver).expect("starts");
         for (stamp, _) in host.driver.map.records.values() {
             node.observe_stamp(*stamp);
         }
@@ -210,7 +210,7 @@ impl Harness {
         self.cut.clear();
     }
 
-    pub fn input(&mut self, i: usize, input: impl FnOnce(&mut Node, Now, &mut Driver)) {
+    pub fn input(&mut self, i: usize, input: impl FnOnce(&mut Machine, Now, &mut Driver)) {
         let now = self.now(i);
         let host = &mut self.hosts[i];
         if let Some(node) = &mut host.node {
@@ -373,7 +373,7 @@ impl Harness {
                 }
             }
             for i in 0..self.hosts.len() {
-                let due = |node: &Node| node.wake_at().is_some_and(|wake| wake <= self.at);
+                let due = |node: &Machine| node.wake_at().is_some_and(|wake| wake <= self.at);
                 if self.hosts[i].node.as_ref().is_some_and(due) {
                     self.input(i, |node, now, fx| node.expire(now, fx));
                 }
@@ -468,7 +468,7 @@ impl Harness {
         self.hosts[i].driver.map.purge(key.as_bytes());
     }
 
-    pub fn node(&self, i: usize) -> &Node {
+    pub fn node(&self, i: usize) -> &Machine {
         self.hosts[i].node.as_ref().expect("runs")
     }
 

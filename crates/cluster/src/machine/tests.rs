@@ -799,7 +799,7 @@ fn large_records_arrive_on_all_nodes_under_constant_load() {
 fn only_a_node_that_is_alone_starts_under_another_name() {
     let harness = cluster(2, 14);
     let mut fx = Driver::default();
-    let setup = |name: &str, node: &Node| Setup {
+    let setup = |name: &str, node: &Machine| Setup {
         name: NodeName::parse(name).expect("a name"),
         state: Some(node.local.encode()),
         seed: [1; 32],
@@ -809,10 +809,10 @@ fn only_a_node_that_is_alone_starts_under_another_name() {
         autoheal: true,
         discovers: false,
     };
-    let refused = Node::new(setup("other@h", harness.node(0)), Now::default(), &mut fx).err().expect("refused");
+    let refused = Machine::new(setup("other@h", harness.node(0)), Now::default(), &mut fx).err().expect("refused");
     assert!(refused.to_string().contains("leave"), "{refused}");
     let alone = Harness::new(1, 15);
-    let renamed = Node::new(setup("other@h", alone.node(0)), Now::default(), &mut fx).expect("renamed");
+    let renamed = Machine::new(setup("other@h", alone.node(0)), Now::default(), &mut fx).expect("renamed");
     assert_eq!(renamed.status().running, [NodeName::parse("other@h").expect("a name")]);
     // The data may be a copy. Its original must be able to join the renamed node, or to be joined by it.
     let (original, copy) = (alone.node(0).identity(), renamed.identity());
@@ -820,7 +820,7 @@ fn only_a_node_that_is_alone_starts_under_another_name() {
     assert!(original.cluster < copy.cluster, "{:?} {:?}", original.cluster, copy.cluster);
     let mut broken = setup("n0@h", alone.node(0));
     broken.state = Some(vec![1, 2, 3]);
-    assert_eq!(Node::new(broken, Now::default(), &mut fx).err(), Some(StartError::Unreadable));
+    assert_eq!(Machine::new(broken, Now::default(), &mut fx).err(), Some(StartError::Unreadable));
 }
 
 #[test]

@@ -10,7 +10,7 @@ const LINK_SILENCE_MAX: u64 = 12_000;
 /// Minimum delay of a tick at which this process is assumed to have been suspended, in milliseconds.
 const SUSPENSION_MIN: u64 = 300;
 
-impl Node {
+impl Machine {
     /// Reports that a peer was heard on another connection, such as a data lane. The peer is alive, whatever the state of
     /// its control link.
     pub fn record_peer_activity(&mut self, id: NodeId, now: Now) {
