@@ -93,13 +93,13 @@ dist: ## all files of a release, in _rel/dist; a tag v1.2.3 has to match the ver
 
 bench-guard: ## instruction counts of the hot path against the table in the repository; builds no node
 	@tools/setup.sh guard
-	$(CARGO) run --release --locked -p flockmq-guard --example count -- crates/bench/instructions.tsv
+	$(CARGO) run --release --locked -p flockmq-instruction-count --example count -- crates/bench/instructions.tsv
 
 bench-guard-all: release ## the same with the cases of a whole node
 	@tools/setup.sh guard
 	@. tools/lib.sh && build_release_bench && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
 
-sim: ## the simulated cluster: SEED=pairs:17 repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, SEED=routine without faults, FAILURES=n ends after so many, DENY=NAME withdraws an excuse, SESSION_GROUPS=1|12|division on up to nine hosts
+sim: ## the simulated cluster: SEED=pairs:17 repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, SEED=routine without faults, FAILURES=n ends after so many, DENY=NAME withdraws an allowed violation, SESSION_GROUPS=1|12|division on up to nine hosts
 	$(CARGO) run --profile fuzz --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(addprefix --failures ,$(FAILURES)) $(addprefix --groups ,$(SESSION_GROUPS)) $(addprefix --deny ,$(DENY))
 
 chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=3 SESSION_GROUPS=1, FAULTS=a,b

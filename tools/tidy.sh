@@ -39,15 +39,15 @@ dashboard:
 admin: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe rules integration protocols gateways
 server: mqtt cluster consensus broker control store config platform net auth security discovery emqx4 emqx5 mosquitto node observe admin integration gateways
 sim: mqtt cluster consensus broker control config pipeline
-guard: mqtt broker
-bench: guard mqtt cluster broker store config platform server
+instruction-count: mqtt broker
+bench: instruction-count mqtt cluster broker store config platform server
 '
 for dir in crates/*/; do
 	crate=$(basename "$dir")
 	row=$(grep "^$crate:" <<<"$arrows") || { fault "crate $crate has no row of arrows in tools/tidy.sh"; continue; }
 	# Dev-dependencies are free: tests may use any crate.
 	uses=$($CARGO tree --locked --manifest-path "$dir/Cargo.toml" -e normal,build --depth 1 --prefix none |
-		sed -n '2,$s/^flockmq-\([a-z0-9]*\) .*/\1/p' | sort -u)
+		sed -n '2,$s/^flockmq-\([a-z0-9-]*\) .*/\1/p' | sort -u)
 	for u in $uses; do
 		[[ " ${row#*:} " == *" $u "* ]] || fault "crate $crate uses $u; allowed:${row#*:}"
 	done

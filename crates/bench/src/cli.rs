@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::ArgMatches;
-use guard::instructions;
+use instruction_count::instructions;
 use serde_json::json;
 
 use crate::connections::Target;

@@ -40,4 +40,4 @@ mod transports;
 pub mod verify;
 mod views;
 
-pub use guard::{Fallible, hot, wire};
+pub use instruction_count::{Fallible, hot, wire};

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 
-use sim::excuses::{self, Quote};
+use sim::allowed::{self, Quote};
 use sim::{Check, Counts, seed_name};
 
 const USAGE: &str = "usage: simulate [--seed SEED] [--seeds COUNT] [--steps MS] [--failures N] [--groups LAYOUT] [--deny NAME]
@@ -15,7 +15,7 @@ const USAGE: &str = "usage: simulate [--seed SEED] [--seeds COUNT] [--steps MS] 
   --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
   --failures N   a range of seeds ends after so many failures (10)
   --groups LAYOUT  only runs of the shipped mode on up to nine hosts in racks, with `1` session group, with `12`, or with a `division`
-  --deny NAME    a seed fails where it would use this excuse";
+  --deny NAME    a seed fails where it would use this allowed violation";
 
 struct Options {
     seed: Option<u64>,
@@ -57,7 +57,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
         let value = args.next()?;
         match name.as_str() {
             "--seed" => options.seed = Some(sim::parse_seed(&value)?),
-            "--deny" => options.denied = Some(*excuses::ALL.iter().find(|it| it.name == value)?),
+            "--deny" => options.denied = Some(*allowed::ALL.iter().find(|it| it.name == value)?),
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
             "--failures" => options.failures_max = value.parse().ok()?,
@@ -102,7 +102,7 @@ struct Totals {
 /// The results of all ranges.
 #[derive(Default)]
 struct Summary {
-    /// The uses of each excuse, and the seeds that have any.
+    /// The uses of each allowed violation, and the seeds that have any.
     explained: BTreeMap<Quote, (u64, Vec<u64>)>,
     failed: BTreeMap<Check, u64>,
 }
@@ -110,7 +110,11 @@ struct Summary {
 impl Summary {
     fn print(&self) {
         for (quote, (uses, seeds)) in &self.explained {
-            println!("excuse {quote:?}: {uses} times in {} seeds, such as {}", seeds.len(), seed_name(seeds[0]));
+            println!(
+                "allowed violation {quote:?}: {uses} times in {} seeds, such as {}",
+                seeds.len(),
+                seed_name(seeds[0])
+            );
         }
         self.failed.iter().for_each(|(check, seeds)| println!("check {}: {seeds} seeds failed", check.name()));
     }

@@ -9,11 +9,11 @@
 //! The [`world`] has the nodes, and knows no clients. [`run_seed`] plays a seed in it, and the scenarios in `tests/` play their stories.
 
 pub mod actions;
+pub mod allowed;
 pub mod client;
 pub mod control_io;
 pub mod delayed;
 pub mod delivery;
-pub mod excuses;
 pub mod failure;
 pub mod flow;
 pub mod holds;

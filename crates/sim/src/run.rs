@@ -29,7 +29,7 @@ use ::cluster::CommandId;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::excuses::Quote;
+use crate::allowed::Quote;
 use crate::failure::{self, Failure};
 use crate::rule::Row;
 use crate::violation::{Check, Verdict, Violation, require};
@@ -107,7 +107,7 @@ struct Run<'a> {
 pub struct Options {
     /// Longest time of the faults, in milliseconds.
     pub chaos: u64,
-    /// An excuse that does not apply.
+    /// An allowed violation that does not apply.
     pub denied: Option<Quote>,
     /// A failure comes with a trace.
     pub is_traced: bool,

@@ -2,7 +2,7 @@
 
 use std::panic::resume_unwind;
 
-use crate::excuses::Quote;
+use crate::allowed::Quote;
 
 macro_rules! checks {
     ($($check:ident = $name:literal,)+) => {
@@ -56,7 +56,7 @@ checks! {
 pub struct Violation {
     pub check: Check,
     pub what: String,
-    /// The excuse that explains it. The run counts that, and goes on.
+    /// The allowed violation that explains it. The run counts that, and goes on.
     pub explanation: Option<Quote>,
 }
 

@@ -33,11 +33,11 @@ macro_rules! assert_seen {
 }
 
 #[test]
-fn each_excuse_quotes_its_page() {
-    for quote in excuses::ALL {
+fn each_allowance_quotes_its_page() {
+    for quote in allowed::ALL {
         assert!(text_of(quote.page).contains(quote.sentence), "{} lacks the sentence of {quote:?}", quote.page);
     }
-    assert!(excuses::ALL.iter().all(|quote| quote.page != "dev/defects.md"), "a defect is no excuse");
+    assert!(allowed::ALL.iter().all(|quote| quote.page != "dev/defects.md"), "a defect is no allowed violation");
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn the_manual_describes_each_check() {
 }
 
 #[test]
-fn a_denied_excuse_fails_the_run() {
-    let denied = excuses::FULL_QUEUE_DROPS;
+fn a_denied_allowance_fails_the_run() {
+    let denied = allowed::FULL_QUEUE_DROPS;
     let failure = (QUORUM..QUORUM + 30)
         .find_map(|seed| run_seed(seed, Options { denied: Some(denied), ..Options::default() }).err());
     assert_eq!(failure.and_then(|failure| failure.violation.explanation), Some(denied));

@@ -197,7 +197,8 @@ impl Node {
         let mut files = fs::read_dir(&self.home)?.flatten();
         let dump = files.find(|file| file.file_name().to_string_lossy().starts_with("callgrind."));
         let dump = dump.ok_or("callgrind has written no profile")?.path();
-        let count = guard::instructions::total(&fs::read_to_string(&dump)?).ok_or("callgrind counted nothing")?;
+        let count =
+            instruction_count::instructions::total(&fs::read_to_string(&dump)?).ok_or("callgrind counted nothing")?;
         fs::remove_file(dump)?;
         Ok(count)
     }

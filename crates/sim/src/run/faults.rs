@@ -126,7 +126,7 @@ impl Run<'_> {
         }
     }
 
-    /// A node evicts a client now and then, and pushes absent sessions to the others. This is no fault, so it excuses no loss.
+    /// A node evicts a client now and then, and pushes absent sessions to the others. This is no fault, so it allows no loss.
     pub(super) fn evacuate(&mut self) {
         if self.phase != Phase::Traffic {
             return;

@@ -9,7 +9,7 @@ use consensus::Event;
 use mqtt::QoS;
 
 use super::troubles::Troubles;
-use crate::excuses::{self, Quote, first_of};
+use crate::allowed::{self, Quote, first_of};
 use crate::violation::Verdict;
 
 /// A client, or the members of a shared group.
@@ -71,7 +71,7 @@ impl Audience {
 /// The things that have happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// The uses of each excuse.
+    /// The uses of each allowed violation.
     pub explained: BTreeMap<Quote, u64>,
     pub simulated_ms: u64,
     pub faults: u64,
@@ -236,12 +236,12 @@ impl Forks {
         self.all.iter().find(|fork| (fork.from..fork.to).contains(&time)).map_or(time, |fork| fork.to)
     }
 
-    /// Returns the excuse if both sides of a split had a used history in that time. A fork without a split has an excuse of its own.
-    pub fn explain(&self, from: u64, to: u64, troubles: &Troubles, excuse: Quote) -> Option<Quote> {
+    /// Returns the allowed violation if both sides of a split had a used history in that time. A fork without a split has an allowed violation of its own.
+    pub fn explain(&self, from: u64, to: u64, troubles: &Troubles, allowance: Quote) -> Option<Quote> {
         let forks = || self.all.iter().filter(|fork| fork.from <= to && from < fork.to);
         first_of([
-            (forks().any(|it| (it.is_two_sided || it.is_merged) && troubles.split.affects(it.from, it.to)), excuse),
-            (forks().any(|it| it.is_two_sided), excuses::ALONE_IN_TURN),
+            (forks().any(|it| (it.is_two_sided || it.is_merged) && troubles.split.affects(it.from, it.to)), allowance),
+            (forks().any(|it| it.is_two_sided), allowed::ALONE_IN_TURN),
         ])
     }
 }

@@ -1,4 +1,4 @@
-//! The troubles of a run and their times. They decide whether an excuse applies.
+//! The troubles of a run and their times. They decide whether an allowed violation applies.
 
 use broker::Pressure;
 use broker::replica::{DivisionStage, SessionGroup, SessionGroups};

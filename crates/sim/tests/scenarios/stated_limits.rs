@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sim::excuses::{self, Quote};
+use sim::allowed::{self, Quote};
 
 use crate::harness::{Client, Cluster, Config, Node};
 use crate::quorum::{absent, device, publish, resumed, watcher};
@@ -23,7 +23,7 @@ fn fails(limit: Quote, failure: &str, story: impl FnOnce()) {
 
 #[test]
 fn an_expected_failure_needs_its_text() {
-    let accepts = |story: fn()| catch_unwind(|| fails(excuses::NO_ANSWER, "lost", story)).is_ok();
+    let accepts = |story: fn()| catch_unwind(|| fails(allowed::NO_ANSWER, "lost", story)).is_ok();
     assert!(accepts(|| panic!("a message is lost")));
     assert!(!accepts(|| panic!("a message is late")));
     assert!(!accepts(|| {}));
@@ -44,7 +44,7 @@ fn all_texts(client: &mut Client) -> Vec<String> {
 
 #[test]
 fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
-    fails(excuses::UNSAFE_WILL, "the will comes", || {
+    fails(allowed::UNSAFE_WILL, "the will comes", || {
         let nodes = undivided(1);
         absent(&nodes[0], "monitor", "wills", 1);
         nodes[0].slow_syncs(1_500);
@@ -58,7 +58,7 @@ fn the_will_of_a_clean_session_is_safe_after_a_tenth_of_a_second() {
 
 #[test]
 fn a_node_that_starts_without_a_quorum_loses_no_message_for_the_first_session_of_its_cluster() {
-    fails(excuses::START_WITHOUT_QUORUM, "the message comes", || {
+    fails(allowed::START_WITHOUT_QUORUM, "the message comes", || {
         let nodes = undivided(3);
         nodes[1].kill();
         absent(&nodes[0], "device", "t", 1);
@@ -72,7 +72,7 @@ fn a_node_that_starts_without_a_quorum_loses_no_message_for_the_first_session_of
 
 #[test]
 fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
-    fails(excuses::NO_ANSWER, "no will comes", || {
+    fails(allowed::NO_ANSWER, "no will comes", || {
         let nodes = undivided(3);
         let mut monitor = watcher(&nodes[0], "wills");
         let client = nodes[1].connect("device").expiry(600).will("wills", "gone").open();
@@ -85,7 +85,7 @@ fn a_disconnect_removes_the_will_although_its_node_dies_at_once() {
 
 #[test]
 fn a_will_precedes_the_next_announcement_although_its_node_is_cut_off() {
-    fails(excuses::LATE_WILL, "the will comes first", || {
+    fails(allowed::LATE_WILL, "the will comes first", || {
         let nodes = undivided(3);
         absent(&nodes[0], "monitor", "state", 1);
         let old = nodes[2].connect("device").will("state", "offline").open();
@@ -101,7 +101,7 @@ fn a_will_precedes_the_next_announcement_although_its_node_is_cut_off() {
 
 #[test]
 fn a_subscription_with_qos_0_gets_a_repeated_qos_2_message_once() {
-    fails(excuses::UNCOMMITTED_TWICE, "the message comes once", || {
+    fails(allowed::UNCOMMITTED_TWICE, "the message comes once", || {
         let nodes = undivided(3);
         let mut subscriber = device(&nodes[0], "device");
         subscriber.subscribe("t", 0);
@@ -117,7 +117,7 @@ fn a_subscription_with_qos_0_gets_a_repeated_qos_2_message_once() {
 
 #[test]
 fn two_nodes_that_fail_in_turn_repeat_no_message() {
-    fails(excuses::ALONE_IN_TURN, "the message comes once", || {
+    fails(allowed::ALONE_IN_TURN, "the message comes once", || {
         let nodes = undivided(2);
         absent(&nodes[0], "device", "t", 2);
         nodes[0].client("publisher").publish("t", "1", 2);
@@ -134,7 +134,7 @@ fn two_nodes_that_fail_in_turn_repeat_no_message() {
 
 #[test]
 fn a_publisher_that_changes_its_node_keeps_its_order() {
-    fails(excuses::OVERTAKING, "the order holds", || {
+    fails(allowed::OVERTAKING, "the order holds", || {
         let nodes = in_memory(2);
         let mut subscriber = watcher(&nodes[0], "t");
         nodes.cut(&[1]);
@@ -147,7 +147,7 @@ fn a_publisher_that_changes_its_node_keeps_its_order() {
 
 #[test]
 fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
-    fails(excuses::UNKNOWN_SESSION, "the session has ended", || {
+    fails(allowed::UNKNOWN_SESSION, "the session has ended", || {
         let nodes = undivided(3);
         absent(&nodes[0], "device", "t", 1);
         nodes.iter().for_each(Node::kill);
@@ -163,7 +163,7 @@ fn a_clean_start_on_a_node_without_a_copy_ends_the_session() {
 
 #[test]
 fn a_node_that_is_cut_off_from_the_leader_delivers_no_queued_message() {
-    fails(excuses::QOS_0_TWICE, "each message comes once", || {
+    fails(allowed::QOS_0_TWICE, "each message comes once", || {
         let nodes = undivided(3);
         let (mut client, mut publisher) = (device(&nodes[2], "device"), nodes[1].client("publisher"));
         client.subscribe("t", 0);

@@ -4,7 +4,7 @@ use broker::SessionDurability;
 use config::OverflowPolicy;
 use mqtt::QoS;
 
-use crate::excuses::{self, Quote, first_of};
+use crate::allowed::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::history::{Audience, Published};
 use crate::run::periods::AGREE_MS;
@@ -44,11 +44,11 @@ pub fn explain_loss(run: &Run<'_>, n: usize, number: u64, debt: Debt) -> Option<
         (own.is_apart(from, to) && (is_new(debt.subscribed_at) || (!run.is_replicated(n) && has_started())))
             || (run.is_replicated(n) && has_missed)
     });
-    let in_fork = run.history.forks.explain(debt.subscribed_at, debt.subscribed_at, troubles, excuses::SPLIT_SESSIONS);
+    let in_fork = run.history.forks.explain(debt.subscribed_at, debt.subscribed_at, troubles, allowed::SPLIT_SESSIONS);
     first_of([
-        (is_unknown, excuses::UNKNOWN_SUBSCRIPTION),
-        (device.stray_clean_start.since(debt.subscribed_at), excuses::LAST_CONNECTION),
-        (device.second_session.since(debt.subscribed_at), excuses::SECOND_SESSION),
+        (is_unknown, allowed::UNKNOWN_SUBSCRIPTION),
+        (device.stray_clean_start.since(debt.subscribed_at), allowed::LAST_CONNECTION),
+        (device.second_session.since(debt.subscribed_at), allowed::SECOND_SESSION),
     ])
     .or(in_fork.filter(|_| run.history.forks.over_at(debt.subscribed_at) >= from))
     .or_else(|| explain_drop(run, device.audience()?, number))
@@ -68,7 +68,7 @@ fn explain_drop(run: &Run<'_>, audience: Audience, number: u64) -> Option<Quote>
     let queued = || history.messages.iter().filter(|other| audience.wants(&other.topic));
     let answered_at = |it: &Published| it.acknowledged_at.unwrap_or(u64::MAX);
     let is_merged = |older: &Published| {
-        let in_fork = history.forks.explain(older.sent_at, answered_at(older), &run.troubles, excuses::MERGE_REPEATS);
+        let in_fork = history.forks.explain(older.sent_at, answered_at(older), &run.troubles, allowed::MERGE_REPEATS);
         in_fork.is_some()
             && [older.sent_at, answered_at(older)].iter().any(|at| history.forks.over_at(*at) >= message.sent_at)
     };
@@ -96,7 +96,7 @@ fn explain_drop(run: &Run<'_>, audience: Audience, number: u64) -> Option<Quote>
             history.acknowledged().map(|(_, it)| it).filter(|it| answered_at(it) + AGREE_MS >= message.sent_at);
         later.any(|it| run.troubles.shortage.during(it.sent_at, answered_at(it) + TRANSIT_MS))
     };
-    first_of([(is_full, excuses::FULL_QUEUE_DROPS), (!is_full && has_grown() && is_oldest(), excuses::SHORTAGE_DROPS)])
+    first_of([(is_full, allowed::FULL_QUEUE_DROPS), (!is_full && has_grown() && is_oldest(), allowed::SHORTAGE_DROPS)])
 }
 
 fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quote> {
@@ -116,11 +116,11 @@ fn explain_loss_in_memory(run: &Run<'_>, n: usize, message: &Published, qos: QoS
         device.hosts_during(troubles.split.began_at(from, AGREE_MS).saturating_sub(TRANSIT_MS), to).count() > 1;
     let is_left_behind = has_moved && message.hosts.iter().any(|host| troubles.hosts[*host].is_apart(from, to));
     first_of([
-        (ways.clone().any(|(a, b)| has_ended(a) || has_ended(b)), excuses::IN_TRANSIT),
-        (is_local && ways.clone().any(|(a, b)| a != b && troubles.hosts[b].down.during(from, to)), excuses::NODE_DOWN),
+        (ways.clone().any(|(a, b)| has_ended(a) || has_ended(b)), allowed::IN_TRANSIT),
+        (is_local && ways.clone().any(|(a, b)| a != b && troubles.hosts[b].down.during(from, to)), allowed::NODE_DOWN),
         (
             (is_silent && (!device.client.keeps_session || qos == QoS::AtMostOnce)) || is_left_behind,
-            excuses::SILENT_NODE,
+            allowed::SILENT_NODE,
         ),
     ])
 }

@@ -1,7 +1,7 @@
 //! An acknowledged delayed message arrives, and not before its time.
 
 use super::acked;
-use crate::excuses;
+use crate::allowed;
 use crate::run::Run;
 use crate::run::troubles::SKEW_MS;
 use crate::violation::{Check, Verdict, violated};
@@ -15,7 +15,7 @@ pub fn is_due(run: &Run<'_>, number: u64) -> Verdict {
     let has_jumped = early <= run.troubles.clock_spread(run.world, 0..run.plan.hosts, message.sent_at);
     violated(
         Check::Delayed,
-        has_jumped.then_some(excuses::EARLY_DELAYED),
+        has_jumped.then_some(allowed::EARLY_DELAYED),
         format!("m{number} has come {early} ms early"),
     )
 }
@@ -26,7 +26,7 @@ pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
         let is_lost =
             !run.plan.is_quorum() && message.hosts.iter().any(|it| troubles.hosts[*it].lost.since(message.sent_at));
         let explanation =
-            is_lost.then_some(excuses::DELAYED_ALONE).or_else(|| acked::explain_loss(run, n, number, debt));
+            is_lost.then_some(allowed::DELAYED_ALONE).or_else(|| acked::explain_loss(run, n, number, debt));
         violated(Check::Delayed, explanation, format!("the delayed message m{number} never reached c{n}"))
     })
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use broker::SessionDurability;
 use mqtt::QoS;
 
+use crate::allowed::{self, Quote, first_of};
 use crate::client::Delivery;
-use crate::excuses::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Device;
 use crate::run::history::{Connection, Published};
@@ -79,14 +79,14 @@ fn explain(run: &Run<'_>, n: usize, message: &Published, qos: QoS) -> Option<Quo
         || members.any(|it| it.second_session.since(from))
         || run.devices[message.publisher].second_session.since(from);
     first_of([
-        (run.plan.is_quorum() && !run.is_replicated(n) && has_failed, excuses::CLEAN_TWICE),
-        (is_local && is_repeated && troubles.has_loss(from, now), excuses::LOCAL_TWICE),
-        (has_second, excuses::SECOND_SESSION),
-        (!run.is_replicated(n) && is_refused, excuses::REFUSED_ARRIVES),
+        (run.plan.is_quorum() && !run.is_replicated(n) && has_failed, allowed::CLEAN_TWICE),
+        (is_local && is_repeated && troubles.has_loss(from, now), allowed::LOCAL_TWICE),
+        (has_second, allowed::SECOND_SESSION),
+        (!run.is_replicated(n) && is_refused, allowed::REFUSED_ARRIVES),
     ])
-    .or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS))
-    .or((is_repeated && run.is_replicated(n) && is_direct).then_some(excuses::UNCOMMITTED_TWICE))
-    .or((qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from)).then_some(excuses::QOS_0_TWICE))
+    .or(run.history.forks.explain(from, now, troubles, allowed::MERGE_REPEATS))
+    .or((is_repeated && run.is_replicated(n) && is_direct).then_some(allowed::UNCOMMITTED_TWICE))
+    .or((qos == QoS::AtMostOnce && is_resumed && troubles.slow.is_recent(from)).then_some(allowed::QOS_0_TWICE))
     .or(super::matching::explain_old_filters(run, n).filter(|_| {
         let filters = device.filters.keys().filter(|filter| matches(filter, &message.topic));
         filters.into_iter().any(|filter| !device.session.subscriptions.contains_key(filter))

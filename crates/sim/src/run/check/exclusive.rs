@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::excuses;
+use crate::allowed;
 use crate::run::Run;
 use crate::violation::{Check, Verdict, violated};
 use crate::world::World;
@@ -41,10 +41,10 @@ pub fn has_one_client(run: &Run<'_>) -> Verdict {
             }
             let (first, holder) = *holders.entry((process.identity().cluster, filter)).or_insert((host, client));
             if holder != client {
-                let excuse = run.troubles.split.is_recent(run.world.now).then_some(excuses::SPLIT_EXCLUSIVE);
+                let allowance = run.troubles.split.is_recent(run.world.now).then_some(allowed::SPLIT_EXCLUSIVE);
                 return violated(
                     Check::Exclusive,
-                    excuse,
+                    allowance,
                     format!("{holder} on n{first} and {client} on n{host} both have {filter}"),
                 );
             }

@@ -3,7 +3,7 @@
 
 use broker::SessionDurability;
 
-use crate::excuses::{self, Quote, first_of};
+use crate::allowed::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::periods::Periods;
@@ -20,14 +20,14 @@ pub fn has_right_session(run: &Run<'_>, n: usize, is_present: bool) -> Verdict {
     if now >= ends_at {
         return Ok(());
     }
-    let in_fork = |excuse| run.history.forks.explain(connection.sent_at, now, &run.troubles, excuse);
+    let in_fork = |allowance| run.history.forks.explain(connection.sent_at, now, &run.troubles, allowance);
     let explanation = match device.role {
-        _ if device.stray_clean_start.since(alive_at) => Some(excuses::LAST_CONNECTION),
+        _ if device.stray_clean_start.since(alive_at) => Some(allowed::LAST_CONNECTION),
         _ if !run.plan.is_quorum() => explain_end_in_memory(run, n, alive_at),
         Role::Subscriber(_) => None,
         Role::Brief if run.is_divided() => None,
-        Role::Brief => in_fork(excuses::SPLIT_EXPIRY),
-        _ => in_fork(excuses::SPLIT_SESSIONS),
+        Role::Brief => in_fork(allowed::SPLIT_EXPIRY),
+        _ => in_fork(allowed::SPLIT_SESSIONS),
     };
     violated(Check::Expiry, explanation, format!("the session of c{n} has ended, but was alive at {alive_at}"))
 }
@@ -51,14 +51,14 @@ pub fn explain_end_in_memory(run: &Run<'_>, n: usize, since: u64) -> Option<Quot
             troubles.delay.is_recent(time) || others.any(|(_, it)| it.down.is_recent(time) && !run.plan.is_routine)
         };
         first_of([
-            (is_hit(if is_local { &own.wiped } else { &own.lost }), excuses::SESSION_ENDS),
+            (is_hit(if is_local { &own.wiped } else { &own.lost }), allowed::SESSION_ENDS),
             (
                 own.departing.ends().any(|at| {
                     at >= since && (!is_local || own.wiped.during(at, at + 100)) && visits.is_recent(at) && is_alone(at)
                 }),
-                excuses::NO_TAKER,
+                allowed::NO_TAKER,
             ),
         ])
     });
-    on_host.or(device.second_session.since(since).then_some(excuses::SECOND_SESSION))
+    on_host.or(device.second_session.since(since).then_some(allowed::SECOND_SESSION))
 }

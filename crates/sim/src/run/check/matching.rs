@@ -1,8 +1,8 @@
 //! A client gets a message only if a filter of its session matches the topic, and had not ended before the message. The topic is as
 //! published, and the QoS is at most that of the message and of the subscription.
 
+use crate::allowed::{self, Quote};
 use crate::client::Delivery;
-use crate::excuses::{self, Quote};
 use crate::run::Run;
 use crate::run::session::{Subscription, matches};
 use crate::violation::{Check, Verdict, require, violated};
@@ -36,8 +36,8 @@ pub fn explain_old_filters(run: &Run<'_>, n: usize) -> Option<Quote> {
     let mut clean = device.attempts.iter().map(|it| &run.history.connections[it]).filter(|it| it.is_clean);
     let is_missed =
         clean.any(|it| it.accepted_at.is_some_and(|at| run.troubles.hosts[it.host].no_leader.during(it.sent_at, at)));
-    let merged = run.history.forks.explain(0, run.world.now, &run.troubles, excuses::MERGED_SESSION);
+    let merged = run.history.forks.explain(0, run.world.now, &run.troubles, allowed::MERGED_SESSION);
     merged
-        .or(device.second_session.since(0).then_some(excuses::SECOND_SESSION))
-        .or((is_missed && run.is_replicated(n)).then_some(excuses::UNKNOWN_SESSION))
+        .or(device.second_session.since(0).then_some(allowed::SECOND_SESSION))
+        .or((is_missed && run.is_replicated(n)).then_some(allowed::UNKNOWN_SESSION))
 }

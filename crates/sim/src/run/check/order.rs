@@ -4,8 +4,8 @@
 use mqtt::QoS;
 
 use super::acked;
+use crate::allowed::{self, Quote, first_of};
 use crate::client::Delivery;
-use crate::excuses::{self, Quote, first_of};
 use crate::rule::Row;
 use crate::run::Run;
 use crate::run::history::Audience;
@@ -30,13 +30,13 @@ pub fn delivered(run: &mut Run<'_>, n: usize, number: u64, delivery: &Delivery) 
     let has_moved = message.hosts.iter().chain(&later.hosts).any(|host| *host != message.hosts[0]);
     let is_delayed = run.troubles.delay.affects(message.sent_at, now);
     let explanation = first_of([
-        (message.was_refused, excuses::REFUSED_ORDER),
-        (device.second_session.since(message.sent_at), excuses::SECOND_SESSION),
+        (message.was_refused, allowed::REFUSED_ORDER),
+        (device.second_session.since(message.sent_at), allowed::SECOND_SESSION),
     ])
-    .or(run.history.forks.explain(message.sent_at, now, &run.troubles, excuses::MERGE_REPEATS))
+    .or(run.history.forks.explain(message.sent_at, now, &run.troubles, allowed::MERGE_REPEATS))
     .or_else(|| acked::explain_loss(run, n, number, debt).filter(|_| is_repeated))
     .or((has_moved && is_delayed && (!run.is_replicated(n) || delivery.qos == QoS::AtMostOnce))
-        .then_some(excuses::OVERTAKING));
+        .then_some(allowed::OVERTAKING));
     note_late(run, number, explanation, format!("c{n} after m{latest}"));
 }
 
@@ -47,8 +47,8 @@ pub fn inserted(run: &mut Run<'_>, row: Row) {
     let (latest, message) = (*latest, run.history.message(row.message));
     if latest > row.message && message.awaits_row && !row.is_bad() {
         let explanation = first_of([
-            (message.was_refused, excuses::REFUSED_ORDER),
-            (run.history.forks.any_since(message.sent_at), excuses::RECORDS_OF_TWO),
+            (message.was_refused, allowed::REFUSED_ORDER),
+            (run.history.forks.any_since(message.sent_at), allowed::RECORDS_OF_TWO),
         ]);
         note_late(run, row.message, explanation, format!("the sink after m{latest}"));
     }

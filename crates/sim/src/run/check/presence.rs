@@ -4,7 +4,7 @@
 
 use super::retained::stored;
 use super::wills;
-use crate::excuses::{self, Quote, first_of};
+use crate::allowed::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::{Connection, will_of};
@@ -29,7 +29,7 @@ pub fn watch(run: &mut Run<'_>) {
 }
 
 /// In the end each node and the persistent subscriber show the true state of each device. Only a wrong clock, an unsafe will,
-/// the merge of two nodes or a will that was held up between two groups excuses another one.
+/// the merge of two nodes or a will that was held up between two groups allows another one.
 pub fn last_words(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
     let devices = run.devices.iter().enumerate().filter(|(_, it)| matches!(it.role, Role::Presence { .. }));
     devices.filter(|(_, device)| !device.attempts.is_empty()).flat_map(move |(n, device)| {
@@ -43,11 +43,11 @@ pub fn last_words(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
             keeps_id.then(|| (SUBSCRIBER.to_owned(), run.history.last_words.get(&n).map(|(will, _)| will.is_some())));
         retained.chain(queued).filter(move |(_, is_offline)| *is_offline != Some(is_dead)).map(move |(place, _)| {
             let explanation = first_of([
-                (run.troubles.clocks_differ.affects(last.sent_at, run.world.now), excuses::CLOCKS_DECIDE),
-                (!keeps_id && has_later_end(run, n), excuses::UNNOTICED_END),
+                (run.troubles.clocks_differ.affects(last.sent_at, run.world.now), allowed::CLOCKS_DECIDE),
+                (!keeps_id && has_later_end(run, n), allowed::UNNOTICED_END),
             ]);
             let what = if is_dead { "the dead" } else { "the connected" };
-            let merge = run.history.forks.explain(last.sent_at, run.world.now, &run.troubles, excuses::MERGE_REPEATS);
+            let merge = run.history.forks.explain(last.sent_at, run.world.now, &run.troubles, allowed::MERGE_REPEATS);
             let explanation = explanation
                 .or(wills::explain_unsafe(run, last).filter(|_| is_dead))
                 .or(merge.or(explain_relayed_will(run, n)).filter(|_| place == SUBSCRIBER));
@@ -62,7 +62,7 @@ fn explain_relayed_will(run: &Run<'_>, n: usize) -> Option<Quote> {
     let (old, new) = (&run.history.connections[&will?], run.connection_of(n));
     let is_relayed = run.is_divided() && old.group != run.connection_of(subscriber).group;
     let is_held_up = old.sent_at < new.sent_at && run.troubles.slow.affects(new.sent_at, new.sent_at);
-    (is_relayed && is_held_up && run.devices[n].away_until != u64::MAX).then_some(excuses::RELAYED_WILL)
+    (is_relayed && is_held_up && run.devices[n].away_until != u64::MAX).then_some(allowed::RELAYED_WILL)
 }
 
 fn earlier_connections<'a>(run: &'a Run<'_>, n: usize) -> impl Iterator<Item = &'a Connection> {
@@ -98,8 +98,8 @@ pub fn is_will_in_order(run: &Run<'_>, n: usize, old: u64) -> Verdict {
         return Ok(());
     }
     let explanation = explain(run, old, next)
-        .or(run.history.forks.explain(connection.sent_at, now, &run.troubles, excuses::MERGE_REPEATS))
-        .or(is_held_up(run, connection, run.history.connections[&next].sent_at).then_some(excuses::LATE_WILL));
+        .or(run.history.forks.explain(connection.sent_at, now, &run.troubles, allowed::MERGE_REPEATS))
+        .or(is_held_up(run, connection, run.history.connections[&next].sent_at).then_some(allowed::LATE_WILL));
     violated(
         Check::Order,
         explanation,
@@ -117,8 +117,8 @@ fn explain(run: &Run<'_>, old: u64, new: u64) -> Option<Quote> {
         (0..run.plan.hosts).filter(|n| is_lost || (old.host != new.host && [old.host, new.host].contains(n)));
     let spread = run.troubles.clock_spread(run.world, compared, left_at);
     first_of([
-        (has_new_id && old.ended_at >= Some(new.sent_at), excuses::UNNOTICED_END),
-        (old.read_at >= new.read_at, excuses::LAST_CONNECTION),
-        (spread > SKEW_MS && old.ended_at.unwrap_or(left_at) + spread >= new.sent_at, excuses::CLOCKS_DECIDE),
+        (has_new_id && old.ended_at >= Some(new.sent_at), allowed::UNNOTICED_END),
+        (old.read_at >= new.read_at, allowed::LAST_CONNECTION),
+        (spread > SKEW_MS && old.ended_at.unwrap_or(left_at) + spread >= new.sent_at, allowed::CLOCKS_DECIDE),
     ])
 }

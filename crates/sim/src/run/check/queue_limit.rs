@@ -3,7 +3,7 @@
 use config::OverflowPolicy;
 use mqtt::QoS;
 
-use crate::excuses;
+use crate::allowed;
 use crate::run::Run;
 use crate::run::history::{Audience, Published};
 use crate::run::periods::AGREE_MS;
@@ -27,10 +27,10 @@ pub fn is_kept(run: &Run<'_>) -> Verdict {
             OverflowPolicy::Refuse => 2 * PENDING_MAX + relayed,
             OverflowPolicy::DropOldest => queued.iter().filter(|it| may_still_be_relayed(run, it)).count(),
         };
-    let merged = history.forks.explain(0, u64::MAX, &run.troubles, excuses::MERGED_SESSION);
+    let merged = history.forks.explain(0, u64::MAX, &run.troubles, allowed::MERGED_SESSION);
     // Each side may bring a queue that an earlier merge has enlarged.
     let merged = merged.filter(|_| queued.len() <= max << history.counts.merges);
-    let explanation = (queued.len() <= max).then_some(excuses::BEYOND_LIMIT).or(merged);
+    let explanation = (queued.len() <= max).then_some(allowed::BEYOND_LIMIT).or(merged);
     violated(Check::QueueLimit, explanation, format!("a queue has kept {} messages with {limit:?}", queued.len()))
 }
 

@@ -1,4 +1,4 @@
-//! No client is disconnected or refused without a cause that the manual names. A trouble excuses only the requests that it concerns.
+//! No client is disconnected or refused without a cause that the manual names. A trouble allows only the requests that it concerns.
 
 use broker::ConnectionEndCause as Cause;
 use broker::replica::SessionGroup;
@@ -6,7 +6,7 @@ use config::OverflowPolicy;
 use mqtt::Reason;
 
 use super::presence;
-use crate::excuses::{self, Quote, first_of};
+use crate::allowed::{self, Quote, first_of};
 use crate::rule::Rule;
 use crate::run::Run;
 use crate::run::device::{Device, Role};
@@ -31,18 +31,18 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
     let for_messages = |messages: &[u64]| for_room(run, n, messages).or_else(|| for_quorum(run, n, messages));
     let explanation = match refusal {
         Refusal::Message(number) => for_messages(&[number]),
-        Refusal::Subscription => troubles.no_room.is_recent(now).then_some(excuses::NO_ROOM),
+        Refusal::Subscription => troubles.no_room.is_recent(now).then_some(allowed::NO_ROOM),
         // Before MQTT 5.0 the refusal of a message ends the connection.
         Refusal::Connection(Cause::Refused(Reason::QuotaExceeded)) => for_messages(&pending),
-        Refusal::Connection(Cause::Adopted) => run.plan.switches.then_some(excuses::SWITCH),
-        Refusal::Connection(Cause::Evacuated) if run.plan.has_evacuations => Some(excuses::EVACUATION),
+        Refusal::Connection(Cause::Adopted) => run.plan.switches.then_some(allowed::SWITCH),
+        Refusal::Connection(Cause::Evacuated) if run.plan.has_evacuations => Some(allowed::EVACUATION),
         Refusal::Connection(Cause::TakenOver | Cause::Discarded) => for_rival(run, n),
         Refusal::Connection(Cause::Refused(Reason::ServerBusy)) if troubles.no_room.is_recent(now) => {
-            Some(excuses::MEMORY_ADMISSION)
+            Some(allowed::MEMORY_ADMISSION)
         }
         // The driver refuses a clean start before a shard sees it.
         Refusal::Connection(Cause::Overload) if connection.accepted_at.is_none() && troubles.no_room.is_recent(now) => {
-            Some(excuses::MEMORY_ADMISSION)
+            Some(allowed::MEMORY_ADMISSION)
         }
         Refusal::Connection(Cause::Refused(reason)) => for_quorum(run, n, &[]).or_else(|| {
             for_rival(run, n).filter(|_| matches!(reason, Reason::Unspecified | Reason::ServerUnavailable))
@@ -53,19 +53,19 @@ pub fn has_cause(run: &Run<'_>, n: usize, refusal: Refusal) -> Verdict {
             let since = connection.sent_at.max(troubles.slow_commits.began_at(now.saturating_sub(2 * AGREE_MS), 0));
             let group = SessionGroup::for_key(run.devices[n].client.id.as_bytes(), run.is_divided());
             first_of([
-                (has_will && own.is_apart(since, now), excuses::FALSE_WILL),
-                (has_will && presence::may_have_late_will(run, n), excuses::LATE_WILL),
-                (own.is_apart(since, now) && own.no_quorum[group.index()].since(since), excuses::NO_QUORUM),
+                (has_will && own.is_apart(since, now), allowed::FALSE_WILL),
+                (has_will && presence::may_have_late_will(run, n), allowed::LATE_WILL),
+                (own.is_apart(since, now) && own.no_quorum[group.index()].since(since), allowed::NO_QUORUM),
             ])
         }),
-        Refusal::Connection(Cause::Stopping) if run.changes_cluster(connection.host) => Some(excuses::NEW_CLUSTER),
+        Refusal::Connection(Cause::Stopping) if run.changes_cluster(connection.host) => Some(allowed::NEW_CLUSTER),
         // The end of a connection may wait for the disk until the node has its new identity.
-        Refusal::Connection(Cause::Stopping) if own.wiped.since(connection.sent_at) => Some(excuses::NEW_CLUSTER),
+        Refusal::Connection(Cause::Stopping) if own.wiped.since(connection.sent_at) => Some(allowed::NEW_CLUSTER),
         Refusal::Connection(_) => None,
     };
     let is_stop = matches!(refusal, Refusal::Connection(_)) && own.departing.since(now);
     let what = format!("c{n} on n{} has met the refusal {refusal:?}", connection.host);
-    violated(Check::Refusals, is_stop.then_some(excuses::STOP).or(explanation), what)
+    violated(Check::Refusals, is_stop.then_some(allowed::STOP).or(explanation), what)
 }
 
 /// An earlier CONNECT of the same device may have reached its node later.
@@ -79,14 +79,14 @@ fn for_rival(run: &Run<'_>, n: usize) -> Option<Quote> {
         let judged_at = if waits { run.world.now } else { own.read_at.unwrap_or(own.sent_at) };
         let is_held_up = troubles.slow.affects(read_at, judged_at) || device.second_session.is_recent(run.world.now);
         first_of([
-            (Some(read_at + SKEW_MS) >= own.read_at, excuses::LAST_CONNECTION),
+            (Some(read_at + SKEW_MS) >= own.read_at, allowed::LAST_CONNECTION),
             (
                 is_held_up && rival.accepted_at.is_none() && troubles.slow.over_at(read_at, 500) >= own.sent_at,
-                excuses::NO_ANSWER,
+                allowed::NO_ANSWER,
             ),
             (
                 is_held_up && rival.host != own.host && troubles.clocks_differ.during(read_at, judged_at),
-                excuses::CLOCKS_DECIDE,
+                allowed::CLOCKS_DECIDE,
             ),
         ])
     })
@@ -118,15 +118,15 @@ fn for_quorum(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     let (forks, lately) = (&run.history.forks, now.saturating_sub(1_000));
     // The merge may come long after its split, if one side has been down since.
     let had_split = forks
-        .explain(lately, now, troubles, excuses::MERGE_RECONNECTS)
-        .is_some_and(|it| it.sentence == excuses::MERGE_RECONNECTS.sentence);
+        .explain(lately, now, troubles, allowed::MERGE_RECONNECTS)
+        .is_some_and(|it| it.sentence == allowed::MERGE_RECONNECTS.sentence);
     let is_merging = forks.any_since(lately) && (!is_survivor || troubles.split.is_recent(now) || had_split);
     first_of([
-        (lacks_quorum && !is_survivor, excuses::NO_QUORUM),
-        (!messages.is_empty() && !is_survivor && own.no_quorum.iter().any(is_unknown), excuses::NOT_CAUGHT_UP),
-        (is_merging, excuses::MERGE_RECONNECTS),
-        (run.plan.quorum_wait.is_some() && troubles.slow.is_recent(now), excuses::SHORT_WAIT),
-        (own.slow_division.is_recent(now), excuses::SLOW_DIVISION),
+        (lacks_quorum && !is_survivor, allowed::NO_QUORUM),
+        (!messages.is_empty() && !is_survivor && own.no_quorum.iter().any(is_unknown), allowed::NOT_CAUGHT_UP),
+        (is_merging, allowed::MERGE_RECONNECTS),
+        (run.plan.quorum_wait.is_some() && troubles.slow.is_recent(now), allowed::SHORT_WAIT),
+        (own.slow_division.is_recent(now), allowed::SLOW_DIVISION),
     ])
 }
 
@@ -143,12 +143,12 @@ fn for_room(run: &Run<'_>, n: usize, messages: &[u64]) -> Option<Quote> {
     first_of([
         (
             is_unread && role == Role::Feeder && limit.overflow == OverflowPolicy::Refuse && fed > limit.len,
-            excuses::FULL_QUEUE_REFUSES,
+            allowed::FULL_QUEUE_REFUSES,
         ),
-        (role == Role::Broadcaster && was_half_full, excuses::BROADCAST),
-        (has_record && troubles.full_buffer.since(since), excuses::FULL_BUFFER),
-        (troubles.shortage.affects(since, now) && is_for_large_queue(run, messages), excuses::LARGE_BACKLOG),
-        (troubles.no_room.affects(since, now), excuses::NO_ROOM),
+        (role == Role::Broadcaster && was_half_full, allowed::BROADCAST),
+        (has_record && troubles.full_buffer.since(since), allowed::FULL_BUFFER),
+        (troubles.shortage.affects(since, now) && is_for_large_queue(run, messages), allowed::LARGE_BACKLOG),
+        (troubles.no_room.affects(since, now), allowed::NO_ROOM),
     ])
 }
 

@@ -2,7 +2,7 @@
 
 use cluster::Stamp;
 
-use crate::excuses;
+use crate::allowed;
 use crate::run::Run;
 use crate::run::history::{number_of, will_of};
 use crate::run::periods::AGREE_MS;
@@ -44,7 +44,7 @@ pub fn all_are_stored(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
         let is_lost = run.troubles.hosts[message.hosts[0]].wiped.during(message.sent_at, copied_at);
         Some(violated(
             Check::Retained,
-            is_lost.then_some(excuses::RETAINED_ALONE),
+            is_lost.then_some(allowed::RETAINED_ALONE),
             format!("n{host} lacks m{number} of {topic}"),
         ))
     })

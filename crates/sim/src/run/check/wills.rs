@@ -6,13 +6,13 @@ use broker::ConnectionEndCause;
 use broker::replica::SessionGroup;
 
 use super::{expiry, presence};
-use crate::excuses::{self, Quote, first_of};
+use crate::allowed::{self, Quote, first_of};
 use crate::run::Run;
 use crate::run::device::Role;
 use crate::run::history::{Audience, Connection};
 use crate::violation::{Check, Verdict, violated};
 
-/// The time in [`excuses::UNSAFE_WILL`].
+/// The time in [`allowed::UNSAFE_WILL`].
 const COPY_MS: u64 = 100;
 /// Milliseconds after which the other nodes have published the will for a node that is lost or stopped.
 const ORPHAN_MS: u64 = 11_000;
@@ -33,10 +33,10 @@ pub fn delivered(run: &mut Run<'_>, n: usize, attempt: u64, packet_id: u16) {
         let (from, now, troubles) = (run.history.connections[&attempt].sent_at, run.world.now, &run.troubles);
         let has_failure = troubles.split.since(from) || troubles.hosts.iter().any(|own| own.down.since(from));
         let explanation = first_of([
-            (is_clean && has_failure, excuses::CLEAN_TWICE),
-            (run.devices[n].second_session.since(from), excuses::SECOND_SESSION),
+            (is_clean && has_failure, allowed::CLEAN_TWICE),
+            (run.devices[n].second_session.since(from), allowed::SECOND_SESSION),
         ]);
-        let explanation = explanation.or(run.history.forks.explain(from, now, troubles, excuses::MERGE_REPEATS));
+        let explanation = explanation.or(run.history.forks.explain(from, now, troubles, allowed::MERGE_REPEATS));
         run.judge(violated(Check::Wills, explanation, format!("the will of attempt {attempt} was published twice")));
     }
 }
@@ -48,9 +48,9 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
         let explanation = first_of([
             (
                 hosts.clone().any(|own| own.wiped.since(connection.sent_at) || own.leaving.is_recent(now)),
-                excuses::WILL_AT_LEAVE,
+                allowed::WILL_AT_LEAVE,
             ),
-            (hosts.clone().any(|own| own.departing.since(connection.sent_at)), excuses::WILL_AT_END),
+            (hosts.clone().any(|own| own.departing.since(connection.sent_at)), allowed::WILL_AT_END),
         ]);
         return violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come before its delay"));
     }
@@ -61,7 +61,7 @@ fn is_due(run: &Run<'_>, attempt: u64) -> Verdict {
     let is_stalled = own.no_leader.during(ended_at, due_at) || run.troubles.slow_commits.during(ended_at, due_at);
     let is_unanswered = run.plan.is_quorum() && (is_stalled || fails_before_commit(run, connection, ended_at));
     let explanation = (is_unanswered || own.is_apart(ended_at, run.troubles.slow.over_at(due_at, COPY_MS)))
-        .then_some(excuses::NO_ANSWER);
+        .then_some(allowed::NO_ANSWER);
     violated(Check::Wills, explanation, format!("the will of attempt {attempt} has come despite its DISCONNECT"))
 }
 
@@ -80,10 +80,10 @@ fn fails_before_commit(run: &Run<'_>, connection: &Connection, time: u64) -> boo
     own.down.during(time, due_at) || run.world.hosts[connection.host].lost_batches.iter().any(is_ahead)
 }
 
-/// Returns the excuse for a missing will of a connection that was accepted with `quorum`.
+/// Returns the allowed violation for a missing will of a connection that was accepted with `quorum`.
 pub fn explain_unsafe(run: &Run<'_>, connection: &Connection) -> Option<Quote> {
     (connection.is_clean && fails_before_commit(run, connection, connection.accepted_at?))
-        .then_some(excuses::UNSAFE_WILL)
+        .then_some(allowed::UNSAFE_WILL)
 }
 
 pub fn all_arrived(run: &Run<'_>) -> impl Iterator<Item = Verdict> {
@@ -111,7 +111,7 @@ fn explain_loss_in_memory(run: &Run<'_>, connection: &Connection) -> Option<Quot
     let is_down = (0..run.plan.hosts).filter(is_needed).any(|host| troubles.hosts[host].down.affects(from, to))
         && !run.plan.is_routine;
     let on_its_way =
-        first_of([(is_down, excuses::IN_TRANSIT), (troubles.split.affects(from, to), excuses::SILENT_NODE)]);
+        first_of([(is_down, allowed::IN_TRANSIT), (troubles.split.affects(from, to), allowed::SILENT_NODE)]);
     on_its_way.or(expiry::explain_end_in_memory(run, n, 0))
 }
 

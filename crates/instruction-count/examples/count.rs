@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use guard::instructions;
+use instruction_count::instructions;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -15,7 +15,7 @@ const NODE_GROWTH_MAX: f64 = 0.05;
 /// Messages of each case. There are so many that the first ones, which fill caches and buffers, do not matter.
 const MESSAGES: usize = 20_000;
 /// Functions that callgrind counts, with everything that they call.
-const MEASURED: &str = "*guard::hot::process_*";
+const MEASURED: &str = "*instruction_count::hot::process_*";
 
 /// Runs a case and prints the number of deliveries. callgrind counts this process.
 pub fn work(name: &str) -> Fallible<()> {

@@ -1,4 +1,4 @@
-//! The only reasons for which a run goes on after a violation. An *excuse* quotes the rule or the limit of the manual that allows the
+//! The only reasons for which a run goes on after a violation. An *allowed violation* quotes the rule or the limit of the manual that allows the
 //! violation. A test finds each quote in its page.
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,9 +23,9 @@ pub(crate) fn first_of<const N: usize>(cases: [(bool, Quote); N]) -> Option<Quot
 
 macro_rules! quotes {
     ($($page:literal { $($name:ident: $sentence:literal,)+ })+) => {
-        $($(pub const $name: $crate::excuses::Quote =
-            $crate::excuses::Quote { name: stringify!($name), page: $page, sentence: $sentence };)+)+
-        pub const ALL: &[$crate::excuses::Quote] = &[$($($name,)+)+];
+        $($(pub const $name: $crate::allowed::Quote =
+            $crate::allowed::Quote { name: stringify!($name), page: $page, sentence: $sentence };)+)+
+        pub const ALL: &[$crate::allowed::Quote] = &[$($($name,)+)+];
     };
 }
 
