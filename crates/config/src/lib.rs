@@ -21,6 +21,7 @@ mod overrides;
 mod own_form;
 mod password_scheme;
 mod pattern;
+pub mod percent;
 mod problem;
 mod reader;
 #[cfg(test)]

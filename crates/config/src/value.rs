@@ -254,24 +254,7 @@ pub fn split_credentials(url: &str) -> (String, Option<(String, String)>) {
     // Split at the last `@`: a password may contain `@`, a host cannot.
     let Some((login, host)) = rest.rsplit_once('@') else { return (url.to_owned(), None) };
     let (name, password) = login.split_once(':').unwrap_or((login, ""));
-    (format!("{scheme}{host}"), Some((percent_decode(name), percent_decode(password))))
-}
-
-/// Decodes percent-encoding, such as `%40`.
-pub fn percent_decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let digits = part.split_at_checked(2).filter(|(digits, _)| !digits.starts_with('+'));
-        match digits.map(|(digits, rest)| (u8::from_str_radix(digits, 16), rest)) {
-            Some((Ok(byte), rest)) => {
-                bytes.push(byte);
-                bytes.extend_from_slice(rest.as_bytes());
-            }
-            _ => bytes.extend([b"%", part.as_bytes()].concat()),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    (format!("{scheme}{host}"), Some((crate::percent::decode_lossy(name), crate::percent::decode_lossy(password))))
 }
 
 /// Parses `AMOUNT,TIME`. The amount may have a unit of bytes.

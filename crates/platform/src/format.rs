@@ -61,15 +61,10 @@ pub fn parse_rfc3339(text: &str) -> Option<u64> {
         .collect::<Option<_>>()?;
     let signs: String = [4, 7, 10, 13, 16].iter().filter_map(|at| local.chars().nth(*at)).collect();
     let &[year, month, day, hour, minute, second] = &*fields else { return None };
-    let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let last_day = match month {
-        2 => 28 + i64::from(is_leap_year),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    };
+    let date = [year, month, day].map(i128::from);
+    let days = mqtt::calendar::days_since_epoch(date);
     let is_valid = ["--T::", "--t::", "-- ::"].contains(&&*signs)
-        && (1..=12).contains(&month)
-        && (1..=last_day).contains(&day)
+        && mqtt::calendar::date_from_epoch_days(days) == date
         && hour < 24
         && minute < 60
         && second <= 60;
@@ -82,10 +77,7 @@ pub fn parse_rfc3339(text: &str) -> Option<u64> {
         }
         _ => return None,
     };
-    // Days since 1970 in the Gregorian calendar, with years that begin in March.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1 - 719_468;
-    let seconds = ((days * 24 + hour) * 60 + minute - offset) * 60 + second;
+    let seconds = ((days as i64 * 24 + hour) * 60 + minute - offset) * 60 + second;
     u64::try_from(seconds).ok().filter(|_| is_valid)
 }
 

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use crate::audit::change::{Change, Details, sanitize_text};
 use crate::rest::answer::TOTAL_HEADER;
 use crate::rest::query::{self, REPLY_BYTES_MAX};
-use crate::rest::request::percent_decode;
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, endpoint_table, query_table};
 use crate::state::Admin;
 
@@ -45,7 +44,7 @@ pub(crate) fn is_audited_change(method: &Method, path: &str) -> bool {
 pub(crate) fn is_audited(method: &Method, path: &str) -> bool {
     const READS: [&str; 3] = ["mqueue_messages", "inflight_messages", "mqueue_download"];
     // The routes of version 5 match decoded segments.
-    let last = path.rsplit('/').find(|segment| !segment.is_empty()).and_then(percent_decode);
+    let last = path.rsplit('/').find(|segment| !segment.is_empty()).and_then(config::percent::decode);
     is_audited_change(method, path) || last.is_some_and(|last| READS.contains(&&*last))
 }
 

@@ -333,28 +333,16 @@ pub fn unknown_filter_message(name: &str, known: &[&str]) -> String {
 /// `=.` itself is written `%3D.`. The same holds for each level between two `%2F`, because nginx resolves those to choose a location.
 fn unescape_dot_segments(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap<String, String> {
     for name in parameters.values_mut().filter(|name| name.contains("=.")) {
-        let Some(raw) = raw_path.split('/').find(|raw| percent_decode(raw).as_deref() == Some(name.as_str())) else {
+        let Some(raw) = raw_path.split('/').find(|raw| config::percent::decode(raw).as_deref() == Some(name.as_str()))
+        else {
             continue;
         };
         let levels = raw.split("%2F").map(|level| if matches!(level, "=." | "=..") { &level[1..] } else { level });
-        if let Some(plain) = percent_decode(&Vec::from_iter(levels).join("/")) {
+        if let Some(plain) = config::percent::decode(&Vec::from_iter(levels).join("/")) {
             *name = plain;
         }
     }
     parameters
-}
-
-/// Decodes percent-encoding. A `%` that is not followed by two hex digits is kept. `None` if the result is no UTF-8.
-pub(crate) fn percent_decode(text: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
-    while let Some((first, behind)) = rest.split_first() {
-        let digits =
-            behind.first_chunk::<2>().filter(|digits| *first == b'%' && digits.iter().all(u8::is_ascii_hexdigit));
-        let byte = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
-        bytes.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &behind[2..] } else { behind };
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// Returns the fields of a JSON object as pairs of strings, like query parameters.

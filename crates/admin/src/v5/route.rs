@@ -112,5 +112,5 @@ impl Route {
 
 /// Splits a path at its slashes, and percent-decodes each segment. `None` if a segment is no UTF-8.
 pub(super) fn decode_segments(path: &str) -> Option<Vec<String>> {
-    path.split('/').map(crate::rest::request::percent_decode).collect()
+    path.split('/').map(config::percent::decode).collect()
 }

@@ -63,12 +63,12 @@ pub(super) fn call(function: Function, arguments: &[Value]) -> Outcome {
         (F::Concat, [_, _]) => join(arguments, "")?,
         (F::Join, [Value::List(values)]) => join(values, ", ")?,
         (F::Join, [_, Value::List(values)]) => join(values, &text(0)?)?,
-        (F::ToHex, [value]) => hex(&value.to_bytes()?).to_uppercase().into(),
-        (F::FromHex, [value]) => Value::Text(from_hex(&value.to_bytes()?).ok_or(BadArgument)?),
+        (F::ToHex, [value]) => hex::encode_upper(&*value.to_bytes()?).into(),
+        (F::FromHex, [value]) => Value::Text(hex::decode(&*value.to_bytes()?).map_err(|_| BadArgument)?),
         (F::NumberToHex, [number]) => format!("{:X}", number.to_count()?).into(),
         (F::ToBase64, [value]) => STANDARD.encode(value.to_bytes()?).into(),
         (F::FromBase64, [value]) => Value::Text(STANDARD.decode(value.to_bytes()?).map_err(|_| BadArgument)?),
-        (F::Hash, [_, value]) => hex(&hash(&text(0)?, &value.to_bytes()?)?).into(),
+        (F::Hash, [_, value]) => hex::encode(hash(&text(0)?, &value.to_bytes()?)?).into(),
         (F::HashToRange, [Value::Text(bytes), min, max]) if !bytes.is_empty() => {
             to_range(&hash("sha256", bytes)?, min, max)?
         }
@@ -230,15 +230,6 @@ fn unescape(text: &str) -> Option<String> {
         });
     }
     Some(out)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    digits.chunks(2).map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8)).collect()
 }
 
 fn hash(algorithm: &str, bytes: &[u8]) -> Outcome<Vec<u8>> {

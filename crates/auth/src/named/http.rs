@@ -231,7 +231,7 @@ impl WebService {
 }
 
 fn parse_form(text: &str) -> Map<String, Value> {
-    let decode = |text: &str| config::value::percent_decode(&text.replace('+', " "));
+    let decode = config::percent::decode_form;
     let pairs = text.trim_end().split('&').filter_map(|pair| pair.split_once('='));
     pairs.map(|(name, value)| (decode(name), decode(value).into())).collect()
 }

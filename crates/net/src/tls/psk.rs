@@ -92,19 +92,15 @@ fn parse_key_line<'a>(line: &'a [u8], delimiter: &str, form: KeyEncoding) -> Res
     let (identity, written) = (&line[..at], &line[at + delimiter.len()..]);
     let key = match form {
         KeyEncoding::Raw => written.to_vec(),
-        KeyEncoding::Hex => from_hex(written.trim_ascii()).ok_or("the key is not pairs of hexadecimal digits")?,
+        KeyEncoding::Hex => {
+            hex::decode(written.trim_ascii()).map_err(|_| "the key is not pairs of hexadecimal digits")?
+        }
     };
     match key.len() {
         0 => Err("the key is empty".into()),
         1..=KEY_BYTES_MAX => Ok((identity, key)),
         _ => Err(format!("the key is longer than {KEY_BYTES_MAX} bytes")),
     }
-}
-
-fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
-    let (pairs, []) = digits.as_chunks::<2>() else { return None };
-    let value = |digit: u8| char::from(digit).to_digit(16);
-    pairs.iter().map(|[high, low]| u8::try_from(value(*high)? * 16 + value(*low)?).ok()).collect()
 }
 
 #[cfg(test)]

@@ -161,28 +161,13 @@ fn normalized_segments(path: &str) -> Option<Vec<Vec<u8>>> {
     let path = path.strip_suffix('/').unwrap_or(path);
     let mut found = Vec::new();
     for segment in path.split('/').filter(|_| !path.is_empty()) {
-        match percent_decode(segment)? {
+        match config::percent::decode_strict(segment)? {
             dot if dot == b"." => {}
             dots if dots == b".." => drop(found.pop()),
             segment => found.push(segment),
         }
     }
     Some(found)
-}
-
-/// Decodes percent-encoded characters.
-fn percent_decode(segment: &str) -> Option<Vec<u8>> {
-    let mut parts = segment.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return None;
-        }
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    Some(bytes)
 }
 
 fn is_origin_allowed(origins: &AllowedOrigins, request: &httparse::Request<'_, '_>) -> bool {

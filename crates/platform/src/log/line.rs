@@ -131,20 +131,11 @@ pub fn now_as_rfc3339() -> String {
     rfc3339(since.as_millis() as u64)
 }
 
-/// Formats milliseconds since 1970 in UTC. The date uses Howard Hinnant's `civil_from_days` algorithm, for dates from 1970
-/// on.
+/// Formats milliseconds since 1970 in UTC.
 pub fn rfc3339(milliseconds: u64) -> String {
     let (seconds, ms) = (milliseconds / 1000, milliseconds % 1000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
+    let [year, month, day] = mqtt::calendar::date_from_epoch_days(days.into());
     let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }

@@ -360,9 +360,7 @@ fn join_path(base: Path, relative: &str) -> Result<Path, InvalidCommand> {
 }
 
 pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.chars().filter(|c| !c.is_ascii_whitespace()).map(|c| Some(c.to_digit(16)? as u8));
-    let digits: Vec<u8> = digits.collect::<Option<_>>()?;
+    let digits: String = text.split_ascii_whitespace().collect();
     // As in 4.4, the first byte may lack its leading zero.
-    let (first, pairs) = digits.as_rchunks();
-    Some(first.iter().copied().chain(pairs.iter().map(|[high, low]| high << 4 | low)).collect())
+    hex::decode([&"0"[..digits.len() % 2], &digits].concat()).ok()
 }

@@ -79,17 +79,14 @@ fn hex_with_prefix(call: &Call, prefix: &[u8]) -> CallResult<'static> {
 }
 
 fn encode_hex(bytes: &[u8]) -> Vec<u8> {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect()
+    hex::encode(bytes).into_bytes()
 }
 
 fn decode_hex<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    let byte = |digits: &[u8]| {
-        digits.iter().try_fold(0, |byte, digit| Some(byte * 16 + char::from(*digit).to_digit(16)? as u8))
-    };
     let digits =
         call.bytes(0)?.strip_prefix(prefix_argument(call)?).ok_or_else(|| Fault::new("the prefix is missing"))?;
-    let bytes: Option<Vec<u8>> = digits.rchunks(2).rev().map(byte).collect();
-    bytes.map(Value::from).ok_or_else(|| Fault::new("a character is not a hexadecimal digit"))
+    let bytes = hex::decode([&b"0"[..digits.len() % 2], digits].concat());
+    bytes.map(Value::from).map_err(|_| Fault::new("a character is not a hexadecimal digit"))
 }
 
 fn base64_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {

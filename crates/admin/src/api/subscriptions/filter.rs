@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::Subscription;
-use crate::rest::request::percent_decode;
 use crate::rest::{Code, Namespace, Refusal, Request, Result};
 
 /// Filter conditions for the list of subscriptions. A subscription must meet every condition that is set.
@@ -40,7 +39,7 @@ impl SubscriptionFilter {
             namespace: Namespace::PLATFORM,
             clientid: text("clientid"),
             // EMQ X 4.4 percent-decodes the topic twice, so its API clients encode it twice.
-            topic: text("topic").map(|topic| percent_decode(&topic).unwrap_or(topic)),
+            topic: text("topic").map(|topic| config::percent::decode(&topic).unwrap_or(topic)),
             share: text("share"),
             qos: qos.transpose()?,
             match_topic: text("_match_topic"),
@@ -85,7 +84,7 @@ mod tests {
         for (given, expected) in
             [("t/%23", "t/#"), ("t/#", "t/#"), ("100%", "100%"), ("%zz%2b", "%zz+"), ("%ff", "%ff"), ("a%+5", "a%+5")]
         {
-            assert_eq!(percent_decode(given).as_deref().unwrap_or(given), expected, "{given}");
+            assert_eq!(config::percent::decode(given).as_deref().unwrap_or(given), expected, "{given}");
         }
     }
 }

@@ -4,8 +4,6 @@
 //! The content type is ignored, as many services send a wrong one. A body can deny a client, but cannot overrule a denying
 //! status.
 
-use std::borrow::Cow;
-
 use config::text_file;
 use net::http::BODY_BYTES_MAX;
 use serde_json::{Map, Value};
@@ -140,31 +138,12 @@ fn fields_of_form(text: &str) -> Option<Map<String, Value>> {
         if name.contains(['<', '"']) {
             return None;
         }
-        let name = percent_decode(name);
+        let name = config::percent::decode_form(name);
         if [RESULT, IS_SUPERUSER].into_iter().chain(FLAGS).any(|known| known == name.trim()) {
-            fields.insert(name.trim().to_owned(), percent_decode(value).into());
+            fields.insert(name.trim().to_owned(), config::percent::decode_form(value).into());
         }
     }
     Some(fields)
-}
-
-/// Percent-decodes form text. Only ASCII is decoded correctly, which is enough for the known field names and values.
-fn percent_decode(text: &str) -> Cow<'_, str> {
-    if !text.contains(['%', '+']) {
-        return text.into();
-    }
-    let text = text.replace('+', " ");
-    let mut parts = text.split('%');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let escape = part.split_at_checked(2);
-        let (byte, rest) = escape
-            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)))
-            .unwrap_or((b'%', part));
-        plain.push(char::from(byte));
-        plain.push_str(rest);
-    }
-    plain.into()
 }
 
 #[cfg(test)]

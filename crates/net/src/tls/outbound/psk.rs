@@ -28,7 +28,7 @@ impl PskClient {
         if !(1..=IDENTITY_BYTES_MAX).contains(&identity.len()) || identity.contains('\0') {
             return Err(format!("psk_identity must have 1 to {IDENTITY_BYTES_MAX} bytes"));
         }
-        let key = decode_hex(key.reveal()).filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
+        let key = hex::decode(key.reveal()).ok().filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
         let key = key.ok_or_else(|| format!("psk_secret must be 1 to {KEY_BYTES_MAX} pairs of hexadecimal digits"))?;
         build_context([identity.as_bytes(), &[0]].concat(), key, options).map(PskClient).map_err(|why| why.to_string())
     }
@@ -43,11 +43,6 @@ impl PskClient {
         poll_fn(|cx| stream.poll_handshake(cx)).await.map_err(|why| why.to_string())?;
         Ok(stream)
     }
-}
-
-fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
-    text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first())? * 16 + digit(pair.get(1))?).ok()).collect()
 }
 
 /// `identity` ends with a zero byte.

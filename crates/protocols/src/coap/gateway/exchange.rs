@@ -161,7 +161,8 @@ impl Exchange {
     /// Reads the payload `<name>;ct=42`, and returns the name and the format of the new topic.
     pub fn parse_link_payload(&self, zone: &Zone) -> Option<(String, u16)> {
         let (name, format) = str::from_utf8(&self.payload).ok()?.trim().strip_prefix('<')?.split_once(">;ct=")?;
-        let topic = format!("{}/{}", self.resource.topic, percent_decode(name)?);
+        let topic =
+            format!("{}/{}", self.resource.topic, String::from_utf8(config::percent::decode_strict(name)?).ok()?);
         let is_valid = !name.is_empty() && !name.contains('/') && is_valid_ps_topic(&topic, zone);
         is_valid.then_some((topic, format.trim_matches('"').parse().ok()?))
     }
@@ -243,15 +244,4 @@ fn is_valid_ps_topic(topic: &str, zone: &Zone) -> bool {
     is_acceptable_topic(topic, zone)
         && topic::valid_name(topic, zone.max_topic_levels)
         && ParsedFilter::parse(topic, None).is_some_and(|parsed| parsed.filter() == topic)
-}
-
-fn percent_decode(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+'))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
 }
