@@ -89,7 +89,7 @@ pub enum AllowedPackets {
     Messages,
 }
 
-/// The driver of a shard. No method has a default body, so each driver states what it leaves out.
+/// The driver of a shard. No method that decides access or a limit has a default body, so each driver states what it leaves out.
 pub trait Effects: NodeEffects + ConnectionEffects + PeerEffects + StorageEffects + ObserverEffects {}
 
 impl<T: NodeEffects + ConnectionEffects + PeerEffects + StorageEffects + ObserverEffects> Effects for T {}
@@ -122,57 +122,41 @@ pub trait NodeEffects {
     fn accepts_offer(&self, bytes: u64) -> bool;
 
     /// False while the node starts or joins a cluster, and so may lack ACL rules.
-    fn has_complete_acl(&self) -> bool {
-        true
-    }
+    fn has_complete_acl(&self) -> bool;
 
     /// True if a name or the address of a client is banned.
-    fn is_banned(&self, _client: Profile<'_>) -> bool {
-        false
-    }
+    fn is_banned(&self, client: Profile<'_>) -> bool;
 
     /// True if the client id of a message's publisher is banned.
-    fn is_publisher_banned(&self, _message: &MessageRef<'_>) -> bool {
-        false
-    }
+    fn is_publisher_banned(&self, message: &MessageRef<'_>) -> bool;
 
     /// True if the tenant of a client has been deleted after that time, in milliseconds since 1970.
-    fn is_tenant_deleted_since(&self, _client: &str, _time: u64) -> bool {
-        false
-    }
+    fn is_tenant_deleted_since(&self, client: &str, time: u64) -> bool;
 
     /// Asks the ACL sources about a will. The driver always answers, later, with [`crate::Shard::will_answered`]. Only a driver
     /// whose rules have back ends gets this call.
-    fn ask_about_will(&mut self, _query: WillQuery, _client: Profile<'_>, _wanted: Vec<(Operation, String)>) {}
+    fn ask_about_will(&mut self, query: WillQuery, client: Profile<'_>, wanted: Vec<(Operation, String)>);
 
     /// The condition that the limits of its tenant set for the login of a connection.
-    fn login_condition(&self, _conn: ConnId) -> LoginCondition {
-        LoginCondition::None
-    }
+    fn login_condition(&self, conn: ConnId) -> LoginCondition;
 
     /// Reports that a connection has a persistent or another session now, which is resumed or new.
-    fn count_login(&mut self, _conn: ConnId, _expiry_secs: u32, _change: SessionChange) {}
+    fn count_login(&mut self, conn: ConnId, expiry_secs: u32, change: SessionChange);
 
     /// Returns the zone of an absent client, with the queue limits of its tenant.
-    fn limited_zone(&mut self, _client: &str, zone: Arc<Zone>) -> Arc<Zone> {
-        zone
-    }
+    fn limited_zone(&mut self, client: &str, zone: Arc<Zone>) -> Arc<Zone>;
 
     /// Counts a subscription of a tenant's client. False if it is new, and exceeds a limit of the tenant.
-    fn admit_subscription(&mut self, _client: &str, _is_new: impl FnOnce() -> bool) -> bool {
-        true
-    }
+    fn admit_subscription(&mut self, client: &str, is_new: impl FnOnce() -> bool) -> bool;
 
     /// False if retaining the message would exceed the limit of its tenant.
-    fn is_within_retained_limit(&self, _message: &MessageRef<'_>) -> bool {
-        true
-    }
+    fn is_within_retained_limit(&self, message: &MessageRef<'_>) -> bool;
 
     /// Tells the operator what a resume has done to a session, or to its subscription with this filter.
-    fn log_resume(&mut self, _client: &str, _filter: Option<&str>, _outcome: &'static str) {}
+    fn log_resume(&mut self, client: &str, filter: Option<&str>, outcome: &'static str);
 
     /// Tells the operator that a will is not published.
-    fn log_dropped_will(&mut self, _will: &MessageRef<'_>, _cause: WillDropCause) {}
+    fn log_dropped_will(&mut self, will: &MessageRef<'_>, cause: WillDropCause);
 }
 
 /// The sockets of the clients.

@@ -10,6 +10,7 @@ mod permissions;
 pub mod routing;
 pub mod sessions;
 mod shard;
+mod stubs;
 
 pub use ::replica;
 pub use clients::pending_conn::{ConnInfo, validate_connect};

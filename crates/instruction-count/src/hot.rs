@@ -6,18 +6,15 @@ use std::sync::Arc;
 
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{AllowAll, ReadCheck, Verdict};
-use broker::replica::Records;
 use broker::routing::routes::{Change, Destination, Interest};
-use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnInfo, ConnectionEffects, ConnectionEndCause,
-    DropReason, Event, InterestChange, NodeEffects, ObserverEffects, PacketInput, PeerEffects, PostponedMessage,
-    Pressure, Profile, Rewritable, Rewritten, RouteSyncScope, Settings, Shard, ShardConfig, Stamp, StorageEffects,
-    Ticket, Zone,
+    ByteChain, Completion, ConnId, ConnInfo, ConnectionEffects, ConnectionEndCause, Event, InterestChange, NodeEffects,
+    ObserverEffects, PacketInput, PeerEffects, Pressure, RouteSyncScope, Settings, Shard, ShardConfig, Stamp,
+    StorageEffects, Ticket, Zone,
 };
-use mqtt::packet::{Packet, SubscriptionOptions};
+use mqtt::packet::Packet;
 use mqtt::session::OutputBuffer;
-use mqtt::{Epoch, Message, MessageRef, Now, Version};
+use mqtt::{Epoch, Message, Now, Version};
 
 use crate::wire::{self, Ack, Connect, PublishTemplate};
 
@@ -119,6 +116,10 @@ struct MemoryEffects {
 }
 
 impl NodeEffects for MemoryEffects {
+    broker::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, ask_about_will);
+    broker::stubs!(login_condition, count_login, limited_zone, admit_subscription, is_within_retained_limit);
+    broker::stubs!(log_resume, log_dropped_will, accepts_client_messages);
+
     fn epoch(&self) -> Epoch {
         Epoch(1_800_000_000_000)
     }
@@ -132,16 +133,15 @@ impl NodeEffects for MemoryEffects {
         Pressure::None
     }
 
-    fn accepts_client_messages(&self) -> bool {
-        true
-    }
-
     fn accepts_offer(&self, _: u64) -> bool {
         true
     }
 }
 
 impl ConnectionEffects for MemoryEffects {
+    broker::stubs!(hold_until_routed, hold_until_stored, try_consume_quota, pause, hold_back_input, resume);
+    broker::stubs!(is_being_read);
+
     #[inline(always)]
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         let at = conn.0 as usize;
@@ -155,27 +155,11 @@ impl ConnectionEffects for MemoryEffects {
     fn close(&mut self, conn: ConnId, cause: ConnectionEndCause) {
         panic!("connection {conn:?} is ended: {cause:?}");
     }
-
-    fn pause(&mut self, _: ConnId) {}
-
-    fn hold_back_input(&mut self, _: ConnId, _: AllowedPackets) {}
-
-    fn hold_until_routed(&mut self, _: ConnId) {}
-
-    fn hold_until_stored(&mut self, _: ConnId) {}
-
-    fn resume(&mut self, _: ConnId) {}
-
-    fn try_consume_quota(&mut self, _: ConnId) -> bool {
-        true
-    }
-
-    fn is_being_read(&self, _: ConnId, _: Now) -> bool {
-        true
-    }
 }
 
 impl PeerEffects for MemoryEffects {
+    broker::stubs!(announce_owner, report_dropped_for_peer, holders_changed, claim_client_id, release_exclusive);
+
     fn interest(&self) -> &Interest {
         &self.interest
     }
@@ -189,23 +173,13 @@ impl PeerEffects for MemoryEffects {
         self.forward(destination, [head, message.as_bytes()]);
     }
 
-    fn report_dropped_for_peer(&mut self, _: Destination, _: DropReason, _: u64) {}
-
-    fn holders_changed(&mut self, _: HolderChange) {}
-
     fn interest_changed(&mut self, _: InterestChange<'_>) {}
 
     fn await_route_sync(&mut self, _: RouteSyncScope, _: Ticket) -> Completion {
         Completion::Over
     }
 
-    fn announce_owner(&mut self, _: &Arc<str>, _: &[u8]) {}
-
-    fn claim_client_id(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
-
     fn request_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}
-
-    fn release_exclusive(&mut self, _: &str, _: Ticket) {}
 
     fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
 
@@ -215,6 +189,8 @@ impl PeerEffects for MemoryEffects {
 }
 
 impl StorageEffects for MemoryEffects {
+    broker::stubs!(store_delayed, await_sessions_stored);
+
     fn retain(&mut self, _: &Message, _: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
         (Completion::Over, None)
     }
@@ -228,46 +204,13 @@ impl StorageEffects for MemoryEffects {
     fn search_retained(&mut self, _: &mut broker::retained::RetainedSearch<'_>, _: &mut Vec<Message>) -> bool {
         false
     }
-
-    fn store_delayed(&mut self, _: &MessageRef<'_>, _: Epoch, _: Stamp, _: Ticket) -> bool {
-        false
-    }
-
-    fn await_sessions_stored(&mut self, _: Ticket) -> Completion {
-        Completion::Over
-    }
 }
 
 impl ObserverEffects for MemoryEffects {
+    broker::stubs!(rewrite, auto_subscriptions, is_server_made_filter, feature_message, next_follow_up);
+    broker::stubs!(drain_records, pass_ticket_to_observers, review, review_skipped);
+
     fn report_event(&mut self, _: Event<'_>) {}
-
-    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
-        Ok(None)
-    }
-
-    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
-        Vec::new()
-    }
-
-    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
-        false
-    }
-
-    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
-
-    fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
-        None
-    }
-
-    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
-
-    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
-
-    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
-        false
-    }
-
-    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }
 
 struct Node {

@@ -9,13 +9,11 @@ use broker::retained::RetainedSearch;
 use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
-    Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
-    Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
+    AllowedPackets, ByteChain, Completion, ConnId, ConnectionEffects, ConnectionEndCause, Event, InterestChange,
+    NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
 };
 use cluster::{Incarnation, Now};
 use control::{Control, Driver, ShardInput, ShardNotification};
-use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Version};
 
@@ -163,6 +161,10 @@ impl ShardEffects<'_> {
 }
 
 impl NodeEffects for ShardEffects<'_> {
+    broker::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, login_condition);
+    broker::stubs!(count_login, limited_zone, admit_subscription, is_within_retained_limit, log_resume);
+    broker::stubs!(log_dropped_will, accepts_client_messages);
+
     fn epoch(&self) -> Epoch {
         Epoch(self.now.unix)
     }
@@ -179,10 +181,6 @@ impl NodeEffects for ShardEffects<'_> {
         self.io.memory.budget().pressure()
     }
 
-    fn accepts_client_messages(&self) -> bool {
-        true
-    }
-
     fn ask_about_will(&mut self, query: WillQuery, _: broker::Profile<'_>, wanted: Vec<(Operation, String)>) {
         self.io.acl_queries.push((query, wanted));
     }
@@ -193,6 +191,8 @@ impl NodeEffects for ShardEffects<'_> {
 }
 
 impl ConnectionEffects for ShardEffects<'_> {
+    broker::stubs!(try_consume_quota);
+
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         &mut self.io.socket(conn).out
     }
@@ -226,10 +226,6 @@ impl ConnectionEffects for ShardEffects<'_> {
         self.io.socket(conn).flow.passing = None;
     }
 
-    fn try_consume_quota(&mut self, _: ConnId) -> bool {
-        true
-    }
-
     fn is_being_read(&self, conn: ConnId, _: mqtt::Now) -> bool {
         let socket = self.io.sockets[conn.0 as usize].as_ref();
         socket.is_some_and(|it| !it.paused && it.flow.passing.is_none() && !it.flow.awaits_memory)
@@ -238,6 +234,8 @@ impl ConnectionEffects for ShardEffects<'_> {
 }
 
 impl PeerEffects for ShardEffects<'_> {
+    broker::stubs!(report_dropped_for_peer);
+
     fn interest(&self) -> &Interest {
         &self.io.interest
     }
@@ -253,8 +251,6 @@ impl PeerEffects for ShardEffects<'_> {
     fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
         self.forward(destination, [head, message.as_bytes()]);
     }
-
-    fn report_dropped_for_peer(&mut self, _: Destination, _: DropReason, _: u64) {}
 
     fn holders_changed(&mut self, change: HolderChange) {
         self.io.to_control.push(ShardNotification::Holders(change));
@@ -347,24 +343,13 @@ impl StorageEffects for ShardEffects<'_> {
 }
 
 impl ObserverEffects for ShardEffects<'_> {
+    broker::stubs!(rewrite, auto_subscriptions, is_server_made_filter, feature_message, pass_ticket_to_observers);
+    broker::stubs!(review, review_skipped);
+
     fn report_event(&mut self, event: Event<'_>) {
         self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
         self.io.actions.observe(&event);
     }
-
-    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
-        Ok(None)
-    }
-
-    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
-        Vec::new()
-    }
-
-    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
-        false
-    }
-
-    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
 
     fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
         self.io.actions.republished.pop_front()
@@ -374,12 +359,4 @@ impl ObserverEffects for ShardEffects<'_> {
         let of_actions = Some(&mut self.io.actions.records).filter(|records| !records.is_empty());
         self.io.rule.iter_mut().map(|rule| &mut rule.records).chain(of_actions).for_each(take);
     }
-
-    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
-
-    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
-        false
-    }
-
-    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }

@@ -5,18 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker::replica::Records;
 use broker::retained::{Retained, RetainedSearch};
 use broker::routing::routes::{Change, Destination, Interest};
-use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
-    Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
-    Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket,
+    ByteChain, Completion, ConnId, ConnectionEffects, ConnectionEndCause, Event, InterestChange, NodeEffects,
+    ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket,
 };
-use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
-use mqtt::{Epoch, Message, MessageRef, Now};
+use mqtt::{Epoch, Message};
 
 pub struct Driver {
     pub interest: Interest,
@@ -61,6 +57,10 @@ impl Driver {
 }
 
 impl NodeEffects for Driver {
+    broker::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, ask_about_will);
+    broker::stubs!(login_condition, count_login, limited_zone, admit_subscription, is_within_retained_limit);
+    broker::stubs!(log_resume, log_dropped_will, accepts_client_messages);
+
     fn epoch(&self) -> Epoch {
         Epoch(self.node.borrow().now)
     }
@@ -75,16 +75,15 @@ impl NodeEffects for Driver {
         Pressure::None
     }
 
-    fn accepts_client_messages(&self) -> bool {
-        true
-    }
-
     fn accepts_offer(&self, _: u64) -> bool {
         true
     }
 }
 
 impl ConnectionEffects for Driver {
+    broker::stubs!(hold_until_routed, hold_until_stored, try_consume_quota, pause, hold_back_input, resume);
+    broker::stubs!(is_being_read);
+
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         self.outs.entry(conn).or_default()
     }
@@ -93,27 +92,11 @@ impl ConnectionEffects for Driver {
         assert!(!self.closed.iter().any(|(c, _)| *c == conn), "a connection is closed once");
         self.closed.push((conn, cause));
     }
-
-    fn pause(&mut self, _: ConnId) {}
-
-    fn hold_back_input(&mut self, _: ConnId, _: AllowedPackets) {}
-
-    fn hold_until_routed(&mut self, _: ConnId) {}
-
-    fn hold_until_stored(&mut self, _: ConnId) {}
-
-    fn resume(&mut self, _: ConnId) {}
-
-    fn try_consume_quota(&mut self, _: ConnId) -> bool {
-        true
-    }
-
-    fn is_being_read(&self, _: ConnId, _: Now) -> bool {
-        true
-    }
 }
 
 impl PeerEffects for Driver {
+    broker::stubs!(announce_owner, report_dropped_for_peer, holders_changed, claim_client_id, release_exclusive);
+
     fn interest(&self) -> &Interest {
         &self.interest
     }
@@ -125,10 +108,6 @@ impl PeerEffects for Driver {
     fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
         self.forward(destination, [head, message.as_bytes()]);
     }
-
-    fn report_dropped_for_peer(&mut self, _: Destination, _: DropReason, _: u64) {}
-
-    fn holders_changed(&mut self, _: HolderChange) {}
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
         let destination = self.destination;
@@ -149,15 +128,9 @@ impl PeerEffects for Driver {
         Completion::Later
     }
 
-    fn announce_owner(&mut self, _: &Arc<str>, _: &[u8]) {}
-
-    fn claim_client_id(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
-
     fn request_exclusive(&mut self, _: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
         self.exclusive_requests.push((ticket, filters.len()));
     }
-
-    fn release_exclusive(&mut self, _: &str, _: Ticket) {}
 
     fn send_handoff(&mut self, peer: Destination, _: &str, bytes: &[u8]) {
         self.handoffs.push((peer, bytes.to_vec()));
@@ -169,6 +142,8 @@ impl PeerEffects for Driver {
 }
 
 impl StorageEffects for Driver {
+    broker::stubs!(store_delayed, await_sessions_stored);
+
     fn retain(&mut self, message: &Message, at: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
         let stamp = at.unwrap_or_else(|| self.next_stamp());
         self.node.borrow_mut().retained.put(message, stamp);
@@ -187,44 +162,11 @@ impl StorageEffects for Driver {
         let node = self.node.borrow();
         node.retained.matches(search, node.now, into)
     }
-
-    fn store_delayed(&mut self, _: &MessageRef<'_>, _: Epoch, _: Stamp, _: Ticket) -> bool {
-        false
-    }
-
-    fn await_sessions_stored(&mut self, _: Ticket) -> Completion {
-        Completion::Over
-    }
 }
 
 impl ObserverEffects for Driver {
+    broker::stubs!(rewrite, auto_subscriptions, is_server_made_filter, feature_message, next_follow_up);
+    broker::stubs!(drain_records, pass_ticket_to_observers, review, review_skipped);
+
     fn report_event(&mut self, _: Event<'_>) {}
-
-    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
-        Ok(None)
-    }
-
-    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
-        Vec::new()
-    }
-
-    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
-        false
-    }
-
-    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
-
-    fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
-        None
-    }
-
-    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
-
-    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
-
-    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
-        false
-    }
-
-    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }

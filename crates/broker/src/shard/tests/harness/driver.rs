@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use cluster::Stamp;
-use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
@@ -14,7 +13,7 @@ use crate::effects::{
 };
 use crate::observers::event::Event;
 use crate::sessions::handoff::holders::HolderChange;
-use crate::{ByteChain, ClientNames, PostponedMessage, Profile, Rewritable, Rewritten};
+use crate::{ByteChain, Profile};
 use model::access::{Operation, WillQuery};
 use model::delayed::{self, Key};
 use model::drops::DropReason;
@@ -22,7 +21,6 @@ use model::ending::ConnectionEndCause;
 use model::info::ConnId;
 use model::retained::{Retained, RetainedSearch};
 use model::routing::routes::{Destination, Interest};
-use replica::Records;
 
 pub struct Driver {
     pub interest: Interest,
@@ -102,6 +100,10 @@ impl Driver {
 }
 
 impl NodeEffects for Driver {
+    crate::stubs!(has_complete_acl, is_banned, is_publisher_banned, is_tenant_deleted_since, login_condition);
+    crate::stubs!(count_login, limited_zone, admit_subscription, is_within_retained_limit, log_resume);
+    crate::stubs!(log_dropped_will, accepts_client_messages);
+
     fn epoch(&self) -> Epoch {
         Epoch(self.epoch)
     }
@@ -115,10 +117,6 @@ impl NodeEffects for Driver {
         self.pressure
     }
 
-    fn accepts_client_messages(&self) -> bool {
-        true
-    }
-
     fn accepts_offer(&self, _: u64) -> bool {
         self.takes_offers
     }
@@ -129,6 +127,8 @@ impl NodeEffects for Driver {
 }
 
 impl ConnectionEffects for Driver {
+    crate::stubs!(hold_until_stored, try_consume_quota);
+
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         self.outs.entry(conn).or_default()
     }
@@ -150,15 +150,9 @@ impl ConnectionEffects for Driver {
     /// Clients get their output only when all machines have the routes.
     fn hold_until_routed(&mut self, _: ConnId) {}
 
-    fn hold_until_stored(&mut self, _: ConnId) {}
-
     fn resume(&mut self, conn: ConnId) {
         self.held_back.remove(&conn);
         self.paused.retain(|c| *c != conn);
-    }
-
-    fn try_consume_quota(&mut self, _: ConnId) -> bool {
-        true
     }
 
     fn is_being_read(&self, conn: ConnId, _: Now) -> bool {
@@ -167,6 +161,8 @@ impl ConnectionEffects for Driver {
 }
 
 impl PeerEffects for Driver {
+    crate::stubs!(announce_owner);
+
     fn interest(&self) -> &Interest {
         &self.interest
     }
@@ -198,8 +194,6 @@ impl PeerEffects for Driver {
         self.tickets.push_back((extent, ticket));
         Completion::Later
     }
-
-    fn announce_owner(&mut self, _: &Arc<str>, _: &[u8]) {}
 
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.claims.push_back((client.to_string(), stamp));
@@ -267,6 +261,9 @@ impl StorageEffects for Driver {
 
 /// The only observer is [`Driver::selection`], which changes nothing.
 impl ObserverEffects for Driver {
+    crate::stubs!(rewrite, auto_subscriptions, is_server_made_filter, feature_message, next_follow_up);
+    crate::stubs!(drain_records, pass_ticket_to_observers, review, review_skipped);
+
     fn report_event(&mut self, event: Event<'_>) {
         self.events.push(format!("{event:?}"));
         let (client, message) = event.client_and_message();
@@ -283,34 +280,6 @@ impl ObserverEffects for Driver {
             self.selected.push(format!("{what} {} {payload}", client.map_or("-", |client| client.client_id)));
         }
     }
-
-    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
-        Ok(None)
-    }
-
-    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
-        Vec::new()
-    }
-
-    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
-        false
-    }
-
-    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
-
-    fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
-        None
-    }
-
-    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
-
-    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
-
-    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
-        false
-    }
-
-    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }
 
 pub(super) enum ExclusiveEffect {
