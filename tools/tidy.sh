@@ -85,8 +85,12 @@ while IFS= read -r line; do fault "only sessions/calls offers methods to the sha
 		/^impl Shard / { inside = 1 } /^}/ { inside = 0 }
 		inside && /pub\(crate\) fn/ && last !~ /cfg\(test\)/ { print FILENAME ":" FNR }
 		{ last = $0 }' {} +)
-fields=$(sed -n '/^pub struct Shard {/,/^}/p' $broker/shard.rs | grep -cE '^ +(pub[^ ]* )?[a-z_]+: ')
-((fields <= 20)) || fault "Shard has $fields fields; the limit is 20"
+# These limits may only fall. A new step belongs to the part of the shard whose state it changes.
+read -r methods public < <(find $broker -name '*.rs' ! -name tests.rs ! -path '*/tests/*' -exec cat {} + | awk '
+	/^impl Shard / { inside = 1 } /^}/ { inside = 0 }
+	inside && /^    (pub(\([^)]*\))? )?fn / && last !~ /cfg\(test\)/ { all++; public += $1 == "pub" }
+	{ last = $0 } END { print all, public }')
+((methods <= 409 && public <= 113)) || fault "Shard has $methods methods, $public of them public; the limits are 409 and 113"
 
 # Each machine has its time constants in one file.
 while IFS= read -r line; do fault "this time constant belongs in the module timing of model or consensus: $line"; done < <(

@@ -133,7 +133,7 @@ pub trait NodeEffects {
     /// True if the tenant of a client has been deleted after that time, in milliseconds since 1970.
     fn is_tenant_deleted_since(&self, client: &str, time: u64) -> bool;
 
-    /// Asks the ACL sources about a will. The driver always answers, later, with [`crate::Shard::will_answered`]. Only a driver
+    /// Asks the ACL sources about a will. The driver always answers, later, with [`crate::Shard::on_will_answered`]. Only a driver
     /// whose rules have back ends gets this call.
     fn ask_about_will(&mut self, query: WillQuery, client: Profile<'_>, wanted: Vec<(Operation, String)>);
 
@@ -161,7 +161,7 @@ pub trait NodeEffects {
 
 /// The sockets of the clients.
 pub trait ConnectionEffects {
-    /// The output of a connection, which is sent at the end of the turn. It exists from [`crate::Shard::connect`] until the
+    /// The output of a connection, which is sent at the end of the turn. It exists from [`crate::Shard::handle_connect`] until the
     /// shard or the driver closes the connection.
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer;
 
@@ -226,14 +226,14 @@ pub trait PeerEffects {
     /// Claims a client id for this node in the registries of the peers; `None` releases it.
     fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
 
-    /// Asks for exclusive subscriptions of a client, see [`crate::routing::exclusive`]. [`crate::Shard::exclusive_answered`] is called
+    /// Asks for exclusive subscriptions of a client, see [`crate::routing::exclusive`]. [`crate::Shard::on_exclusive_answered`] is called
     /// with the ticket.
     fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket);
 
     /// Releases an exclusive subscription that was granted to the request with that ticket.
     fn release_exclusive(&mut self, filter: &str, ticket: Ticket);
 
-    /// Sends bytes to the home shard of a client id on a peer, for [`crate::Shard::receive_handoff`]. They arrive reliably and in
+    /// Sends bytes to the home shard of a client id on a peer, for [`crate::Shard::handle_handoff`]. They arrive reliably and in
     /// order as long as the peer is up.
     fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]);
 
@@ -244,7 +244,7 @@ pub trait PeerEffects {
 /// The stores of the node: retained and delayed messages, and the session log.
 pub trait StorageEffects {
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If the write has to reach
-    /// the disk first, [`crate::Shard::release_hold`] is called with the ticket. For a will, `at` is its timestamp. Returns
+    /// the disk first, [`crate::Shard::on_hold_released`] is called with the ticket. For a will, `at` is its timestamp. Returns
     /// the timestamp of the write, or `None` if the message is refused or a later one is already retained.
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>);
 
@@ -259,7 +259,7 @@ pub trait StorageEffects {
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool;
 
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
-    /// disk, [`crate::Shard::release_hold`] is called with the ticket. Returns false if there is no capacity for it. Called where
+    /// disk, [`crate::Shard::on_hold_released`] is called with the ticket. Returns false if there is no capacity for it. Called where
     /// [`crate::Settings::delayed`] is set.
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool;
 
@@ -294,10 +294,10 @@ pub trait ObserverEffects {
     fn drain_records(&mut self, take: impl FnMut(&mut replica::Records));
 
     /// Passes an acknowledgement ticket to the observers that delay the PUBACK until their sink records are delivered.
-    /// [`crate::Shard::release_hold`] ends the delay.
+    /// [`crate::Shard::on_hold_released`] ends the delay.
     fn pass_ticket_to_observers(&mut self, ticket: Ticket);
 
-    /// Returns true if an observer checks the message asynchronously. [`crate::Shard::resume_after_review`] is
+    /// Returns true if an observer checks the message asynchronously. [`crate::Shard::on_review_done`] is
     /// then called with the result of `postpone`. Until then the connection passes only PINGREQ, even after
     /// [`ConnectionEffects::resume`].
     fn review(

@@ -13,6 +13,7 @@ mod shard;
 mod stubs;
 
 pub use ::replica;
+pub use clients::directory::Directory;
 pub use clients::pending_conn::{ConnInfo, validate_connect};
 pub use clients::tickets::Tickets;
 pub use cluster::Stamp;
@@ -39,7 +40,7 @@ pub use model::routing::frame::{
 };
 pub use model::routing::subscription::Options;
 pub use model::tenant_limits::{CountedSession, LoginCondition, QueueLimitSource, TenantQueueLimits};
-pub use model::{access, collections, delayed, retained, settings, stats};
+pub use model::{access, collections, counters, delayed, retained, settings, stats};
 pub use observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SubscribeDetails};
 pub use observers::profile::OwnedProfile;
 pub use observers::review::{PostponedMessage, ReviewResult};

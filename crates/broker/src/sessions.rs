@@ -1,9 +1,9 @@
 //! The ways to keep a session: in memory, on the disk of this node (`local`), or on a quorum of disks (`quorum`). Sessions of the
 //! first two kinds move between nodes by `handoff` (ADR 0075).
 //!
-//! The MQTT files of `shard/` reach all this only through the *calls* below. Everything else here is private, or is an input of
-//! the driver, such as the notices of the replica, handoff frames, the session log and a stop. The shard itself uses one of these
-//! inputs, `log_records`.
+//! The MQTT files of `shard/` reach all this only through the *calls* below, which are methods of `ShardSessions` or of the shard.
+//! Everything else here is private, or is an input of the driver, such as the notices of the replica, handoff frames, the session log and
+//! a stop. The shard itself uses one of these inputs, `log_records`. `docs/dev/replicated-sessions.md` and `docs/dev/wills.md` explain the protocols.
 //!
 //! | file in `calls/` | event | calls |
 //! |---|---|---|

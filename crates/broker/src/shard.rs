@@ -1,9 +1,8 @@
-//! The state machine of one data thread: the clients whose home shard it is, and every decision about who gets a message.
-//! Inputs are methods; their results leave through [`Effects`] in order. No input fails: bad input ends a connection or is
-//! counted.
+//! The state machine of one data thread. The files of `shard/` are MQTT: packets, the dispatch of messages, and their delivery to
+//! connections. They do not know how a session is kept, and leave that to the calls of [`crate::sessions`].
 //!
-//! The files of `shard/` are MQTT: packets, the dispatch of messages, and their delivery to connections. They do not know how a
-//! session is kept, and leave that to the calls of [`crate::sessions`].
+//! A step that needs only some parts of the state is a method of one of them, and gets the others as arguments. The steps that
+//! report drops or check the ACL borrow theirs as an [`events::Reporter`] or an [`access::AclCheck`].
 //!
 //! | part of the state | contents | changed by |
 //! |---|---|---|
@@ -18,7 +17,7 @@
 //! | [`GatewayClients`] | the ids as which gateway clients act, and their route caches | `connect`, `publish` |
 //! | [`ShardSessions`] | the state of `quorum`, `local` and the handoff | [`crate::sessions`] only |
 
-mod access;
+pub(crate) mod access;
 mod acknowledge;
 mod admin;
 mod after_review;
@@ -28,7 +27,7 @@ mod connect;
 pub(crate) mod deliver;
 mod dispatch;
 mod ending;
-mod events;
+pub(crate) mod events;
 mod exclusive;
 mod fan_out;
 mod features;
@@ -77,6 +76,7 @@ use crate::routing::lookup::ShardTargetCache;
 use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::{Changed, ShardSessions};
+use crate::shard::events::Reporter;
 use model::access::Access;
 use model::collections::shrink::Shrink;
 use model::drops::Drops;
@@ -104,14 +104,34 @@ pub struct ShardConfig {
     pub access: Box<dyn Access>,
 }
 
-/// The clients of one data thread.
+/// The clients whose home is one data thread, and every decision about who gets their messages.
+///
+/// A shard does no I/O. Its results leave in order through the [`Effects`] of its driver. No input fails: bad input ends a connection or
+/// is counted. The public methods are of five kinds:
+///
+/// | kind | name | meaning |
+/// |---|---|---|
+/// | input | `handle_…`, and [`Shard::expire`] for the timers | something has happened: a packet, a frame, a notice, a change of a peer |
+/// | answer | `on_…` | the driver has finished what an effect has asked for |
+/// | command | any other verb | the node or an operator wants something, as [`Shard::kick`] does |
+/// | output | `take_…` | work that the driver collects, such as the batches for the Raft log |
+/// | query | a noun, `is_…`, `has_…` | changes nothing. Most are methods of [`Shard::directory`], [`Shard::subscriptions`] and [`Shard::raft_log`] |
+///
+/// In each turn the driver
+///
+/// 1. passes the inputs, answers and commands, in the order of their arrival,
+/// 2. calls [`Shard::expire`] if the time of [`Shard::wake_at`] has come,
+/// 3. calls [`Shard::take_batch`] until it returns `None`, and then [`Shard::take_session_changes`],
+/// 4. writes the output of the connections, and sleeps at most until [`Shard::wake_at`].
+///
+/// Queries are allowed between any two calls.
 pub struct Shard {
     pub(crate) settings: Settings,
     pub(crate) permissions: Permissions,
     pub(crate) rng: Rng,
     pub(crate) clients: Directory,
     pub(crate) subscriptions: Subscriptions,
-    targets: ShardTargetCache,
+    pub(crate) targets: ShardTargetCache,
     pub(crate) group_backlog: GroupBacklog,
     /// True while the node is stopping, so that shared groups prefer members on other nodes.
     pub(crate) is_stopping: bool,
@@ -157,15 +177,15 @@ impl Shard {
         let mut rng = Rng::new(seed);
         Shard {
             permissions: Permissions::new(access, settings.acl_cache),
-            clients: Directory::new(rng.next()),
-            subscriptions: Subscriptions::new(destination, node_key, rng.next(), seed, (&settings).into()),
+            clients: Directory::new(rng.next_u64()),
+            subscriptions: Subscriptions::new(destination, node_key, rng.next_u64(), seed, (&settings).into()),
             targets: ShardTargetCache::new(),
             group_backlog: GroupBacklog::default(),
             is_stopping: false,
             features: BTreeMap::new(),
             gateways: GatewayClients::default(),
-            sessions: ShardSessions::new(rng.next()),
-            publications: PublicationMarks::new(rng.next()),
+            sessions: ShardSessions::new(rng.next_u64()),
+            publications: PublicationMarks::new(rng.next_u64()),
             pending: PendingAnswers::new(),
             tickets: Tickets::default(),
             searching: Vec::new(),
@@ -199,12 +219,19 @@ impl Shard {
     }
 
     /// Handles the CONNECT of a client that has passed authentication.
-    pub fn connect(&mut self, conn: ConnId, connect: &Connect<'_>, info: ConnInfo, now: Now, fx: &mut impl Effects) {
-        self.connect_after_wait(conn, connect, info, now, now, fx);
+    pub fn handle_connect(
+        &mut self,
+        conn: ConnId,
+        connect: &Connect<'_>,
+        info: ConnInfo,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        self.handle_late_connect(conn, connect, info, now, now, fx);
     }
 
-    /// Like [`Shard::connect`], for a CONNECT that has reached the host at `arrived_at`.
-    pub fn connect_after_wait(
+    /// Like [`Shard::handle_connect`], for a CONNECT that has reached the host at `arrived_at`.
+    pub fn handle_late_connect(
         &mut self,
         conn: ConnId,
         connect: &Connect<'_>,
@@ -213,15 +240,15 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        self.count_connect();
+        self.reporter().count_connect();
         if let Err(reason) = validate_connect(connect, &info) {
-            return self.refuse_connect(conn, connect, &info, reason, fx);
+            return self.reporter().refuse_connect(conn, connect, &info, reason, fx);
         }
         self.gateways.add_login(&info);
         self.find_session(conn, connect, info, arrived_at, now, fx);
     }
 
-    /// Takes a packet of a connection that [`Shard::connect`] has accepted. Not to be called between [`crate::ConnectionEffects::pause`] and
+    /// Takes a packet of a connection that [`Shard::handle_connect`] has accepted. Not to be called between [`crate::ConnectionEffects::pause`] and
     /// [`crate::ConnectionEffects::resume`], nor after the shard has closed the connection.
     pub fn handle_packet(&mut self, conn: ConnId, packet: Packet<'_>, now: Now, fx: &mut impl Effects) {
         self.handle_packets(conn, packet, PacketInput::default(), now, fx);
@@ -239,8 +266,9 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let Some(slot) = self.clients.slot_of_conn(conn) else { return 0 };
-        if self.wants_event(EventKind::Acknowledged) {
-            let unwatched = self.report_ack(slot, &packet, &input.bytes[input.packet..], fx);
+        if self.subscriptions.wants_event(EventKind::Acknowledged) {
+            let unwatched =
+                self.clients.report_ack(slot, &packet, &input.bytes[input.packet..], &self.subscriptions, fx);
             input.bytes = &input.bytes[..input.packet + unwatched];
         }
         self.stats.packets_received += 1;
@@ -256,7 +284,12 @@ impl Shard {
                     // needs a timer, because it expires first.
                     let is_first = published.qos == QoS::ExactlyOnce && session.awaiting_rel_count() == 1;
                     if published.qos == QoS::ExactlyOnce {
-                        self.session_changed(slot, Changed::ConfirmedState);
+                        self.sessions.session_changed(
+                            slot,
+                            Changed::ConfirmedState,
+                            &mut self.clients,
+                            &self.subscriptions,
+                        );
                     }
                     (self.source.is_dup, self.source.qos) = (published.dup, publish.qos);
                     used = self.publish_from_client(slot, conn, &published, input, now, fx);
@@ -264,7 +297,7 @@ impl Shard {
                         self.clients.arm_timer(slot);
                     }
                 } else {
-                    self.record_rejected_publish(slot, conn, publish, fx);
+                    self.reporter().record_rejected_publish(slot, conn, publish, fx);
                 }
             }
             Packet::Ack(ack) => used = self.session_acknowledged(slot, ack, &input.bytes[input.packet..], now, fx),
@@ -277,8 +310,8 @@ impl Shard {
     /// Handles a packet that is neither a message nor an acknowledgement.
     #[inline(always)]
     fn handle_control_packet(&mut self, slot: u32, conn: ConnId, packet: Packet<'_>, now: Now, fx: &mut impl Effects) {
-        self.count_received(slot, &packet);
-        if matches!(packet, Packet::Pingreq) && self.hold_pingresp(slot, now, fx) {
+        self.reporter().count_received(slot, &packet);
+        if matches!(packet, Packet::Pingreq) && self.sessions.hold_pingresp(slot, now, &mut self.clients, fx) {
             return;
         }
         let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
@@ -294,7 +327,7 @@ impl Shard {
     }
 
     /// Restarts the keep-alive timer when part of a packet has arrived, so that a slow client does not time out.
-    pub fn on_partial_packet(&mut self, conn: ConnId, now: Now) {
+    pub fn handle_partial_packet(&mut self, conn: ConnId, now: Now) {
         if let Some(slot) = self.clients.slot_of_conn(conn)
             && let State::Connected { session, .. } = &mut self.clients[slot].state
         {
@@ -303,7 +336,7 @@ impl Shard {
     }
 
     /// Sends queued messages when the output buffer of a connection has capacity again.
-    pub fn on_writable(&mut self, conn: ConnId, fx: &mut impl Effects) {
+    pub fn handle_writable(&mut self, conn: ConnId, fx: &mut impl Effects) {
         if let Some(slot) = self.clients.slot_of_conn(conn) {
             self.send_queued(slot, fx);
         }
@@ -336,6 +369,16 @@ impl Shard {
         }
     }
 
+    /// The queries about clients.
+    pub fn directory(&self) -> &Directory {
+        &self.clients
+    }
+
+    /// The queries about subscriptions.
+    pub fn subscriptions(&self) -> &Subscriptions {
+        &self.subscriptions
+    }
+
     /// The counters of this shard.
     pub fn stats(&self) -> &Stats {
         &self.stats
@@ -366,10 +409,12 @@ impl Shard {
         stats.packets_sent += 1;
         stats.packets_auth_sent += 1;
     }
+}
 
+impl Reporter<'_> {
     /// Counts a packet that is neither a message nor an acknowledgement.
     fn count_received(&mut self, slot: u32, packet: &Packet<'_>) {
-        let stats = &mut self.stats;
+        let stats = &mut *self.stats;
         *match packet {
             Packet::Subscribe(_) => &mut stats.packets_subscribe_received,
             Packet::Unsubscribe(_) => &mut stats.packets_unsubscribe_received,

@@ -52,7 +52,7 @@ impl ShardInput {
                 shard.handle_peer_claim(peer, client, stamp, now, fx)
             }
             Self::Claim { peer, ref client, stamp: None } => shard.handle_peer_release(peer, client, now, fx),
-            Self::Handoff { from, ref bytes } => shard.receive_handoff(from, bytes, now, fx),
+            Self::Handoff { from, ref bytes } => shard.handle_handoff(from, bytes, now, fx),
             Self::Owners(peer, ref owners) => shard.keep_peer_owners(peer, Arc::clone(owners)),
             Self::Masked(peer, absence) => shard.handle_peer_down(peer, absence, now, fx),
             Self::Interrupted(peer) => shard.resend_requests_to_peer(peer, now, fx),
@@ -60,9 +60,9 @@ impl ShardInput {
             Self::ClaimsKnown(peer) => shard.handle_peer_claims_known(peer, fx),
             Self::Forgotten(peer) => shard.handle_peer_left(peer, now, fx),
             Self::RoutesIn(ticket) => shard.on_routes_synced(ticket, now, fx),
-            Self::Exclusive { ticket, ref granted } => shard.exclusive_answered(ticket, granted, now, fx),
+            Self::Exclusive { ticket, ref granted } => shard.on_exclusive_answered(ticket, granted, now, fx),
             Self::ExclusiveEnded { ticket, ref filter } => shard.end_exclusive_subscription(ticket, filter, fx),
-            Self::Named(peer, _, id) => shard.identify_peer(peer, id.prefix_u64()),
+            Self::Named(peer, _, id) => shard.handle_peer_identity(peer, id.prefix_u64()),
             Self::AwaitFlush(_) | Self::AskAlive(_) => {}
         }
     }

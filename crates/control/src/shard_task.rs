@@ -35,8 +35,8 @@ impl ShardTask {
             Self::ReplicateAll(reply) => _ = reply.send(shard.replicate_all_sessions()),
             Self::SortOutRefused { messages, is_behind, reply } => {
                 let refuses = |message: &Message| {
-                    (is_behind && shard.is_for_replicated_sessions(message, fx))
-                        || shard.lacks_capacity_for(message, fx)
+                    (is_behind && shard.raft_log().is_for_replicated_sessions(message, shard.subscriptions(), fx))
+                        || shard.raft_log().lacks_capacity_for_message(message, shard.subscriptions(), fx)
                 };
                 let _ = reply.send(messages.into_iter().partition(refuses));
             }

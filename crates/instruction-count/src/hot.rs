@@ -257,7 +257,7 @@ impl Node {
             grant: None,
             proof: None,
         };
-        self.shard.connect(conn, &connect, info, Now(0), &mut self.effects);
+        self.shard.handle_connect(conn, &connect, info, Now(0), &mut self.effects);
     }
 }
 
@@ -296,7 +296,7 @@ fn feed(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
 /// Processes a frame of another node. callgrind counts this function.
 #[inline(never)]
 fn process_frame(node: &mut Node, frame: &[u8]) {
-    node.shard.receive_forwarded(Destination::peer(0), frame, &mut node.effects);
+    node.shard.handle_forwarded(Destination::peer(0), frame, &mut node.effects);
 }
 
 /// The clients and nodes of a case.

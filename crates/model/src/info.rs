@@ -97,7 +97,7 @@ pub struct ClientListFields<'a> {
 }
 
 /// Identifies a connection of a shard's driver. The numbers are small, and may be reused after `ConnectionEffects::close` or
-/// `Shard::on_connection_closed`.
+/// `Shard::handle_connection_closed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u32);
 

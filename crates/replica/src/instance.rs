@@ -64,7 +64,7 @@ impl ProposalTag for ProposalOrigin {
 #[derive(Default)]
 pub struct ReplicaOutput {
     pub effects: Vec<Effect>,
-    /// For `Shard::receive_notices`, with the number of the shard.
+    /// For `Shard::handle_notices`, with the number of the shard.
     pub notices: Vec<(usize, Notices)>,
     /// Changes of `Interest` that become visible together. If there are any, call [`Replica::on_routes_visible`] once all
     /// shards see them.

@@ -54,7 +54,7 @@ use turn::{ParticipantInput, RouteQueue};
 pub struct ReplicasOutput {
     /// The effects of each group, in their order. Ignore the group of an [`Effect::Send`]: the frame itself names its groups.
     pub effects: Vec<(SessionGroup, Vec<Effect>)>,
-    /// For `Shard::receive_notices`, with the number of the shard. A shard must get its notices in this order.
+    /// For `Shard::handle_notices`, with the number of the shard. A shard must get its notices in this order.
     pub notices: Vec<(usize, Notices)>,
     /// Changes of `Interest` that become visible together. If there are any, call [`Replicas::on_routes_visible`] once all
     /// shards see them.

@@ -248,7 +248,7 @@ impl Process {
     /// Returns when the earliest timer of the process is due.
     pub fn wake_at(&self) -> Option<u64> {
         let shards = self.workers.iter().enumerate().filter_map(|(n, worker)| {
-            let at = if worker.shard.has_unopened_sessions() { 0 } else { worker.shard.wake_at()?.0 };
+            let at = if worker.shard.raft_log().has_unopened_sessions() { 0 } else { worker.shard.wake_at()?.0 };
             Some(at.max(self.busy_until(n)))
         });
         let shards = shards.chain(self.replicated.wake_at());

@@ -66,6 +66,6 @@ impl Rule {
     /// The reason why the buffer cannot take the record of a message to this topic.
     pub fn backpressure(&self, shard: &Shard, topic: &str, order_key: u64) -> Option<DropReason> {
         let buffer = self.buffer.as_ref().filter(|_| Rule::selects(topic))?;
-        shard.backpressure(buffer, Some(order_key))
+        shard.raft_log().backpressure(buffer, Some(order_key))
     }
 }

@@ -39,7 +39,7 @@ async fn measure(node: &Node) -> [u64; 2] {
             let replicas = view.replica.into_iter().flat_map(|all| all.participants());
             let mut found: Vec<_> = replicas.map(|(_, replica)| (1, replica.groups_waiting_since(range()))).collect();
             found.extend([
-                (0, view.shard.clients_waiting_since(range())),
+                (0, view.shard.directory().clients_waiting_since(range())),
                 (1, view.shard.groups_waiting_since(range())),
             ]);
             found

@@ -216,7 +216,7 @@ async fn full_windows(
     let mut all = HashMap::new();
     for from in (0..).step_by(STEP as usize) {
         let step = node.query_all_shards(move |view| {
-            let (clients, has_more) = view.shard.profiles(from..from + STEP);
+            let (clients, has_more) = view.shard.directory().profiles(from..from + STEP);
             (Vec::from_iter(clients.filter_map(Window::if_full)), has_more)
         });
         let (found, has_more): (Vec<_>, Vec<bool>) = step.await.into_iter().unzip();

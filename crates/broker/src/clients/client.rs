@@ -24,7 +24,7 @@ use model::routing::routes::Set;
 use model::routing::subscription::{Options, Subscription};
 
 /// A client id and everything that belongs to it.
-pub(crate) struct Client {
+pub struct Client {
     pub(crate) id: Arc<str>,
     /// Timestamp of this node's ownership claim for the client id.
     pub(crate) stamp: Stamp,

@@ -18,7 +18,7 @@ use model::info::ConnId;
 const NOBODY: u32 = u32::MAX;
 
 /// The clients of one shard.
-pub(crate) struct Directory {
+pub struct Directory {
     /// Each client is boxed, so that a free slot takes little memory. A paged table would cost more instructions per
     /// message.
     clients: Slab<Box<Client>>,

@@ -39,7 +39,7 @@ struct OpenTicket {
 
 impl Tickets {
     /// Adds a wait (hold) to `ticket`, or to a new ticket if it is `None`. Each hold needs one call of
-    /// [`crate::Shard::release_hold`].
+    /// [`crate::Shard::on_hold_released`].
     #[inline]
     pub fn add_hold(&mut self, ticket: Option<Ticket>) -> Ticket {
         if let Some(ticket) = ticket {

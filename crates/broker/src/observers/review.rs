@@ -21,7 +21,7 @@ pub enum ReviewResult {
     Drop,
 }
 
-/// A message of a client, or its will, that waits for [`crate::Shard::resume_after_review`].
+/// A message of a client, or its will, that waits for [`crate::Shard::on_review_done`].
 pub struct PostponedMessage {
     pub message: Message,
     /// A copy of the client's profile, as the session may end while the message waits.

@@ -19,7 +19,7 @@ use model::routing::routes::{Destination, FilterId, GroupCount, Member, Set, Tab
 use model::routing::subscription::{Options, Subscription, Target};
 
 /// The subscriptions of one shard.
-pub(crate) struct Subscriptions {
+pub struct Subscriptions {
     /// This shard as a routing destination.
     pub(crate) destination: Destination,
     /// See [`crate::ShardConfig::node_key`].

@@ -5,10 +5,14 @@ use std::ops::Range;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::claims::claim;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use crate::shard::events::Reporter;
 use model::access::WillDropCause;
 use model::ending::{ConnectionEndCause, SessionChange};
 use model::info::{ClientIdentity, ConnId};
@@ -29,11 +33,11 @@ impl Shard {
         self.publish_held_wills(Now(u64::MAX), now, fx);
         // Send the pending Raft requests now, so that the Raft log does not keep wills that were just published or dropped.
         self.sessions.outbox.remove_ended_will_copies(true);
-        self.sessions.outbox.mark_urgent(self.session_groups());
+        self.sessions.outbox.mark_urgent(self.sessions.outbox.session_groups());
         let end = SessionChange::Terminated(ConnectionEndCause::Stopping.name());
         for slot in slots {
             if self.clients.get(slot).is_some_and(|client| !client.is_stored()) {
-                self.report_lost_messages(slot, fx);
+                self.reporter().report_lost_messages(slot, fx);
             }
             let Some(client) = self.clients.get(slot) else { continue };
             let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
@@ -41,8 +45,10 @@ impl Shard {
             match client.state {
                 State::Disconnected(_) if client.is_stored() => self.redispatch_to_peer_members(slot, fx),
                 State::Disconnected(_) if is_member || client.will.is_some() => self.end_session(slot, end, now, fx),
-                State::Disconnected(_) if client.arriving.is_none() => self.report_session(slot, end, fx),
-                State::Disconnected(_) => self.return_unsent_qos2(slot, fx),
+                State::Disconnected(_) if client.arriving.is_none() => {
+                    self.clients.report_session(slot, end, &self.subscriptions, fx)
+                }
+                State::Disconnected(_) => self.clients.return_unsent_qos2(slot, fx),
                 State::InTransit(_) if is_leaving && !client.is_stored() => self.finish_outgoing_handoff(slot, now, fx),
                 _ => {}
             }
@@ -64,7 +70,7 @@ impl Shard {
         for slot in self.clients.slots() {
             self.disconnect_for_shutdown(slot, ConnectionEndCause::Stopping, now, fx);
             if self.clients.contains(slot) {
-                self.report_lost_messages(slot, fx);
+                self.reporter().report_lost_messages(slot, fx);
                 self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Stopping.name()), now, fx);
             }
         }
@@ -73,23 +79,13 @@ impl Shard {
         for (id, release) in std::mem::take(&mut self.sessions.outbox.releasing) {
             release.requests.into_iter().for_each(|request| request.refuse(&id, fx));
             if self.clients.find(&id).is_none() {
-                self.claim(&id, None, fx);
+                claim(&self.settings, &id, None, fx);
             }
         }
     }
 
-    /// Reports the messages that are lost with a session as dropped. Messages of shared groups go to other members instead.
-    fn report_lost_messages(&mut self, slot: u32, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if let State::Disconnected(kept) = &client.state {
-            let all = client.mailbox.len() + kept.inflight.messages().count();
-            let own = all.saturating_sub(client.group_messages().len());
-            self.record_drops(Some(slot), own, crate::DropReason::NodeStopped, fx);
-        }
-    }
-
     /// Ends a connection whose listener was removed. A persistent session stays.
-    pub fn listener_removed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub fn handle_listener_removed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
         if let Some(slot) = self.clients.slot_of_conn(conn) {
             self.disconnect_for_shutdown(slot, ConnectionEndCause::ListenerRemoved, now, fx);
         }
@@ -101,7 +97,7 @@ impl Shard {
         }
         let waiting = self.clients.get_mut(slot).and_then(Client::waiting_conn_mut).and_then(Option::take);
         if let Some(waiting) = waiting {
-            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+            self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
         self.disconnect_with_reason(slot, Reason::ServerShuttingDown, cause, now, fx);
     }
@@ -129,7 +125,7 @@ impl Shard {
         for slot in slots {
             let waiting = self.clients.get_mut(slot).and_then(Client::waiting_conn_mut);
             if let Some(waiting) = waiting.and_then(|waiting| waiting.take_if(|it| is_banned(it))) {
-                self.refuse_waiting(waiting, Reason::Banned, fx);
+                self.reporter().refuse_waiting(waiting, Reason::Banned, fx);
             }
             let client = self.clients.get(slot);
             if let Some(client) = client.filter(|client| client.zone.enable_ban && matches(&client.identity())) {
@@ -142,30 +138,8 @@ impl Shard {
     /// Drops the wills that wait in the replicated sessions of banned clients, if `recheck_publishers` is on.
     pub fn drop_banned_wills(&mut self, withdraw: impl FnOnce() -> Vec<mqtt::Message>, fx: &mut impl Effects) {
         if self.settings.rechecks_publishers {
-            withdraw().iter().for_each(|will| self.drop_will(None, will, WillDropCause::Banned, fx));
+            withdraw().iter().for_each(|will| self.reporter().drop_will(None, will, WillDropCause::Banned, fx));
         }
-    }
-
-    /// Calls `count` for the sessions of tenants in `slots`. Returns true if higher slots remain.
-    pub fn count_tenant_sessions(&self, slots: Range<u32>, mut count: impl FnMut(CountedSession<'_>)) -> bool {
-        let end = self.clients.slot_end();
-        for client in (slots.start..slots.end.min(end)).filter_map(|slot| self.clients.get(slot)) {
-            if let Some(tenant) = mqtt::tenant::of(&client.id).filter(|_| client.is_here()) {
-                let is_persistent = client.expiry > 0 && !client.is_replicated();
-                // The Raft log has a copy of the will.
-                let will_bytes = client.will.as_ref().map_or(0, |will| 2 * will.message.as_bytes().len());
-                let (own, index) = (client.subscriptions(), &self.subscriptions.index);
-                count(CountedSession {
-                    tenant,
-                    is_persistent,
-                    subscriptions: own.len(),
-                    filter_bytes: sampled_mean(own.iter().map(|it| index.filter(it.filter).len())),
-                    mailbox_bytes: (if client.is_replicated() { 0 } else { client.kept_bytes() } + will_bytes) as u64,
-                    replicated_bytes: 0,
-                });
-            }
-        }
-        slots.end < end
     }
 
     /// Gives the disconnected sessions in `slots` the current settings of their zones. A session whose zone was removed
@@ -179,10 +153,58 @@ impl Shard {
                 && zone.session_durability == client.zone.session_durability
             {
                 let zone = fx.limited_zone(&client.id, zone.clone());
-                self.change_zone(slot, zone);
-                self.apply_zone_expiry(slot, now, fx);
+                self.subscriptions.change_zone(slot, zone, &mut self.clients, &mut self.sessions);
+                self.sessions.apply_zone_expiry(
+                    slot,
+                    now,
+                    &mut self.clients,
+                    &mut self.subscriptions,
+                    &self.settings,
+                    fx,
+                );
             }
         }
         slots.end < self.clients.slot_end()
+    }
+}
+
+impl Reporter<'_> {
+    /// Reports the messages that are lost with a session as dropped. Messages of shared groups go to other members instead.
+    fn report_lost_messages(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if let State::Disconnected(kept) = &client.state {
+            let all = client.mailbox.len() + kept.inflight.messages().count();
+            let own = all.saturating_sub(client.group_messages().len());
+            self.record_drops(Some(slot), own, crate::DropReason::NodeStopped, fx);
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Calls `count` for the sessions of tenants in `slots`. Returns true if higher slots remain.
+    pub fn count_tenant_sessions(
+        &self,
+        slots: Range<u32>,
+        mut count: impl FnMut(CountedSession<'_>),
+        clients: &Directory,
+    ) -> bool {
+        let end = clients.slot_end();
+        for client in (slots.start..slots.end.min(end)).filter_map(|slot| clients.get(slot)) {
+            if let Some(tenant) = mqtt::tenant::of(&client.id).filter(|_| client.is_here()) {
+                let is_persistent = client.expiry > 0 && !client.is_replicated();
+                // The Raft log has a copy of the will.
+                let will_bytes = client.will.as_ref().map_or(0, |will| 2 * will.message.as_bytes().len());
+                let (own, index) = (client.subscriptions(), &self.index);
+                count(CountedSession {
+                    tenant,
+                    is_persistent,
+                    subscriptions: own.len(),
+                    filter_bytes: sampled_mean(own.iter().map(|it| index.filter(it.filter).len())),
+                    mailbox_bytes: (if client.is_replicated() { 0 } else { client.kept_bytes() } + will_bytes) as u64,
+                    replicated_bytes: 0,
+                });
+            }
+        }
+        slots.end < end
     }
 }

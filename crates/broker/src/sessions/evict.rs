@@ -74,7 +74,7 @@ impl Shard {
 
     fn evict_client(&mut self, slot: u32, eviction: &EvictionOptions, now: Now, fx: &mut impl Effects) {
         // Without the client id registry, this node would not learn that the client has reconnected.
-        let has_grace = self.settings.registry && eviction.will_grace_secs > 0 && self.is_will_allowed(slot, now);
+        let has_grace = self.settings.registry && eviction.will_grace_secs > 0 && self.acl().is_will_allowed(slot, now);
         let client = &mut self.clients[slot];
         let id = Arc::clone(&client.id);
         let holds_will = has_grace && (client.info.clean_start || client.expiry < eviction.will_grace_secs);

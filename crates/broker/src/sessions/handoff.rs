@@ -45,10 +45,14 @@ use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
+use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::step::SessionStep;
@@ -73,7 +77,7 @@ impl Shard {
         let owner = if self.settings.registry { self.sessions.registry.owner(&id) } else { None };
         // The newer connection gets the newer claim, even if the clocks of the two nodes differ.
         let stamp = since.advanced_past(owner.map(|(_, stamp)| stamp).unwrap_or_default());
-        self.claim(&id, Some(stamp), fx);
+        claim(&self.settings, &id, Some(stamp), fx);
         match owner {
             Some(owner) => self.ask_for_session(owner, id, pending, stamp, now, fx),
             None => self.begin_session(id, pending, stamp, now, fx),
@@ -95,7 +99,7 @@ impl Shard {
         fx.pause(conn);
         let fetching = FetchingSession {
             from,
-            request: self.rng.next(),
+            request: self.rng.next_u64(),
             stamp,
             discard: pending.clean_start,
             waiting: None,
@@ -125,14 +129,20 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         // Renew the ownership claim, because the client may have connected to a third node between its two connections here.
-        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), fx.epoch(), now), fx);
+        self.sessions.registry.renew_claim_at(
+            slot,
+            pending.backdate(fx.next_stamp(), fx.epoch(), now),
+            &mut self.clients,
+            &self.settings,
+            fx,
+        );
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Fetching(fetching)) = client.state.transit_mut() else { return };
         let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });
         let (id, outdated) = (Arc::clone(&client.id), fetching.next.take());
         fx.pause(conn);
         self.clients.bind_conn(conn, slot);
-        self.refuse_replaced(last, fx);
+        self.reporter().refuse_replaced(last, fx);
         // Refuse the waiting request of a third node, because this node may next have to request the session from that node.
         if let Some(request) = outdated {
             self.decline_session_request(id, request, now, fx);
@@ -141,12 +151,12 @@ impl Shard {
 
     /// Ends a handoff whose old node does not answer, and refuses the waiting connection. The client may try again.
     pub(super) fn abort_session_fetch(&mut self, slot: u32, fx: &mut impl Effects) {
-        let client = self.remove_client(slot, fx);
-        self.claim(&client.id, None, fx);
+        let client = self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
+        claim(&self.settings, &client.id, None, fx);
         let Some(Transit::Fetching(fetching)) = client.state.into_transit() else { return };
         let FetchingSession { waiting, next, .. } = fetching;
         if let Some(waiting) = waiting {
-            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+            self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
         if let Some(request) = next {
             request.refuse(&client.id, fx);
@@ -190,7 +200,7 @@ impl Shard {
             self.finish_incoming_handoff(slot, Vec::new(), now, fx);
             return self.merge_next_older_session(slot, None, now, fx);
         }
-        if self.awaits_merge(slot, request) {
+        if self.clients.awaits_merge(slot, request) {
             return match session.and_then(MovingSession::decode) {
                 Some(older) => self.merge_older_session(slot, from, request, older, now, fx),
                 None => self.finish_incoming_handoff(slot, Vec::new(), now, fx),
@@ -208,7 +218,7 @@ impl Shard {
         {
             fetching.asked.push((owner, claimed));
             (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
-            (fetching.from, fetching.request) = (owner, self.rng.next());
+            (fetching.from, fetching.request) = (owner, self.rng.next_u64());
             return fetching.send_request(&client.id, fx);
         }
         let (waiting, next) = (fetching.waiting.take(), fetching.next.take());
@@ -224,14 +234,14 @@ impl Shard {
                 // A newer connection with a clean start has arrived meanwhile. The session ends on the old node, which
                 // publishes its will and returns messages to their shared groups.
                 let message = HandoffMessage::Ask { discard: true, stamp };
-                fx.send_handoff(from, &id, &message.encode(&id, self.rng.next()));
+                fx.send_handoff(from, &id, &message.encode(&id, self.rng.next_u64()));
                 self.accept_waiting_connection(slot, waiting, None, now, fx);
             }
             (Some(session), waiting) => self.restore_incoming_session(slot, from, request, session, waiting, now, fx),
             (None, Some(waiting)) => self.accept_waiting_connection(slot, waiting, None, now, fx),
             (None, None) => {
-                self.remove_client(slot, fx);
-                self.claim(&id, None, fx);
+                self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
+                claim(&self.settings, &id, None, fx);
                 if let Some(request) = next {
                     request.refuse(&id, fx);
                 }
@@ -276,7 +286,7 @@ impl Shard {
                 if let State::Disconnected(kept) = &mut self.clients[slot].state {
                     kept.inflight = inflight;
                 }
-                self.expire_soon_if_superseded(slot, now);
+                self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients);
             }
         }
         self.clients.arm_timer(slot);
@@ -303,13 +313,13 @@ impl Shard {
         // one, so it renews its claim.
         let client = &self.clients[slot];
         if self.sessions.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed >= client.stamp) {
-            self.renew_claim(slot, fx);
+            self.sessions.registry.renew_claim(slot, &mut self.clients, &self.settings, fx);
         }
-        if !is_present && self.has_raft_log() {
+        if !is_present && self.sessions.outbox.has_raft_log() {
             return self.request_replicated_session(slot, pending, now, fx);
         }
         fx.resume(pending.conn);
-        self.open_connection(slot, &pending, inflight, now, fx);
+        self.clients.open_connection(slot, &pending, inflight, now, fx);
         if is_present {
             self.stats.session_takeovered += 1;
         } else {
@@ -319,12 +329,10 @@ impl Shard {
     }
 }
 
-/// The new node stops gracefully before the handoff is complete. The old node then keeps the session, and may deliver only
-/// the QoS 2 messages that the new node has not sent.
-impl Shard {
+impl Directory {
     /// The new node returns the QoS 2 messages that it has not sent.
     pub(super) fn return_unsent_qos2(&mut self, slot: u32, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
+        let client = &mut self[slot];
         if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {
             let message = HandoffMessage::Late(client.mailbox.take_qos2());
             fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
@@ -332,13 +340,21 @@ impl Shard {
     }
 
     fn is_leaving_for(&self, slot: u32, to: Destination, request: u64) -> bool {
-        matches!(self.clients[slot].state.transit(), Some(Transit::Leaving(leaving)) if (leaving.to, leaving.request) == (to, request))
+        matches!(self[slot].state.transit(), Some(Transit::Leaving(leaving)) if (leaving.to, leaving.request) == (to, request))
     }
+}
 
+impl ShardSessions {
     /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
-    fn restore_unsent_qos2(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
-        self.session_changed(slot, Changed::State);
-        let client = &mut self.clients[slot];
+    fn restore_unsent_qos2(
+        &mut self,
+        slot: u32,
+        unsent: Vec<QueuedMessage>,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        self.session_changed(slot, Changed::State, clients, subscriptions);
+        let client = &mut clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         client.mailbox.take_qos2();
         leaving.kept.inflight.mark_qos2_released();
@@ -361,13 +377,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(arriving) = self.clients[slot].arriving.take() else { return };
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let is_merge = arriving.is_merge;
         let late = match (is_merge, arriving.resubscribed) {
             (true, _) => self.select_undelivered(slot, late, fx),
             (false, true) => {
                 let late = self.return_to_left_groups(slot, late, fx);
-                self.rematch_late_messages(slot, late)
+                self.subscriptions.rematch_late_messages(slot, late, &self.clients)
             }
             (false, false) => late,
         };
@@ -375,7 +391,7 @@ impl Shard {
         let mut seen: Vec<_> = late.iter().filter(|l| l.group == 0).map(|l| l.publication).collect();
         seen.sort_unstable();
         let is_new = |l: &QueuedMessage| l.group != 0 || seen.binary_search(&l.publication).is_err();
-        let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_for_older_session(slot, l));
+        let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.clients.is_for_older_session(slot, l));
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
         // An older session that is merged later may have these messages too.
         self.sessions.dedup.track_publications(slot, seen.iter().copied());
@@ -383,7 +399,7 @@ impl Shard {
         let (mut all, client) = (merge_late_and_held(late, held), &self.clients[slot]);
         let barred =
             all.extract_if(.., |it| client.is_connected() && client.is_barred_from_message(&it.message)).count();
-        self.record_drops(Some(slot), barred, crate::DropReason::DeliveryNotAuthorized, fx);
+        self.reporter().record_drops(Some(slot), barred, crate::DropReason::DeliveryNotAuthorized, fx);
         self.enqueue_all(slot, all.into_iter().map(QueuedMessage::clear_id_if_shared), fx);
         self.send_queued(slot, fx);
         self.clients.arm_timer(slot);

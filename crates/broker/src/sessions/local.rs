@@ -10,6 +10,7 @@ use mqtt::Now;
 use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
+use crate::sessions::claims::claim;
 use crate::sessions::local::session_log::{LogEntry, StoredSession};
 use crate::shard::Shard;
 use model::ending::NEVER;
@@ -43,7 +44,7 @@ impl Shard {
         let client = Client::from_stored_header(id, &header, zone);
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let slot = self.clients.add(client);
-        self.claim(&id, Some(stamp), fx);
+        claim(&self.settings, &id, Some(stamp), fx);
         let inflight = self.restore_session_snapshot(slot, session, now, fx);
         // No message from before the restart is still in flight, so nothing needs deduplication.
         self.sessions.dedup.forget(slot);
@@ -53,7 +54,7 @@ impl Shard {
         if self.clients[slot].will.is_some() {
             // A crash has ended the connection. Give the will its timestamp now, before this node gets a later retained
             // message for the will's topic.
-            self.stamp_will_end(slot, fx);
+            self.sessions.stamp_will_end(slot, &mut self.clients, &self.subscriptions, fx);
         }
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
@@ -63,8 +64,8 @@ impl Shard {
             let will_at = client.will.as_ref().map(|will| after(will.delay.min(client.expiry)));
             (kept.ends_at, kept.will_at) = ((client.expiry != NEVER).then(|| after(client.expiry)), will_at);
         }
-        self.apply_zone_expiry(slot, now, fx);
-        self.expire_soon_if_superseded(slot, now);
+        self.sessions.apply_zone_expiry(slot, now, &mut self.clients, &mut self.subscriptions, &self.settings, fx);
+        self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients);
         self.clients.arm_timer(slot);
     }
 

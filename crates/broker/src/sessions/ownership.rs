@@ -17,6 +17,7 @@ use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
 use crate::sessions::resumed_rights::LoginChange;
 use crate::sessions::transit::SessionRequest;
@@ -24,6 +25,7 @@ use crate::shard::Shard;
 use model::access::{AclAnswer, Verdict, WillQuery};
 use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use model::routing::routes::Destination;
+use model::settings::Settings;
 use model::tenant_limits::LoginCondition;
 use model::timing::shard::FETCH_LIMIT_MS;
 use replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
@@ -78,7 +80,7 @@ impl Shard {
     fn advance_owner_check(&mut self, serial: u64, mut check: OwnerCheck, now: Now, fx: &mut impl Effects) {
         let WaitingConn { pending, since } = &check.waiting;
         let (id, names) = (pending.info.client_id.as_str(), pending.login_attributes());
-        let claimant = self.claimant_of_login(pending, names.as_ref());
+        let claimant = claimant_of_login(&self.settings, pending, names.as_ref());
         let local = self.clients.find(id).map(|slot| &self.clients[slot]);
         let here =
             local.map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from(client)));
@@ -89,7 +91,7 @@ impl Shard {
         let is_reserved = self.sessions.registry.owners_on_absent_peers(id).any(refuses) && !self.is_claimed(id);
         if admission == TakeoverDecision::Refuse || is_reserved {
             let reason = if check.condition == LoginCondition::IsConnected { Reason::QuotaExceeded } else { REFUSAL };
-            return self.refuse_waiting(check.waiting, reason, fx);
+            return self.reporter().refuse_waiting(check.waiting, reason, fx);
         }
         let checks_rights = !pending.clean_start && self.permissions.asks_about_subscriptions(&pending.info.zone);
         let is_on_peer = !check.asked_claims.is_empty();
@@ -103,13 +105,13 @@ impl Shard {
         }
         let source = if let Some((peer, claimed)) = claim {
             if claimed > *since {
-                return self.refuse_replaced(Some(check.waiting), fx);
+                return self.reporter().refuse_replaced(Some(check.waiting), fx);
             }
             send_owner_query(peer, (id, serial), &claimant, check.condition, fx);
             check.asked_claims.push((peer, claimed));
             OwnerQueryTarget::Peer(peer)
         } else if !check.has_asked_replica
-            && self.has_raft_log()
+            && self.sessions.outbox.has_raft_log()
             && !local.is_some_and(|client| client.is_replicated())
             && self.sessions.outbox.may_have_session_or_will(id)
         {
@@ -118,8 +120,18 @@ impl Shard {
             check.has_asked_replica = true;
             OwnerQueryTarget::Replica
         } else if !meets_condition {
-            return self.refuse_waiting(check.waiting, Reason::QuotaExceeded, fx);
-        } else if checks_rights && admission == TakeoverDecision::Admit && self.ask_about_resume(serial, &check, fx) {
+            return self.reporter().refuse_waiting(check.waiting, Reason::QuotaExceeded, fx);
+        } else if checks_rights
+            && admission == TakeoverDecision::Admit
+            && self.sessions.outbox.ask_about_resume(
+                serial,
+                &check,
+                &self.clients,
+                &self.subscriptions,
+                &self.permissions,
+                fx,
+            )
+        {
             OwnerQueryTarget::BackEnds
         } else {
             return self.admit_after_owner_check(check, admission, now, fx);
@@ -136,7 +148,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let was_reduced = check.subscriptions.iter().any(|last| last.is_reduced && last.has_messages)
-            || self.is_session_reduced(&check.waiting.pending.info.client_id);
+            || self.sessions.outbox.is_session_reduced(&check.waiting.pending.info.client_id, &self.clients);
         let mut pending = check.waiting.pending;
         // The driver has already counted a login that was checked only because of its condition.
         let is_counted =
@@ -159,7 +171,7 @@ impl Shard {
         fx.resume(conn);
         self.take_client_id(pending, now, fx);
         // Hold back the output until the session is stored and its routes are known. The driver does that right after
-        // `Shard::connect`, which was too early for a connection that waited for an owner check.
+        // `Shard::handle_connect`, which was too early for a connection that waited for an owner check.
         if self.clients.slot_of_conn(conn).is_some() {
             if self.changes_awaiting_disk() != changes {
                 fx.hold_until_stored(conn);
@@ -168,13 +180,6 @@ impl Shard {
                 fx.hold_until_routed(conn);
             }
         }
-    }
-
-    fn claimant_of_login<'a>(&self, pending: &'a PendingConn, names: Option<&'a LoginAttributes>) -> Claimant<'a> {
-        let info = &pending.info;
-        let restriction =
-            TakeoverRestriction::for_login(&info.listener, info.grant.as_deref(), self.settings.session_owner);
-        Claimant::without_session(identity_of_login(&info.listener, names, info.grant.as_deref()), restriction)
     }
 
     /// Handles the answer of a peer or of the Raft replica to a session owner check.
@@ -215,14 +220,14 @@ impl Shard {
         let Some(check) = self.sessions.owner_checks.waiting.get(&serial) else { return };
         let (pending, owner) = (&check.waiting.pending, codec::take::<ConnectionFacts<'_>>(&mut facts));
         let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
-        let claimant = self.claimant_of_login(pending, names.as_ref());
+        let claimant = claimant_of_login(&self.settings, pending, names.as_ref());
         let admission =
             owner.map_or(TakeoverDecision::Admit, |facts| claimant.decide_takeover(OwnerIdentity::from(&facts)));
         self.sessions.owner_checks.add_subscriptions(serial, facts);
         self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
     }
 
-    /// Handles the answers of the back ends to [`Shard::ask_about_resume`].
+    /// Handles the answers of the back ends to `RaftOutbox::ask_about_resume`.
     pub(super) fn resume_answered(
         &mut self,
         query: &WillQuery,
@@ -245,15 +250,23 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let denied = || answers.iter().filter(|answer| answer.verdict == Verdict::Deny);
-        let change = self.login_change(&check);
+        let change = self.sessions.outbox.login_change(&check, &self.clients, &self.subscriptions);
         let has_failed = answers.is_empty() || denied().any(|answer| answer.failure.is_some());
         check.waiting.pending.is_reduced = has_failed && check.subscriptions.iter().any(|last| last.is_reduced);
         if change >= LoginChange::Anonymous && has_failed {
-            return self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
-        } else if change < LoginChange::Tenant && self.lacks_markers(&check) {
+            return self.reporter().refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
+        } else if change < LoginChange::Tenant
+            && self.sessions.outbox.lacks_markers(&check, &self.clients, &self.subscriptions)
+        {
             let is_allowed =
                 |filter: &String| answers.iter().any(|it| it.topic == *filter && it.verdict != Verdict::Deny);
-            let asked = self.filters_for_back_ends(&check, fx).1.into_iter().map(|(_, filter)| filter);
+            let asked = self
+                .sessions
+                .outbox
+                .filters_for_back_ends(&check, &self.clients, &self.subscriptions, &self.permissions, fx)
+                .1
+                .into_iter()
+                .map(|(_, filter)| filter);
             check.waiting.pending.assigned_filters = asked.filter(|filter| !is_allowed(filter)).collect();
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());
@@ -276,17 +289,6 @@ impl Shard {
         }
     }
 
-    /// Sends the open owner queries again to a peer that has missed messages.
-    pub(super) fn resend_owner_checks(&self, peer: Destination, fx: &mut impl Effects) {
-        for (serial, check) in &self.sessions.owner_checks.waiting {
-            if check.awaited == Some(OwnerQueryTarget::Peer(peer)) {
-                let (pending, names) = (&check.waiting.pending, check.waiting.pending.login_attributes());
-                let claimant = self.claimant_of_login(pending, names.as_ref());
-                send_owner_query(peer, (&pending.info.client_id, *serial), &claimant, check.condition, fx);
-            }
-        }
-    }
-
     pub(super) fn expire_owner_checks(&mut self, now: Now, fx: &mut impl Effects) {
         while let Some((&serial, first)) = self.sessions.owner_checks.waiting.first_key_value()
             && first.give_up_at <= now
@@ -294,7 +296,7 @@ impl Shard {
         {
             match check.awaited {
                 Some(OwnerQueryTarget::BackEnds) => self.judge_resume(serial, check, &[], now, fx),
-                _ => self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx),
+                _ => self.reporter().refuse_waiting(check.waiting, Reason::ServerUnavailable, fx),
             }
         }
     }
@@ -307,10 +309,33 @@ impl Shard {
     ) {
         for serial in self.sessions.owner_checks.matching_serials(|check| is_meant(&check.waiting)) {
             if let Some(check) = self.sessions.owner_checks.take(serial) {
-                self.refuse_waiting(check.waiting, reason, fx);
+                self.reporter().refuse_waiting(check.waiting, reason, fx);
             }
         }
     }
+}
+
+impl OwnerChecks {
+    /// Sends the open owner queries again to a peer that has missed messages.
+    pub(super) fn resend_owner_checks(&self, peer: Destination, settings: &Settings, fx: &mut impl Effects) {
+        for (serial, check) in &self.waiting {
+            if check.awaited == Some(OwnerQueryTarget::Peer(peer)) {
+                let (pending, names) = (&check.waiting.pending, check.waiting.pending.login_attributes());
+                let claimant = claimant_of_login(settings, pending, names.as_ref());
+                send_owner_query(peer, (&pending.info.client_id, *serial), &claimant, check.condition, fx);
+            }
+        }
+    }
+}
+
+fn claimant_of_login<'a>(
+    settings: &Settings,
+    pending: &'a PendingConn,
+    names: Option<&'a LoginAttributes>,
+) -> Claimant<'a> {
+    let info = &pending.info;
+    let restriction = TakeoverRestriction::for_login(&info.listener, info.grant.as_deref(), settings.session_owner);
+    Claimant::without_session(identity_of_login(&info.listener, names, info.grant.as_deref()), restriction)
 }
 
 fn send_owner_query(
@@ -362,7 +387,11 @@ impl Shard {
             let lacks_connection = request.discard && !slot.is_some_and(|slot| self.clients[slot].is_connected());
             let admission = if lacks_connection { TakeoverDecision::Refuse } else { admission };
             let mut subscriptions = Vec::new();
-            self.owned_subscriptions(id).iter().for_each(|owned| codec::put(&mut subscriptions, owned));
+            self.sessions
+                .outbox
+                .owned_subscriptions(id, &self.clients, &self.subscriptions)
+                .iter()
+                .for_each(|owned| codec::put(&mut subscriptions, owned));
             return request.answer(id, &HandoffMessage::Admission(admission, &subscriptions), fx);
         }
         let has_earlier_right = |slot: &u32| {
@@ -379,13 +408,13 @@ impl Shard {
     /// Keeps the local session, which began first, and tells the peer to end its session with the same client id.
     fn keep_session_against_peer(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
         self.clients[slot].stamp = request.stamp;
-        self.renew_claim(slot, fx);
-        self.restore_expiry(slot, now, fx);
+        self.sessions.registry.renew_claim(slot, &mut self.clients, &self.settings, fx);
+        self.clients.restore_expiry(slot, now, fx);
         let client = &self.clients[slot];
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let end = HandoffMessage::Ask { discard: true, stamp };
-        fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next()));
-        self.session_changed(slot, Changed::Header);
+        fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next_u64()));
+        self.sessions.session_changed(slot, Changed::Header, &mut self.clients, &self.subscriptions);
         self.clients.arm_timer(slot);
     }
 }

@@ -23,7 +23,7 @@ impl Client {
 impl Shard {
     /// Puts a message into a mailbox.
     pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let client = &mut self.clients[slot];
         if client.is_replicated() && client.zone.mqueue_overflow == OverflowPolicy::Refuse {
             client.mailbox.raise_limit_by_one();
@@ -46,7 +46,7 @@ impl Shard {
             let max = client.mailbox_bytes_max(max);
             // A queue above a lowered limit keeps its size: a new message displaces only the bytes that it needs.
             while let Some(oldest) = self.clients[slot].mailbox.drop_oldest_if_above(max.max(before)) {
-                self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx);
+                self.reporter().record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx);
             }
         }
         if self.clients[slot].is_overfull() {
@@ -56,8 +56,12 @@ impl Shard {
         }
         match pushed {
             PushOutcome::Kept => {}
-            PushOutcome::Displaced(oldest) => self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx),
-            PushOutcome::Refused(message) => self.record_drop(Some(slot), &message.view(), DropReason::Offline, fx),
+            PushOutcome::Displaced(oldest) => {
+                self.reporter().record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx)
+            }
+            PushOutcome::Refused(message) => {
+                self.reporter().record_drop(Some(slot), &message.view(), DropReason::Offline, fx)
+            }
         }
     }
 

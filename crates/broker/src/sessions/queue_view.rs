@@ -7,9 +7,11 @@ use mqtt::Message;
 use mqtt::session::InflightEntry;
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::group_backlog;
 use crate::sessions::quorum::fetch::LIVE;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume};
 use model::routing::groups::stable_hash;
@@ -27,9 +29,11 @@ impl Shard {
     pub fn queue_summary(&self, queue: &QueueName) -> Option<QueueSummary> {
         let mut summary = QueueSummary::default();
         match queue {
-            QueueName::Queued(id) => summary = self.mailbox_summary(self.resident_slot(id)?),
+            QueueName::Queued(id) => {
+                summary = self.sessions.outbox.mailbox_summary(self.clients.resident_slot(id)?, &self.clients)
+            }
             QueueName::Inflight(id) => {
-                let client = &self.clients[self.resident_slot(id)?];
+                let client = &self.clients[self.clients.resident_slot(id)?];
                 summary.count_max = client.to_client_info().inflight_max as u64;
                 for (_, message) in inflight(client) {
                     summary.count += 1;
@@ -55,11 +59,11 @@ impl Shard {
     pub fn read_queue(&self, range: &QueueRange) -> Option<Step> {
         let step = match &range.queue {
             QueueName::Queued(id) => {
-                let slot = self.resident_slot(id)?;
-                read_mailbox(&self.clients[slot], self.held_qos0(slot), range)
+                let slot = self.clients.resident_slot(id)?;
+                read_mailbox(&self.clients[slot], self.sessions.outbox.held_qos0(slot), range)
             }
             QueueName::Inflight(id) => {
-                let all: VecDeque<_> = inflight(&self.clients[self.resident_slot(id)?]).collect();
+                let all: VecDeque<_> = inflight(&self.clients[self.clients.resident_slot(id)?]).collect();
                 read_list(&all, range, |(sent, message)| (message, sent.options().qos as u8, sent.options().retain))
             }
             QueueName::Shared(key) => read_list(self.group_backlog.messages_of(key).0, range, |message| {
@@ -69,6 +73,15 @@ impl Shard {
         Some(step.unwrap_or_else(Step::Searching))
     }
 
+    /// Like `Directory::clients_waiting_since`, for a range of the shared groups with a backlog.
+    pub fn groups_waiting_since(&self, numbers: Range<u32>) -> (Option<u64>, bool) {
+        let mut keys = self.group_backlog.keys().skip(numbers.start as usize);
+        let firsts = keys.by_ref().take(numbers.len()).filter_map(|key| self.group_backlog.messages_of(key).0.front());
+        (firsts.map(|message| message.view().created.0).min(), keys.next().is_some())
+    }
+}
+
+impl Directory {
     /// Returns the time since which the slowest connected client of these slots has let a queued message wait, and whether
     /// higher slots remain. The absence of a client does not count.
     pub fn clients_waiting_since(&self, slots: Range<u32>) -> (Option<u64>, bool) {
@@ -77,35 +90,30 @@ impl Shard {
             let created = oldest_queued(client).or_else(|| Some(inflight(client).last()?.1.view().created.0))?;
             Some(created.max(client.info.connected_at))
         };
-        let end = self.clients.slot_end();
-        let clients = (slots.start..slots.end.min(end)).filter_map(|slot| self.clients.get(slot));
+        let end = self.slot_end();
+        let clients = (slots.start..slots.end.min(end)).filter_map(|slot| self.get(slot));
         let behind = clients.filter(|client| client.is_connected() && client.mailbox.total_queued() > 0);
         (behind.filter_map(since).min(), slots.end < end)
     }
 
-    /// Like [`Shard::clients_waiting_since`], for a range of the shared groups with a backlog.
-    pub fn groups_waiting_since(&self, numbers: Range<u32>) -> (Option<u64>, bool) {
-        let mut keys = self.group_backlog.keys().skip(numbers.start as usize);
-        let firsts = keys.by_ref().take(numbers.len()).filter_map(|key| self.group_backlog.messages_of(key).0.front());
-        (firsts.map(|message| message.view().created.0).min(), keys.next().is_some())
-    }
-
     fn resident_slot(&self, id: &str) -> Option<u32> {
-        self.clients.find(id).filter(|slot| self.clients[*slot].is_here())
+        self.find(id).filter(|slot| self[*slot].is_here())
     }
+}
 
+impl RaftOutbox {
     /// The direct QoS 0 messages that wait behind the backlog of a replicated session.
     fn held_qos0(&self, slot: u32) -> &VecDeque<(u64, QueuedMessage)> {
         const NONE: &VecDeque<(u64, QueuedMessage)> = &VecDeque::new();
-        self.sessions.outbox.attachment(slot).and_then(|it| it.feed.as_ref()).map_or(NONE, |feed| &feed.late)
+        self.attachment(slot).and_then(|it| it.feed.as_ref()).map_or(NONE, |feed| &feed.late)
     }
 
     /// The replicas list the messages from the Raft log, so these are left out.
-    fn mailbox_summary(&self, slot: u32) -> QueueSummary {
-        let client = &self.clients[slot];
+    fn mailbox_summary(&self, slot: u32, clients: &Directory) -> QueueSummary {
+        let client = &clients[slot];
         let (count, bytes) = (client.mailbox.len() as u64, client.mailbox.bytes() as u64);
         let mut summary = QueueSummary { count, bytes, ..QueueSummary::default() };
-        let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|_| client.is_replicated()) else {
+        let Some(attachment) = self.attachment(slot).filter(|_| client.is_replicated()) else {
             let count_max = client.zone.max_mqueue_len.unwrap_or(0) as u64;
             let bytes_max = client.zone.max_mqueue_bytes.map_or(0, |max| client.mailbox_bytes_max(max));
             return QueueSummary { count_max, bytes_max, oldest: oldest_queued(client), ..summary };

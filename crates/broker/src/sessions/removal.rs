@@ -5,8 +5,10 @@ use mqtt::{Now, QoS, Reason};
 
 use super::queue_view::inflight;
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::sessions::Changed;
+use crate::sessions::ShardSessions;
 use crate::shard::Shard;
 use model::queue_view::checksum;
 
@@ -25,25 +27,27 @@ impl Shard {
         let Some((id, qos)) = find_inflight(&self.clients[slot], sum) else { return false };
         if let State::Disconnected(kept) = &mut self.clients[slot].state {
             kept.inflight.withdraw(id);
-            self.session_changed(slot, Changed::State);
+            self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         } else {
             let kind = if qos == QoS::ExactlyOnce { AckKind::Pubrec } else { AckKind::Puback };
             self.session_acknowledged(slot, Ack::new(kind, id, Reason::Success), &[], now, fx);
         }
         true
     }
+}
 
+impl ShardSessions {
     /// A shared group takes its QoS 1 messages back when a connection ends. One that an operator has given up meanwhile must not return.
-    pub(super) fn drop_given_up(&mut self, slot: u32) {
-        let client = &mut self.clients[slot];
-        let own = Vec::from_iter(self.sessions.given_up.iter().filter(|(id, _)| **id == *client.id).map(|it| it.1));
+    pub(super) fn drop_given_up(&mut self, slot: u32, clients: &mut Directory) {
+        let client = &mut clients[slot];
+        let own = Vec::from_iter(self.given_up.iter().filter(|(id, _)| **id == *client.id).map(|it| it.1));
         for sum in own {
             if let (Some((id, QoS::AtLeastOnce)), State::Connected { session, .. }) =
                 (find_inflight(client, sum), &mut client.state)
             {
                 session.withdraw(id);
                 if client.is_replicated() {
-                    self.sessions.outbox.push_taken(slot, &[id]);
+                    self.outbox.push_taken(slot, &[id]);
                 }
             }
         }

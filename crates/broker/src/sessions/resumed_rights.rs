@@ -7,12 +7,15 @@ use std::net::SocketAddr;
 use config::ReadCheck;
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::pending_conn::WaitingConn;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
+use crate::permissions::Permissions;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
 use model::access::{Grant, Operation, SessionRights, WillQuery, WillQueryKind};
 use model::assignment::{is_marker, parse_marker};
 use model::ownership::OwnedSubscriptions;
@@ -39,34 +42,43 @@ impl Client {
     }
 }
 
-impl Shard {
+impl RaftOutbox {
     /// The subscriptions that a client id has in this shard.
-    pub(super) fn owned_subscriptions(&self, id: &str) -> Option<OwnedSubscriptions> {
-        let slot = self.clients.find(id)?;
-        let client = &self.clients[slot];
-        let filters =
-            client.subscriptions().iter().map(|it| (self.subscriptions.filter_text(*it), it.options().pack()));
+    pub(super) fn owned_subscriptions(
+        &self,
+        id: &str,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+    ) -> Option<OwnedSubscriptions> {
+        let slot = clients.find(id)?;
+        let client = &clients[slot];
+        let filters = client.subscriptions().iter().map(|it| (subscriptions.filter_text(*it), it.options().pack()));
         Some(OwnedSubscriptions {
             username: client.username().map(str::to_owned),
             tenant: client.encode_tenant(),
             address: SocketAddr::from(client.info.peer).ip(),
             listener: client.info.listener.id.clone(),
-            filters: filters.chain(self.subscriptions.markers(slot, client).map(|marker| (marker, 0))).collect(),
-            is_reduced: self.is_session_reduced(id),
+            filters: filters.chain(subscriptions.markers(slot, client).map(|marker| (marker, 0))).collect(),
+            is_reduced: self.is_session_reduced(id, clients),
             has_messages: true,
         })
     }
 
     /// See [`replica::request::ConnectionFacts::is_reduced`].
-    pub(super) fn is_session_reduced(&self, id: &str) -> bool {
-        self.clients.find(id).is_some_and(|slot| match self.clients[slot].state.transit() {
+    pub(super) fn is_session_reduced(&self, id: &str, clients: &Directory) -> bool {
+        clients.find(id).is_some_and(|slot| match clients[slot].state.transit() {
             Some(Transit::Attaching(attaching)) => attaching.is_reduced,
-            _ => self.sessions.outbox.attachment(slot).is_some_and(|own| own.rights == SessionRights::Reduced),
+            _ => self.attachment(slot).is_some_and(|own| own.rights == SessionRights::Reduced),
         })
     }
 
     /// Compares a login with those of the sessions that it would resume.
-    pub(super) fn login_change(&self, check: &OwnerCheck) -> LoginChange {
+    pub(super) fn login_change(
+        &self,
+        check: &OwnerCheck,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+    ) -> LoginChange {
         let (pending, info) = (&check.waiting.pending, &check.waiting.pending.info);
         let tenant = info.grant.as_deref().map(Grant::encode_tenant).unwrap_or_default();
         let is_anonymous = pending.username().is_none_or(str::is_empty)
@@ -85,16 +97,26 @@ impl Shard {
                 LoginChange::None
             }
         };
-        let local = self.owned_subscriptions(&info.client_id);
+        let local = self.owned_subscriptions(&info.client_id, clients, subscriptions);
         check.subscriptions.iter().chain(&local).map(compare).max().unwrap_or(LoginChange::None)
     }
 
     /// Returns true if the login has to wait for the back ends.
-    pub(super) fn ask_about_resume(&self, serial: u64, check: &OwnerCheck, fx: &mut impl Effects) -> bool {
-        if check.awaited == Some(OwnerQueryTarget::BackEnds) || self.login_change(check) == LoginChange::None {
+    pub(super) fn ask_about_resume(
+        &self,
+        serial: u64,
+        check: &OwnerCheck,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        permissions: &Permissions,
+        fx: &mut impl Effects,
+    ) -> bool {
+        if check.awaited == Some(OwnerQueryTarget::BackEnds)
+            || self.login_change(check, clients, subscriptions) == LoginChange::None
+        {
             return false;
         }
-        let (client, wanted) = self.filters_for_back_ends(check, fx);
+        let (client, wanted) = self.filters_for_back_ends(check, clients, subscriptions, permissions, fx);
         if wanted.is_empty() {
             return false;
         }
@@ -105,9 +127,9 @@ impl Shard {
 
     /// True if release 0.4 has stored the session, and has delivered its messages without asking a back end. It has not noted which
     /// subscriptions an operator made (ADR 0147).
-    pub(super) fn lacks_markers(&self, check: &OwnerCheck) -> bool {
+    pub(super) fn lacks_markers(&self, check: &OwnerCheck, clients: &Directory, subscriptions: &Subscriptions) -> bool {
         let info = &check.waiting.pending.info;
-        let local = self.owned_subscriptions(&info.client_id);
+        let local = self.owned_subscriptions(&info.client_id, clients, subscriptions);
         info.zone.acl_read_check == ReadCheck::Subscribe
             && check.subscriptions.iter().chain(&local).all(|last| last.tenant.is_none() && !last.is_reduced)
     }
@@ -116,13 +138,16 @@ impl Shard {
     pub(super) fn filters_for_back_ends(
         &self,
         check: &OwnerCheck,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        permissions: &Permissions,
         fx: &mut impl Effects,
     ) -> (Client, Vec<(Operation, String)>) {
         let WaitingConn { pending, since } = &check.waiting;
         let id = pending.info.client_id.as_str();
         let mut client = Client::new(id.into(), pending, *since, State::Disconnected(Box::default()), fx.epoch());
         client.names = pending.login_attributes().map(Box::new);
-        let (local, mut wanted) = (self.owned_subscriptions(id), Vec::new());
+        let (local, mut wanted) = (self.owned_subscriptions(id, clients, subscriptions), Vec::new());
         let all = BTreeSet::from_iter(check.subscriptions.iter().chain(&local).flat_map(|it| &it.filters));
         let markers = all.iter().filter_map(|(text, _)| parse_marker(text));
         let assigned =
@@ -130,7 +155,7 @@ impl Shard {
         for (text, options) in all.iter().filter(|(text, _)| !is_marker(text) && !assigned.contains(text.as_str())) {
             let filter = client.strip_mountpoint(split_shared_filter(text).map_or(text.as_str(), |(_, filter)| filter));
             let operation = Options::unpack(*options).acl_operation();
-            if self.permissions.depends_on_back_end(&client, operation, filter)
+            if permissions.depends_on_back_end(&client, operation, filter)
                 && !fx.is_server_made_filter(filter, Profile(&client).into())
             {
                 wanted.push((operation, filter.to_owned()));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::sessions::allowance::ShortageAllowance;
 use crate::shard::Shard;
 use crate::shard::deliver::OUTPUT_HIGH_BYTES;
@@ -23,7 +24,9 @@ impl Shard {
         let (serial, sent) = (client.serial, client.info.counts.messages_out().total());
         self.sessions.spared.entry(slot).or_insert(ShortageAllowance::new(serial, sent)).take(serial, sent)
     }
+}
 
+impl Directory {
     /// Returns the `count` clients with the most buffered bytes, in descending order, and the total buffered for all
     /// clients. `output` returns the bytes that wait to be written to a connection.
     pub fn top_memory_users(&self, count: usize, output: impl Fn(ConnId) -> usize) -> (Vec<(Arc<str>, usize)>, usize) {
@@ -39,7 +42,7 @@ impl Shard {
                 true => unwritten,
             }
         };
-        let here = self.clients.iter().filter(|(_, client)| client.is_here());
+        let here = self.iter().filter(|(_, client)| client.is_here());
         let mut all: Vec<_> = here.map(|(_, client)| (bytes(client), &client.id)).collect();
         all.retain(|(bytes, _)| *bytes > 0);
         all.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));

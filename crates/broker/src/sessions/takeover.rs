@@ -24,7 +24,7 @@ impl Shard {
             let latest = of_peer.max(known.map(|slot| self.clients[slot].stamp));
             if latest.is_some_and(|claim| claim.unix_millis() > since.unix_millis()) {
                 let (conn, packet) = (pending.conn, pending.connect_packet());
-                return self.refuse_connect(conn, &packet, &pending.info, Reason::ServerUnavailable, fx);
+                return self.reporter().refuse_connect(conn, &packet, &pending.info, Reason::ServerUnavailable, fx);
             }
         }
         match known {
@@ -102,7 +102,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.has_raft_log() && self.needs_raft_log(&pending, fx) {
+        if self.sessions.outbox.has_raft_log() && self.sessions.outbox.needs_raft_log(&pending, fx) {
             let slot =
                 self.clients.add(Client::new(id, &pending, stamp, State::Disconnected(Box::default()), fx.epoch()));
             return self.request_replicated_session(slot, pending, now, fx);
@@ -117,15 +117,21 @@ impl Shard {
 
     /// Resumes a session that this node has kept.
     fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        self.renew_claim_at(slot, pending.backdate(fx.next_stamp(), fx.epoch(), now), fx);
-        self.report_session(slot, SessionChange::TakenOver, fx);
+        self.sessions.registry.renew_claim_at(
+            slot,
+            pending.backdate(fx.next_stamp(), fx.epoch(), now),
+            &mut self.clients,
+            &self.settings,
+            fx,
+        );
+        self.clients.report_session(slot, SessionChange::TakenOver, &self.subscriptions, fx);
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {
             State::Disconnected(kept) => std::mem::take(&mut kept.inflight),
             _ => InflightState::default(),
         };
         // The will is not published: the client is back before its delay has passed. [MQTT-3.1.3-9]
-        self.open_connection(slot, &pending, Some(inflight), now, fx);
+        self.clients.open_connection(slot, &pending, Some(inflight), now, fx);
         self.stats.session_resumed += 1;
         self.complete_connect(slot, &pending, true, now, fx);
     }
@@ -135,6 +141,6 @@ impl Shard {
         self.clients.bind_conn(pending.conn, slot);
         let waiting = WaitingConn { pending, since: fx.next_stamp() };
         let last = self.clients[slot].waiting_conn_mut().and_then(|last| last.replace(waiting));
-        self.refuse_replaced(last, fx);
+        self.reporter().refuse_replaced(last, fx);
     }
 }

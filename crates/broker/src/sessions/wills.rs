@@ -8,15 +8,22 @@ use cluster::Stamp;
 use mqtt::{MessageRef, Now};
 
 use crate::clients::client::Client;
+use crate::clients::directory::Directory;
 use crate::clients::will::Will;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
 use crate::observers::profile::OwnedProfile;
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
+use crate::sessions::ShardSessions;
 use crate::sessions::handoff::held_wills::HeldWill;
+use crate::sessions::handoff::held_wills::HeldWills;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::published_wills::PublishedWill;
+use crate::sessions::handoff::published_wills::PublishedWills;
+use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
@@ -38,87 +45,20 @@ impl Shard {
     pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
         let client = &self.clients[slot];
         let will = client.will.clone().filter(|_| !fx.is_tenant_deleted_since(&client.id, client.info.connected_at));
-        let will = will.filter(|_| self.is_will_allowed(slot, now))?;
-        let new = self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
+        let will = will.filter(|_| self.acl().is_will_allowed(slot, now))?;
+        let new =
+            self.subscriptions.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
         Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
-    }
-
-    /// Makes a client that is connected to a peer announce itself again, as its earlier will has come only now.
-    pub(super) fn report_will_to_owner(&self, client: &str, fx: &mut impl Effects) {
-        if let Some((peer, claim)) = self.sessions.registry.owner(client) {
-            HandoffMessage::WillPublished { claim, is_presumed: false }.send(peer, client, fx);
-        }
-    }
-
-    /// Like [`Shard::report_will_to_owner`]. A peer that is out of reach hears of the will at its return.
-    pub(super) fn report_late_will(&mut self, client: &str, fx: &mut impl Effects) {
-        self.report_will_to_owner(client, fx);
-        if self.sessions.registry.reunited_at().is_none() {
-            self.sessions
-                .published_wills
-                .record(client.as_bytes(), PublishedWill { at: fx.epoch(), is_presumed: false });
-        }
-    }
-
-    /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
-    #[inline]
-    pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        if !self.sessions.registry.precedes_return(peer, client) {
-            if let Some(reunited) = self.sessions.registry.reunited_at() {
-                self.sessions.published_wills.forget_before(client, claim, reunited);
-            }
-            return;
-        }
-        // A will that is still on its way is reported when it has come.
-        if let Some(PublishedWill { is_presumed, .. }) = self.sessions.published_wills.take(client)
-            && !self.sessions.outbox.is_claimed_for_will(client)
-        {
-            HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
-        }
-        // Discard the will of an older local connection: it would be published after the messages of the newer connection.
-        let old = self.clients.find(client).map(|slot| &mut self.clients[slot]);
-        old.into_iter().filter(|old| old.is_connected() && old.stamp < claim).for_each(|old| old.will = None);
     }
 }
 
 /// The end of the connection, and the wait of an evicted client's will.
 impl Shard {
-    /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time. Also keeps
-    /// any will from overtaking the client's earlier messages.
-    pub(super) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
-        if self.sessions.outbox.is_divided() {
-            self.fence_will(slot);
-        }
-        let claim = self.sessions.registry.owner(&self.clients[slot].id).map(|(_, claim)| claim);
-        self.stamp_will_end_before(slot, claim, fx);
-    }
-
-    /// Stamps a retained will. Its connection has ended no later than the claim of a newer one.
-    pub(super) fn stamp_will_end_before(&mut self, slot: u32, claim: Option<Stamp>, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain) else {
-            return;
-        };
-        let topic = self.rewritten_topic(will.topic, Profile(client).into(), fx).ok().flatten();
-        // Date the end of the connection back by the keep-alive timeout. The client may have left long before this node
-        // noticed, and may since have connected on the other side of a network split.
-        let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
-        let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
-        let will = MessageRef { topic: topic.as_deref().unwrap_or(will.topic), ..will };
-        let time = ConnectionEnd::time_after(fx.retained_stamp(will.topic), alive);
-        let successor = claim.filter(|it| *it > client.stamp).map(|claim| claim.time).or_else(|| {
-            value_of_later_connection(&will, client.stamp, &self.sessions.registry, fx).map(|value| value.time - 1)
-        });
-        if let Some(will) = &mut self.clients[slot].will {
-            ConnectionEnd::Seen(successor.map_or(time, |at| at.min(time))).store_in_will(&mut will.message);
-        }
-    }
-
     /// Writes a will that other nodes have published to the retained store again, as they do not know that the connection
     /// lasted until now.
     pub(super) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let open = self.clients[slot].will.clone();
-        self.stamp_will_end(slot, fx);
+        self.sessions.stamp_will_end(slot, &mut self.clients, &self.subscriptions, fx);
         let will = self.will_for_log(slot, now, fx);
         self.clients[slot].will = open;
         let Some(will) = will else { return };
@@ -135,7 +75,7 @@ impl Shard {
 
     /// Takes the will from a client that is about to be evicted, and lets it wait for the next connection to any node.
     pub(super) fn hold_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.stamp_will_end(slot, fx);
+        self.sessions.stamp_will_end(slot, &mut self.clients, &self.subscriptions, fx);
         let client = &self.clients[slot];
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let group = self.sessions.outbox.group_of(&id);
@@ -146,7 +86,7 @@ impl Shard {
             self.sessions
                 .outbox
                 .push_extension(group, &Extension::Will(WillRequest::Start { id: &id, stamp: stamp.time, will }));
-            self.claim_until_applied(id, group.into(), now).asks_log = true;
+            self.sessions.outbox.claim_until_applied(id, group.into(), now, &mut self.clients).asks_log = true;
         } else if let Some(will) = &client.will {
             let (due_at, mut header) = (now.plus(u64::from(will.delay) * 1_000), Vec::new());
             encode_header(client, &mut header);
@@ -159,7 +99,8 @@ impl Shard {
     /// connection comes unless its client returns. If this node was the one that was cut off, the Raft log publishes that itself.
     pub(super) fn replace_skipped_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
-        let is_in_touch = !self.groups_out_of_touch(now).contains(self.sessions.outbox.group_of(&client.id));
+        let is_in_touch =
+            !self.sessions.outbox.groups_out_of_touch(now).contains(self.sessions.outbox.group_of(&client.id));
         if is_in_touch && client.is_connected() && (has_will_copy_in_log(client) || client.is_replicated()) {
             self.retain_published_will(slot, now, fx);
             self.clients[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
@@ -167,17 +108,9 @@ impl Shard {
         }
     }
 
-    pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        // Tell the peer to which the will is in transit. The client's new connection may have ended when the will arrives,
-        // so the peer could not see that the client came back.
-        if let Some(peer) = self.sessions.held_wills.cancel(client, claim) {
-            HandoffMessage::WillCancelled(claim).send(peer, client, fx);
-        }
-    }
-
     /// Hands some wills of evicted clients to one of these peers, as this node stops. Each is kept until confirmed.
     pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
-        let Some(&to) = recipients.get(self.rng.next() as usize % recipients.len().max(1)) else { return };
+        let Some(&to) = recipients.get(self.rng.next_u64() as usize % recipients.len().max(1)) else { return };
         while let Some((client, will)) = self.sessions.held_wills.begin_next_transfer(to) {
             HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }.send(to, client, fx);
         }
@@ -200,7 +133,7 @@ impl Shard {
             self.sessions.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
             let own = self.clients.find(client).map(|slot| self.clients[slot].stamp);
             if let Some(claim) = own.max(self.sessions.registry.owner(client).map(|(_, claim)| claim)) {
-                self.cancel_held_will(client, claim, fx);
+                self.sessions.held_wills.cancel_held_will(client, claim, fx);
             }
         }
         HandoffMessage::WillAnswer { is_taken }.send(from, client, fx);
@@ -232,13 +165,9 @@ impl Shard {
         let groups = self.sessions.outbox.groups_since(staged);
         if !groups.is_empty() {
             self.sessions.outbox.name_staged_will(client, stamp.time);
-            self.claim_until_applied(Arc::clone(client), groups, now).has_will = true;
+            self.sessions.outbox.claim_until_applied(Arc::clone(client), groups, now, &mut self.clients).has_will =
+                true;
         }
-    }
-
-    /// A copy of a client for the events of its will, if an observer may want them.
-    pub(super) fn will_owner_for_events(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
-        self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::from_client(client))
     }
 
     /// Writes a will from the Raft log to the retained store. All nodes use the same timestamp, unless one has a later
@@ -246,7 +175,7 @@ impl Shard {
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
         let (message, started) = (will.message.view(), self.sessions.outbox.wills.started);
         let known = fx.retained_stamp(message.topic);
-        let is_gone = will.is_presumed && !will.is_node_back && !self.may_be_back(&message, known, fx);
+        let is_gone = will.is_presumed && !will.is_node_back && !self.sessions.outbox.may_be_back(&message, known, fx);
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);
@@ -269,15 +198,6 @@ impl Shard {
         }
     }
 
-    /// True if the retained message with the timestamp `known` may be from after the return of a lost node.
-    fn may_be_back(&self, will: &MessageRef<'_>, known: Option<Stamp>, fx: &impl Effects) -> bool {
-        // In a two-node cluster, the other node may be back before the Raft histories have merged.
-        let awaits_merge = self.sessions.outbox.is_alone && fx.interest().reaches_any_peer();
-        // A guest may get the will seconds after the other nodes.
-        let is_late = fx.epoch().0 > will.created.0 + LATE_WILL_MS;
-        awaits_merge || (is_late && known.is_some_and(|known| known.unix_millis() > will.created.0))
-    }
-
     /// Delivers a will from the Raft log to sessions in memory. The log has queued it for replicated sessions and their
     /// groups.
     pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
@@ -285,7 +205,7 @@ impl Shard {
         let message = whole.view();
         if self.settings.rechecks_publishers && fx.is_publisher_banned(&message) {
             if is_in_charge {
-                self.drop_will(None, whole, WillDropCause::Banned, fx);
+                self.reporter().drop_will(None, whole, WillDropCause::Banned, fx);
             }
             return;
         }
@@ -309,7 +229,7 @@ impl Shard {
             && let Some((peer, claim)) = self.sessions.registry.owner(client)
             && (is_from_split || self.sessions.outbox.is_alone)
         {
-            self.reconcile_wills(peer, client, claim, fx);
+            self.sessions.reconcile_wills(peer, client, claim, &mut self.clients, fx);
         }
         let mut targets = Targets::default();
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
@@ -320,7 +240,7 @@ impl Shard {
             }
             return;
         }
-        let mut cache = self.take_encode_cache();
+        let mut cache = self.buffers.take_encode_cache();
         let is_retained =
             message.retain && self.subscriptions.destination.number() == 0 && self.retain_logged_will(&will, fx);
         self.stats.messages_publish += u64::from(is_in_charge);
@@ -329,18 +249,139 @@ impl Shard {
             self.observe_published(None, &message, is_retained, fx);
         }
         if is_in_charge && targets.is_empty() {
-            self.record_drop(None, &message, DropReason::NoSubscribers, fx);
+            self.reporter().record_drop(None, &message, DropReason::NoSubscribers, fx);
         }
         let (publication, is_ordered) = (PublicationId::default(), message.qos > mqtt::QoS::AtMostOnce);
         let origin = MessageOrigin { publication, from: None, is_observed: targets.is_observed, is_ordered };
         for target in targets.own {
             self.deliver(target, &message, &mut cache, origin, fx);
         }
-        self.return_encode_cache(cache);
+        self.buffers.return_encode_cache(cache);
         for group in targets.groups.iter().filter(|_| is_in_charge) {
             if group.candidates.iter().all(|candidate| !candidate.destination.is_log()) {
                 self.redispatch_to_group(&shared_key(&group.name, &group.filter), whole, HOPS_MAX, fx);
             }
         }
+    }
+}
+
+impl ClaimRegistry {
+    /// Makes a client that is connected to a peer announce itself again, as its earlier will has come only now.
+    pub(super) fn report_will_to_owner(&self, client: &str, fx: &mut impl Effects) {
+        if let Some((peer, claim)) = self.owner(client) {
+            HandoffMessage::WillPublished { claim, is_presumed: false }.send(peer, client, fx);
+        }
+    }
+
+    /// Stamps a retained will. Its connection has ended no later than the claim of a newer one.
+    pub(super) fn stamp_will_end_before(
+        &self,
+        slot: u32,
+        claim: Option<Stamp>,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        let client = &clients[slot];
+        let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain) else {
+            return;
+        };
+        let topic = subscriptions.rewritten_topic(will.topic, Profile(client).into(), fx).ok().flatten();
+        // Date the end of the connection back by the keep-alive timeout. The client may have left long before this node
+        // noticed, and may since have connected on the other side of a network split.
+        let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
+        let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
+        let will = MessageRef { topic: topic.as_deref().unwrap_or(will.topic), ..will };
+        let time = ConnectionEnd::time_after(fx.retained_stamp(will.topic), alive);
+        let successor = claim
+            .filter(|it| *it > client.stamp)
+            .map(|claim| claim.time)
+            .or_else(|| value_of_later_connection(&will, client.stamp, self, fx).map(|value| value.time - 1));
+        if let Some(will) = &mut clients[slot].will {
+            ConnectionEnd::Seen(successor.map_or(time, |at| at.min(time))).store_in_will(&mut will.message);
+        }
+    }
+}
+
+impl PublishedWills {
+    /// Like `report_will_to_owner`. A peer that is out of reach hears of the will at its return.
+    pub(super) fn report_late_will(&mut self, client: &str, registry: &ClaimRegistry, fx: &mut impl Effects) {
+        registry.report_will_to_owner(client, fx);
+        if registry.reunited_at().is_none() {
+            self.record(client.as_bytes(), PublishedWill { at: fx.epoch(), is_presumed: false });
+        }
+    }
+}
+
+impl ShardSessions {
+    /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
+    #[inline]
+    pub(super) fn reconcile_wills(
+        &mut self,
+        peer: Destination,
+        client: &str,
+        claim: Stamp,
+        clients: &mut Directory,
+        fx: &mut impl Effects,
+    ) {
+        if !self.registry.precedes_return(peer, client) {
+            if let Some(reunited) = self.registry.reunited_at() {
+                self.published_wills.forget_before(client, claim, reunited);
+            }
+            return;
+        }
+        // A will that is still on its way is reported when it has come.
+        if let Some(PublishedWill { is_presumed, .. }) = self.published_wills.take(client)
+            && !self.outbox.is_claimed_for_will(client)
+        {
+            HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
+        }
+        // Discard the will of an older local connection: it would be published after the messages of the newer connection.
+        let old = clients.find(client).map(|slot| &mut clients[slot]);
+        old.into_iter().filter(|old| old.is_connected() && old.stamp < claim).for_each(|old| old.will = None);
+    }
+
+    /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time. Also keeps
+    /// any will from overtaking the client's earlier messages.
+    pub(super) fn stamp_will_end(
+        &mut self,
+        slot: u32,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        if self.outbox.is_divided() {
+            self.fence_will(slot, clients, subscriptions);
+        }
+        let claim = self.registry.owner(&clients[slot].id).map(|(_, claim)| claim);
+        self.registry.stamp_will_end_before(slot, claim, clients, subscriptions, fx);
+    }
+}
+
+impl HeldWills {
+    pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
+        // Tell the peer to which the will is in transit. The client's new connection may have ended when the will arrives,
+        // so the peer could not see that the client came back.
+        if let Some(peer) = self.cancel(client, claim) {
+            HandoffMessage::WillCancelled(claim).send(peer, client, fx);
+        }
+    }
+}
+
+impl Subscriptions {
+    /// A copy of a client for the events of its will, if an observer may want them.
+    pub(super) fn will_owner_for_events(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
+        self.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::from_client(client))
+    }
+}
+
+impl RaftOutbox {
+    /// True if the retained message with the timestamp `known` may be from after the return of a lost node.
+    fn may_be_back(&self, will: &MessageRef<'_>, known: Option<Stamp>, fx: &impl Effects) -> bool {
+        // In a two-node cluster, the other node may be back before the Raft histories have merged.
+        let awaits_merge = self.is_alone && fx.interest().reaches_any_peer();
+        // A guest may get the will seconds after the other nodes.
+        let is_late = fx.epoch().0 > will.created.0 + LATE_WILL_MS;
+        awaits_merge || (is_late && known.is_some_and(|known| known.unix_millis() > will.created.0))
     }
 }

@@ -5,20 +5,106 @@ use mqtt::{Message, MessageRef, Now, Packet};
 
 use super::{Shard, check_filter};
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
+use crate::permissions::Permissions;
+use crate::routing::subscriptions::Subscriptions;
+use crate::shard::events::Reporter;
 use model::access::{
     Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, WillDropCause,
     is_checked_at_subscribe,
 };
 use model::drops::DropReason;
 use model::info::ConnId;
+use model::settings::Settings;
+use model::stats::Stats;
+
+/// The parts of a shard that decide whether a client may publish, subscribe or receive.
+pub(crate) struct AclCheck<'a> {
+    pub clients: &'a mut Directory,
+    pub permissions: &'a mut Permissions,
+    pub subscriptions: &'a Subscriptions,
+    pub settings: &'a Settings,
+    pub stats: &'a mut Stats,
+}
 
 impl Shard {
+    #[inline(always)]
+    pub(crate) fn acl(&mut self) -> AclCheck<'_> {
+        let Shard { clients, permissions, subscriptions, settings, stats, .. } = self;
+        AclCheck { clients, permissions, subscriptions, settings, stats }
+    }
+
+    /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
+    pub fn missing_verdicts(&mut self, conn: ConnId, packet: &Packet<'_>, now: Now) -> Vec<(Operation, String)> {
+        self.acl().collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
+            (Packet::Publish(publish), State::Connected { session, .. }) => {
+                let operation = Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
+                need(operation, session.topic_of(publish).unwrap_or_default());
+            }
+            (Packet::Subscribe(subscribe), State::Connected { .. }) => {
+                for wanted in subscribe.filters() {
+                    if let Ok(parsed) = check_filter(wanted.filter, &client.zone)
+                        && is_checked_at_subscribe(parsed, &client.zone)
+                    {
+                        need(Operation::Subscribe { qos: wanted.options.qos }, parsed.filter());
+                    }
+                }
+            }
+            _ => {}
+        })
+    }
+
+    /// Stores the answers of back ends for [`Shard::missing_verdicts`]. The driver can then pass the packet in again.
+    pub fn on_verdicts(&mut self, conn: ConnId, answers: Vec<AclAnswer>) {
+        if let Some(slot) = self.clients.slot_of_conn(conn) {
+            self.clients[slot].acl_cache.get_or_insert_default().add_back_end_answers(answers);
+        }
+    }
+
+    /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
+    /// a rule about them could not deny the will after a restart. A will that is barred from its topic is dropped too.
+    pub(super) fn drop_will_denied_by_attributes(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let is_barred = client.will.as_ref().is_some_and(|will| client.is_barred_from(will.message.view().topic));
+        if (is_barred || client.grant().is_some_and(|grant| !grant.attributes.is_empty()))
+            && self.acl().will_verdict(slot, now) == Some(Verdict::Deny)
+            && let Some(will) = self.clients[slot].will.take()
+        {
+            self.reporter().drop_will(Some(slot), &will.message, WillDropCause::Denied, fx);
+        }
+    }
+
+    /// Replaces the ACL rules, and discards the verdicts that were cached for the old rules.
+    pub fn set_access(&mut self, access: Box<dyn Access>) {
+        self.permissions.set_rules(access);
+        for client in self.clients.iter_mut() {
+            (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
+            client.will.iter_mut().for_each(|will| will.query = 0);
+        }
+        let with_will = self.clients.iter().filter(|(_, client)| client.will.is_some());
+        self.sessions.will_sources_changed(with_will.map(|(slot, _)| slot));
+    }
+
+    /// Empties the ACL cache of one client, or of all clients if `client` is `None`.
+    pub fn clear_acl_cache(&mut self, client: Option<&str>) {
+        match client {
+            Some(id) => {
+                if let Some(slot) = self.clients.find(id) {
+                    self.clients[slot].acl_cache = None;
+                }
+            }
+            None => self.clients.iter_mut().for_each(|client| client.acl_cache = None),
+        }
+    }
+}
+
+impl AclCheck<'_> {
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
     #[inline]
     fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        self.permissions.check(&mut self.clients[slot], operation, topic, now, &mut self.stats)
+        self.permissions.check(&mut self.clients[slot], operation, topic, now, self.stats)
     }
 
     /// Checks whether a client may publish to a topic.
@@ -43,7 +129,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> Verdict {
-        if self.wants_event(EventKind::AclChecked) {
+        if self.subscriptions.wants_event(EventKind::AclChecked) {
             return self.authorize_observed(slot, operation, topic, now, fx);
         }
         self.check_operation(slot, operation, topic, now)
@@ -107,27 +193,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         client.zone.acl_read_check == ReadCheck::Delivery
             || fx.is_server_made_filter(filter, Profile(client).into())
-            || self.permissions.check_locally(client, operation, filter, now, &mut self.stats) != Some(Verdict::Deny)
-    }
-
-    /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
-    pub fn missing_verdicts(&mut self, conn: ConnId, packet: &Packet<'_>, now: Now) -> Vec<(Operation, String)> {
-        self.collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
-            (Packet::Publish(publish), State::Connected { session, .. }) => {
-                let operation = Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
-                need(operation, session.topic_of(publish).unwrap_or_default());
-            }
-            (Packet::Subscribe(subscribe), State::Connected { .. }) => {
-                for wanted in subscribe.filters() {
-                    if let Ok(parsed) = check_filter(wanted.filter, &client.zone)
-                        && is_checked_at_subscribe(parsed, &client.zone)
-                    {
-                        need(Operation::Subscribe { qos: wanted.options.qos }, parsed.filter());
-                    }
-                }
-            }
-            _ => {}
-        })
+            || self.permissions.check_locally(client, operation, filter, now, self.stats) != Some(Verdict::Deny)
     }
 
     /// Begins the authorization of a packet, and returns the ACL checks that need a back end. The closure `list` enumerates
@@ -170,34 +236,6 @@ impl Shard {
         missing
     }
 
-    /// Stores the answers of back ends for [`Shard::missing_verdicts`]. The driver can then pass the packet in again.
-    pub fn store_verdicts(&mut self, conn: ConnId, answers: Vec<AclAnswer>) {
-        if let Some(slot) = self.clients.slot_of_conn(conn) {
-            self.clients[slot].acl_cache.get_or_insert_default().add_back_end_answers(answers);
-        }
-    }
-
-    /// Logs and counts a will that is not published.
-    #[cold]
-    pub(crate) fn drop_will(&mut self, slot: Option<u32>, will: &Message, cause: WillDropCause, fx: &mut impl Effects) {
-        let message = MessageRef { created: fx.epoch(), ..will.view() };
-        fx.log_dropped_will(&message, cause);
-        self.record_drop(slot, &message, DropReason::WillNotAuthorized, fx);
-    }
-
-    /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
-    /// a rule about them could not deny the will after a restart. A will that is barred from its topic is dropped too.
-    pub(super) fn drop_will_denied_by_attributes(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let is_barred = client.will.as_ref().is_some_and(|will| client.is_barred_from(will.message.view().topic));
-        if (is_barred || client.grant().is_some_and(|grant| !grant.attributes.is_empty()))
-            && self.will_verdict(slot, now) == Some(Verdict::Deny)
-            && let Some(will) = self.clients[slot].will.take()
-        {
-            self.drop_will(Some(slot), &will.message, WillDropCause::Denied, fx);
-        }
-    }
-
     pub(crate) fn is_will_allowed(&mut self, slot: u32, now: Now) -> bool {
         self.will_verdict(slot, now) == Some(Verdict::Allow)
     }
@@ -206,31 +244,18 @@ impl Shard {
     pub(crate) fn will_verdict(&mut self, slot: u32, now: Now) -> Option<Verdict> {
         let client = &mut self.clients[slot];
         let will = client.will.take()?;
-        let verdict = self.permissions.last_will_verdict(&will, client, &self.settings, now, &mut self.stats);
+        let verdict = self.permissions.last_will_verdict(&will, client, self.settings, now, self.stats);
         client.will = Some(will);
         verdict
     }
+}
 
-    /// Replaces the ACL rules, and discards the verdicts that were cached for the old rules.
-    pub fn set_access(&mut self, access: Box<dyn Access>) {
-        self.permissions.set_rules(access);
-        for client in self.clients.iter_mut() {
-            (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
-            client.will.iter_mut().for_each(|will| will.query = 0);
-        }
-        let with_will = self.clients.iter().filter(|(_, client)| client.will.is_some());
-        self.sessions.will_sources_changed(with_will.map(|(slot, _)| slot));
-    }
-
-    /// Empties the ACL cache of one client, or of all clients if `client` is `None`.
-    pub fn clear_acl_cache(&mut self, client: Option<&str>) {
-        match client {
-            Some(id) => {
-                if let Some(slot) = self.clients.find(id) {
-                    self.clients[slot].acl_cache = None;
-                }
-            }
-            None => self.clients.iter_mut().for_each(|client| client.acl_cache = None),
-        }
+impl Reporter<'_> {
+    /// Logs and counts a will that is not published.
+    #[cold]
+    pub(crate) fn drop_will(&mut self, slot: Option<u32>, will: &Message, cause: WillDropCause, fx: &mut impl Effects) {
+        let message = MessageRef { created: fx.epoch(), ..will.view() };
+        fx.log_dropped_will(&message, cause);
+        self.record_drop(slot, &message, DropReason::WillNotAuthorized, fx);
     }
 }

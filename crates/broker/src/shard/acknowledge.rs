@@ -5,6 +5,7 @@ use mqtt::session::AckTicket;
 
 use super::Shard;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::clients::tickets::{DeferredAck, Tickets};
 use crate::effects::{AllowedPackets, Effects, Ticket};
 use model::info::ConnId;
@@ -27,7 +28,7 @@ impl Shard {
         let DeferredAck { slot, serial, ack, reason } = self.tickets.release(ticket, reason)?;
         let conn = self.clients.conn_with_serial(slot, serial)?;
         if reason.is_error() && !self.clients[slot].info.version.is_v5() {
-            self.refuse_publish(slot, conn, ack, fx);
+            self.clients.refuse_publish(slot, conn, ack, fx);
         } else {
             self.answer_publish(slot, conn, ack, reason, None, fx);
         }
@@ -67,11 +68,13 @@ impl Shard {
         self.tickets.attach_ack(ticket, DeferredAck { slot, serial: self.clients[slot].serial, ack, reason });
         fx.hold_back_input(conn, AllowedPackets::Messages);
     }
+}
 
+impl Directory {
     /// Refuses a message for which there is no capacity. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client
     /// sends the message again when it is back [MQTT-4.4.0-1].
     pub(crate) fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
+        let client = &mut self[slot];
         let State::Connected { session, .. } = &mut client.state else { return };
         if client.info.version.is_v5() {
             session.acknowledge(ack, Reason::QuotaExceeded, fx.out(conn));

@@ -6,6 +6,7 @@ use mqtt::{Message, MessageRef, Now, QoS, Reason};
 use super::Shard;
 use super::dispatch::{DispatchMetadata, Recipients};
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::{AllowedPackets, Effects};
 use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
 use crate::routing::targets::{RouteCache, Targets};
@@ -18,13 +19,8 @@ use replica::SessionGroups;
 const PAYLOAD_BYTES_MAX: usize = 255 << 20;
 
 impl Shard {
-    /// Returns the connection that published a message under review, if it is still connected.
-    pub fn connection_awaiting_review(&self, postponed: &PostponedMessage) -> Option<ConnId> {
-        postponed.packet.and_then(|packet| self.clients.conn_with_serial(packet.slot, packet.serial))
-    }
-
     /// Continues with a message after its external review. The driver has already resumed the connection.
-    pub fn resume_after_review(
+    pub fn on_review_done(
         &mut self,
         postponed: PostponedMessage,
         revision: ReviewResult,
@@ -32,9 +28,9 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         match postponed.packet {
-            Some(packet) if self.connection_awaiting_review(&postponed).is_some() => {
+            Some(packet) if self.clients.connection_awaiting_review(&postponed).is_some() => {
                 let message = postponed.message;
-                match packet.ack.qos2_packet_id().and_then(|_| self.routes_awaited_by(packet.slot, now, fx)) {
+                match packet.ack.qos2_packet_id().and_then(|_| self.sessions.routes_awaited_by(packet.slot, now, fx)) {
                     Some(awaited) => self.publish_when_routed(
                         Box::new(UnroutedPublish {
                             packet,
@@ -85,13 +81,13 @@ impl Shard {
                 }
             }
         };
-        self.record_drop(client, &message.view(), reason, fx);
+        self.reporter().record_drop(client, &message.view(), reason, fx);
         Err(reason)
     }
 
     /// Continues with a PUBLISH, unless it still has to wait for routes or because of its weight.
     pub(crate) fn publish_when_routed(&mut self, publish: Box<UnroutedPublish>, now: Now, fx: &mut impl Effects) {
-        if let Some(publish) = self.await_routes(publish, now, fx) {
+        if let Some(publish) = self.sessions.await_routes(publish, now, &self.clients, fx) {
             self.resume_publish(publish.packet, publish.message, publish.revision, now, fx);
         }
     }
@@ -112,7 +108,7 @@ impl Shard {
             fx.hold_back_input(conn, AllowedPackets::Messages);
         }
         if qos == QoS::ExactlyOnce {
-            self.session_changed(slot, Changed::ConfirmedState);
+            self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         }
         (self.source.is_dup, self.source.qos) = (is_dup, qos);
         match self.apply_review_result(Some(slot), original, revision, fx).as_ref().map(Message::view) {
@@ -147,7 +143,7 @@ impl Shard {
         let PostponedPacket { slot, ack, .. } = packet;
         let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
-        let mut cache = self.take_encode_cache();
+        let mut cache = self.buffers.take_encode_cache();
         let (ticket, retained) =
             if message.retain { self.retain_published(slot, message, &mut cache, fx) } else { (None, None) };
         let mark = self.sessions.publish_mark();
@@ -163,7 +159,14 @@ impl Shard {
             self.end_log_ordering(slot, &mut routes.trail, now, fx);
         }
         self.targets.cache_if_large(&mut routes.targets);
-        self.return_encode_cache(cache);
+        self.buffers.return_encode_cache(cache);
         self.clients[slot].publisher = publisher;
+    }
+}
+
+impl Directory {
+    /// Returns the connection that published a message under review, if it is still connected.
+    pub fn connection_awaiting_review(&self, postponed: &PostponedMessage) -> Option<ConnId> {
+        postponed.packet.and_then(|packet| self.conn_with_serial(packet.slot, packet.serial))
     }
 }

@@ -24,7 +24,7 @@ impl Shard {
     }
 
     /// Ends one wait that delays the acknowledgement with this ticket. An error in `reason` refuses the message.
-    pub fn release_hold(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
+    pub fn on_hold_released(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
         if let Some((slot, conn)) = self.end_ack_wait(ticket, reason, fx) {
             self.resume_after_ack(slot, conn, now, fx);
         }
@@ -47,7 +47,7 @@ impl Shard {
     }
 
     /// Handles the answer to [`crate::PeerEffects::request_exclusive`]. `granted` tells for each filter whether it is granted.
-    pub fn exclusive_answered(&mut self, ticket: Ticket, granted: &[bool], now: Now, fx: &mut impl Effects) {
+    pub fn on_exclusive_answered(&mut self, ticket: Ticket, granted: &[bool], now: Now, fx: &mut impl Effects) {
         match self.pending.take(ticket) {
             Some(PendingAction::Exclusive(answer)) => self.subscribe_exclusive(*answer, ticket, granted, now, fx),
             Some(PendingAction::KeepExclusive { filters }) => {
@@ -78,7 +78,7 @@ impl Shard {
             // During the wait, the client may have disconnected or lost its permission to subscribe.
             let is_allowed = conn.is_some() && {
                 let filter = self.clients[slot].strip_mountpoint(&wanted.filter).to_owned();
-                self.still_may_subscribe(slot, wanted.options.acl_operation(), &filter, now, fx)
+                self.acl().still_may_subscribe(slot, wanted.options.acl_operation(), &filter, now, fx)
             };
             if !is_allowed {
                 fx.release_exclusive(&wanted.filter, ticket);
@@ -92,16 +92,16 @@ impl Shard {
                 (wanted.retain_handling, Properties::from_trusted_bytes(&wanted.properties));
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties };
             self.announce_subscription(slot, None, &wanted.filter, wanted.options, request, fx);
-            self.session_changed(slot, Changed::State);
+            self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
             answer.is_announced |= added.is_announced;
             if should_send_retained(wanted.retain_handling, added) {
-                self.schedule_retained_replay(slot, &wanted.filter, wanted.options);
+                self.clients.schedule_retained_replay(slot, &wanted.filter, wanted.options, &self.settings);
             }
         }
         self.pending.remove_suback(serial);
         let Some(conn) = conn else { return };
         if !self.delay_suback(&mut answer, |_| {}, now, fx) {
-            self.resume_reading(slot, conn, fx);
+            self.pending.resume_reading(slot, conn, &self.clients, fx);
             self.answer_subscribe(slot, conn, answer.packet_id, &answer.codes, fx);
             self.end_if_closing(slot, conn, now, fx);
         }

@@ -50,15 +50,15 @@ impl Shard {
         let State::Connected { session, .. } = &client.state else { return None };
         let is_behind_others = is_answered && session.has_pending_acks();
         let topic = message.topic;
-        self.look_up_targets(targets, topic, fx);
+        self.targets.look_up_targets(targets, topic, &self.subscriptions, fx);
         // Handle the messages one by one if observers watch them: an observed client on any node may get them, and the
         // messages of a burst would all have the same timestamp.
-        if targets.is_observed || self.wants_event(EventKind::AclChecked) {
+        if targets.is_observed || self.subscriptions.wants_event(EventKind::AclChecked) {
             return None;
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         if targets.has_log() {
-            count_max = count_max.min(self.burst_capacity(slot, message, targets, trail)?);
+            count_max = count_max.min(self.sessions.burst_capacity(slot, message, targets, trail, &self.clients)?);
         } else if is_behind_others {
             // Acknowledgements are sent in order, and only those that wait for the Raft log can queue up behind others.
             return None;
@@ -93,14 +93,14 @@ impl Shard {
         // The first message has already been counted.
         let others = count - 1;
         self.permissions.count_allowed(&self.clients[from], Operation::PUBLISH, others, &mut self.stats);
-        self.count_published(from, first.qos, others);
+        self.reporter().count_published(from, first.qos, others);
         self.clients[from].info.counts.packets_in += others;
         self.stats.packets_received += others;
         self.stats.packets_publish_received += others;
         let mut recipients = Recipients::default();
         let targets = &mut routes.targets;
         if targets.is_empty() {
-            self.record_drops(Some(from), burst.count(), DropReason::NoSubscribers, fx);
+            self.reporter().record_drops(Some(from), burst.count(), DropReason::NoSubscribers, fx);
             return recipients;
         }
         if !targets.groups.is_empty() {
@@ -115,12 +115,13 @@ impl Shard {
         recipients.count = targets.own.len() + targets.destinations.len();
         let publication = self.publications.reserve_ids(count);
         self.deliver_burst(burst, (publication, first), Some(from), cache, targets, fx);
-        let destinations = targets.destinations_for(|| self.skips_qos0_routes(first, false));
+        let destinations =
+            targets.destinations_for(|| self.sessions.skips_qos0_routes(first, false, &self.subscriptions));
         self.forward_burst(burst, (publication, first), destinations, fx);
         recipients
     }
 
-    /// Takes a burst from another destination. See [`Shard::receive_forwarded`].
+    /// Takes a burst from another destination. See [`Shard::handle_forwarded`].
     pub(super) fn on_forwarded_burst(
         &mut self,
         from: Destination,
@@ -139,20 +140,24 @@ impl Shard {
         let first = frame.head.publication;
         self.publications.record_arrival(nth_publication_id(first, burst.count() - 1), fx.epoch().0 / 1000);
         let mut routes = self.targets.relayed.take().unwrap_or_default();
-        let mut cache = self.take_encode_cache();
-        self.look_up_targets(&mut routes.targets, message.topic, fx);
-        if routes.targets.is_observed && self.is_watched(None, Some(message)) {
-            burst.payloads().for_each(|payload| self.report_arrived(from, &MessageRef { payload, ..*message }, fx));
+        let mut cache = self.buffers.take_encode_cache();
+        self.targets.look_up_targets(&mut routes.targets, message.topic, &self.subscriptions, fx);
+        if routes.targets.is_observed && self.clients.is_watched(None, Some(message), &self.subscriptions) {
+            burst.payloads().for_each(|payload| {
+                self.clients.report_arrived(from, &MessageRef { payload, ..*message }, &self.subscriptions, fx)
+            });
         }
         self.deliver_burst(&burst, (first, message), None, &mut cache, &mut routes.targets, fx);
         if from.is_peer() {
-            let all = routes.targets.destinations_for(|| self.skips_qos0_routes(message, false));
+            let all = routes
+                .targets
+                .destinations_for(|| self.sessions.skips_qos0_routes(message, false, &self.subscriptions));
             let siblings: SmallVec<[Destination; 8]> =
                 all.iter().copied().filter(|destination| !destination.is_peer()).collect();
             self.forward_burst(&burst, (first, message), &siblings, fx);
         }
         self.targets.relayed = Some(routes);
-        self.return_encode_cache(cache);
+        self.buffers.return_encode_cache(cache);
     }
 
     /// Delivers a burst to the sessions of this shard: as a whole where that is possible, else message by message.
@@ -172,9 +177,10 @@ impl Shard {
         let mut single = std::mem::take(&mut self.buffers.single);
         single.clear();
         for target in &targets.own {
-            let is_unwanted = target.options().no_local && self.is_own_message(target.session(), first.1, from);
+            let is_unwanted = target.options().no_local && self.clients.is_own_message(target.session(), first.1, from);
             let may_be_whole = may_be_whole && !is_unwanted;
-            let is_watched = targets.is_observed && self.is_watched(Some(target.session()), Some(first.1));
+            let is_watched = targets.is_observed
+                && self.clients.is_watched(Some(target.session()), Some(first.1), &self.subscriptions);
             if !may_be_whole || is_watched || !self.deliver_whole_burst(*target, burst, first.1, cache, fx) {
                 single.push(*target);
             }
@@ -256,7 +262,7 @@ impl Shard {
             if self.subscriptions.assignments.has_session(target.session()) {
                 return false;
             }
-            self.record_drops(Some(target.session()), burst.count(), DropReason::DeliveryNotAuthorized, fx);
+            self.reporter().record_drops(Some(target.session()), burst.count(), DropReason::DeliveryNotAuthorized, fx);
             return true;
         }
         let State::Connected { conn, session } = &mut client.state else { return false };
@@ -267,7 +273,7 @@ impl Shard {
         }
         let count = burst.count() as u64;
         client.info.counts.count_sent_qos0(count);
-        self.count_qos0_deliveries(count);
+        self.reporter().count_qos0_deliveries(count);
         true
     }
 }

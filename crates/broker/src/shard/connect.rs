@@ -8,36 +8,18 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use super::events::report_connack;
 use crate::clients::client::{LatestConnection, State};
+use crate::clients::directory::Directory;
 use crate::clients::pending_conn::PendingConn;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
+use crate::routing::subscriptions::Subscriptions;
+use crate::shard::events::Reporter;
 use model::access::{Attributes, SessionRights};
 use model::collections::timers;
 use model::ending::SessionChange;
 use model::routing::groups::PassStep;
 
 impl Shard {
-    /// Connects a client that is in the directory. `inflight` is the inflight window of its session, or `None` for a new
-    /// session.
-    pub(crate) fn open_connection(
-        &mut self,
-        slot: u32,
-        pending: &PendingConn,
-        inflight: Option<InflightState>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let client = &mut self.clients[slot];
-        let new = pending.latest_connection(fx.epoch());
-        let session = if inflight.is_some() { &client.info } else { &new };
-        let (created_at, discards_older) = (session.created_at, session.discards_older);
-        client.info = LatestConnection { created_at, discards_older, ..new };
-        let session = pending.open_session(inflight.unwrap_or_default(), now);
-        client.state = State::Connected { conn: pending.conn, session };
-        client.zone = Arc::clone(&pending.info.zone);
-        self.clients.bind_conn(pending.conn, slot);
-    }
-
     /// Sends the CONNACK and all messages that wait for the client.
     pub(crate) fn complete_connect(
         &mut self,
@@ -65,12 +47,21 @@ impl Shard {
         if client.will.is_some() {
             self.drop_will_denied_by_attributes(slot, now, fx);
         }
-        self.set_expiry(slot, pending.expiry_secs(), fx);
+        self.sessions.set_expiry(
+            slot,
+            pending.expiry_secs(),
+            &mut self.clients,
+            &mut self.subscriptions,
+            &self.settings,
+            fx,
+        );
         let subscriptions = self.clients[slot].subscriptions().len();
         if is_present {
             self.end_barred_subscriptions(slot, fx);
         }
-        let has_other_login = (is_present && self.end_foreign_assignments(slot)) || has_other_login;
+        let has_other_login = (is_present
+            && self.subscriptions.end_foreign_assignments(slot, &mut self.clients, &mut self.sessions))
+            || has_other_login;
         if (is_present && last_serial == 0) || has_other_login || !pending.denied_filters.is_empty() {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
             // with other permissions.
@@ -79,7 +70,13 @@ impl Shard {
             }
         }
         if is_present && !pending.assigned_filters.is_empty() {
-            self.assign_filters(slot, &pending.assigned_filters, fx);
+            self.subscriptions.assign_filters(
+                slot,
+                &pending.assigned_filters,
+                &mut self.clients,
+                &mut self.sessions,
+                fx,
+            );
         }
         let is_whole = self.clients[slot].subscriptions().len() == subscriptions;
         let rights = if is_whole { SessionRights::Kept } else { SessionRights::Reduced };
@@ -96,33 +93,67 @@ impl Shard {
         }
         self.clients.connected += 1;
         self.session_opened(slot, now, fx);
-        self.count_accepted(pending);
-        self.report_connected(slot, pending, is_present, fx);
+        self.reporter().count_accepted(pending);
+        self.clients.report_connected(slot, pending, is_present, &self.subscriptions, fx);
         withheld.iter().for_each(|(queued, reason)| self.withhold(slot, queued, *reason, PassStep::default(), fx));
         self.send_queued(slot, fx);
         self.clients[slot].armed = timers::NEVER;
         self.clients.arm_timer(slot);
         // The CONNACK may be larger than the client accepts.
         self.end_if_closing(slot, conn, now, fx);
-        if self.wants_event(EventKind::Subscribing) && self.clients.conn_with_serial(slot, serial).is_some() {
+        if self.subscriptions.wants_event(EventKind::Subscribing)
+            && self.clients.conn_with_serial(slot, serial).is_some()
+        {
             self.subscribe_at_connect(slot, conn, now, fx);
         }
     }
+}
 
-    fn report_connected(&self, slot: u32, pending: &PendingConn, is_present: bool, fx: &mut impl Effects) {
+impl Directory {
+    /// Connects a client that is in the directory. `inflight` is the inflight window of its session, or `None` for a new
+    /// session.
+    pub(crate) fn open_connection(
+        &mut self,
+        slot: u32,
+        pending: &PendingConn,
+        inflight: Option<InflightState>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut self[slot];
+        let new = pending.latest_connection(fx.epoch());
+        let session = if inflight.is_some() { &client.info } else { &new };
+        let (created_at, discards_older) = (session.created_at, session.discards_older);
+        client.info = LatestConnection { created_at, discards_older, ..new };
+        let session = pending.open_session(inflight.unwrap_or_default(), now);
+        client.state = State::Connected { conn: pending.conn, session };
+        client.zone = Arc::clone(&pending.info.zone);
+        self.bind_conn(pending.conn, slot);
+    }
+
+    fn report_connected(
+        &self,
+        slot: u32,
+        pending: &PendingConn,
+        is_present: bool,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
         let change = if is_present { SessionChange::Resumed } else { SessionChange::Created };
-        fx.count_login(pending.conn, self.clients[slot].expiry, change);
-        self.report_session(slot, change, fx);
+        fx.count_login(pending.conn, self[slot].expiry, change);
+        self.report_session(slot, change, subscriptions, fx);
         let connect = pending.connect_packet();
-        fx.report_event(Event::Connected { client: Profile(&self.clients[slot]), properties: connect.properties });
-        if self.wants_event(EventKind::Connack) {
+        fx.report_event(Event::Connected { client: Profile(&self[slot]), properties: connect.properties });
+        if subscriptions.wants_event(EventKind::Connack) {
             report_connack(&connect, &pending.info, Reason::Success, fx);
         }
-        if self.wants_event(EventKind::Delivered) {
+        if subscriptions.wants_event(EventKind::Delivered) {
             self.report_resent(slot, usize::MAX, fx);
         }
     }
+}
 
+impl Reporter<'_> {
     fn count_accepted(&mut self, pending: &PendingConn) {
         self.stats.client_connected += 1;
         self.stats.client_connack += 1;

@@ -6,11 +6,13 @@ use mqtt::{MessageRef, QoS};
 
 use super::Shard;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
 use crate::routing::assignments::Via;
 use crate::sessions::Changed;
+use crate::shard::events::Reporter;
 use model::drops::DropReason;
 use model::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
 use model::routing::groups::{MemberSelector, PassStep};
@@ -64,17 +66,11 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let slot = target.session();
-        if target.options().no_local && self.is_own_message(slot, message, from) {
-            return self.record_drop(Some(slot), message, DropReason::NoLocal, fx);
+        if target.options().no_local && self.clients.is_own_message(slot, message, from) {
+            return self.reporter().record_drop(Some(slot), message, DropReason::NoLocal, fx);
         }
         let via = DeliveryPath { publication, group: 0, is_observed, is_ordered };
         self.deliver_to_session(target, via, message, cache, fx);
-    }
-
-    /// True if the client has published the message itself.
-    pub(super) fn is_own_message(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
-        let by_id = || self.clients.get(slot).is_some_and(|c| linked::is_own_message(message, &c.id));
-        from.map_or_else(by_id, |from| from == slot)
     }
 
     /// Delivers a message to the selected local member of a shared group. With `shared_dispatch_ack_enabled`, a member whose
@@ -96,38 +92,27 @@ impl Shard {
             self.stats.shared_missed += 1;
             return;
         };
-        if connected_first && !self.has_capacity_for(member.session(), message) {
+        if connected_first && !self.clients.has_capacity_for(member.session(), message) {
             let others = self.subscriptions.groups.group(group).map(|g| g.members_after(member.session(), true));
             let mut others = others.into_iter().flatten();
-            if let Some(other) = others.find(|m| self.has_capacity_for(m.session(), message)) {
+            if let Some(other) = others.find(|m| self.clients.has_capacity_for(m.session(), message)) {
                 member = other;
             }
         }
         let step = || PassStep::from_selector(pick).map(|(step, _)| step);
-        if self.denies_member(member, message, fx) {
+        if self.acl().denies_member(member, message, fx) {
             let Some(reader) = self.pass_over_member((group, member), PassStep::after(step()), message, fx) else {
                 return;
             };
             member = reader;
         }
         if matches!(head.reach, FrameRecipients::Picks(_)) && step().is_none() {
-            self.raise_mailbox_limit(member.session());
+            self.clients.raise_mailbox_limit(member.session());
         }
-        let is_observed = self.wants_event(EventKind::Delivered) || self.wants_event(EventKind::Queued);
+        let is_observed =
+            self.subscriptions.wants_event(EventKind::Delivered) || self.subscriptions.wants_event(EventKind::Queued);
         let via = DeliveryPath { publication: head.publication, group: tag, is_observed, is_ordered: false };
         self.deliver_to_session(member, via, message, cache, fx);
-    }
-
-    pub(crate) fn raise_mailbox_limit(&mut self, slot: u32) {
-        if let Some(client) = self.clients.get_mut(slot).filter(|client| client.is_connected()) {
-            client.mailbox.raise_limit_by_one();
-        }
-    }
-
-    fn has_capacity_for(&self, slot: u32, message: &MessageRef<'_>) -> bool {
-        let client = self.clients.get(slot);
-        // A feature that subscribes without a session has no mailbox, and so always has capacity.
-        client.is_none_or(|c| c.mailbox.has_capacity(message.topic, &c.zone))
     }
 
     /// Sends a message to a session now, or queues it for later.
@@ -177,7 +162,7 @@ impl Shard {
         }
         let options = options_of_delivery(target, qos, message);
         if !self.sessions.gets_through_log(slot, client, via.may_use_log(target, qos), options, message, cache) {
-            self.record_denial(slot, message, fx);
+            self.reporter().record_denial(slot, message, fx);
         }
     }
 
@@ -209,7 +194,7 @@ impl Shard {
             let is_slow = out.len() > OUTPUT_HIGH_BYTES;
             if is_slow && options.qos == 0 {
                 client.mailbox.count_dropped();
-                return self.record_drop(Some(slot), message, DropReason::SlowReader, fx);
+                return self.reporter().record_drop(Some(slot), message, DropReason::SlowReader, fx);
             }
             let is_next = match options.qos {
                 0 if !client.mailbox.may_need_to_queue_qos0() => true,
@@ -236,10 +221,10 @@ impl Shard {
                             count_sent(&mut self.stats, options.qos);
                             client.info.counts.count_sent(options.qos);
                             if is_observed {
-                                self.report_delivered(slot, message, options, fx);
+                                self.clients.report_delivered(slot, message, options, fx);
                             }
                         } else {
-                            self.report_not_sent(slot, message, outcome, fx);
+                            self.reporter().report_not_sent(slot, message, outcome, fx);
                         }
 
                         return;
@@ -248,7 +233,7 @@ impl Shard {
             }
         }
         if is_observed {
-            self.report_queued(slot, message, options.qos, fx);
+            self.clients.report_queued(slot, message, options.qos, fx);
         }
         let queued = QueuedMessage::new(cache.shared_message(message).clone(), options, group);
         self.queue_for_later(slot, QueuedMessage { publication, ..queued }, is_ordered, fx);
@@ -262,7 +247,7 @@ impl Shard {
     }
 
     pub(crate) fn send_from_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         loop {
             let client = &mut self.clients[slot];
             let State::Connected { conn, session } = &mut client.state else { return };
@@ -316,16 +301,38 @@ impl Shard {
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
         self.sessions.left_mailbox(slot, client, queued, outcome, fx);
         if outcome != DeliveryOutcome::Sent {
-            return self.report_not_sent(slot, &queued.message.view(), outcome, fx);
+            return self.reporter().report_not_sent(slot, &queued.message.view(), outcome, fx);
         }
         client.info.counts.count_sent(options.qos);
         count_sent(&mut self.stats, options.qos);
 
-        if self.wants_event(EventKind::Delivered) {
-            self.report_delivered(slot, &queued.message.view(), options, fx);
+        if self.subscriptions.wants_event(EventKind::Delivered) {
+            self.clients.report_delivered(slot, &queued.message.view(), options, fx);
+        }
+    }
+}
+
+impl Directory {
+    /// True if the client has published the message itself.
+    pub(super) fn is_own_message(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
+        let by_id = || self.get(slot).is_some_and(|c| linked::is_own_message(message, &c.id));
+        from.map_or_else(by_id, |from| from == slot)
+    }
+
+    pub(crate) fn raise_mailbox_limit(&mut self, slot: u32) {
+        if let Some(client) = self.get_mut(slot).filter(|client| client.is_connected()) {
+            client.mailbox.raise_limit_by_one();
         }
     }
 
+    fn has_capacity_for(&self, slot: u32, message: &MessageRef<'_>) -> bool {
+        let client = self.get(slot);
+        // A feature that subscribes without a session has no mailbox, and so always has capacity.
+        client.is_none_or(|c| c.mailbox.has_capacity(message.topic, &c.zone))
+    }
+}
+
+impl Reporter<'_> {
     #[cold]
     #[inline(never)]
     fn report_not_sent(

@@ -12,7 +12,10 @@ use super::events::report_forwarded;
 use super::send_frames::RemotePicks;
 use crate::effects::Effects;
 use crate::observers::event::NextHop;
+use crate::routing::lookup::ShardTargetCache;
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
+use crate::shard::Buffers;
 use model::drops::DropReason;
 use model::routing::frame::{FrameHeader, FrameRecipients, HOPS_MAX};
 use model::routing::groups::{SelectionInput, choose_member};
@@ -84,7 +87,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Recipients {
         let targets = &mut routes.targets;
-        self.look_up_targets(targets, message.topic, fx);
+        self.targets.look_up_targets(targets, message.topic, &self.subscriptions, fx);
         let mut observed = ObserverOutcome::Done;
         if targets.is_observed {
             let has_follow_ups;
@@ -92,7 +95,7 @@ impl Shard {
             if observed == ObserverOutcome::Refused {
                 return Recipients { observed, ..Recipients::default() };
             } else if has_follow_ups {
-                self.look_up_targets(targets, message.topic, fx);
+                self.targets.look_up_targets(targets, message.topic, &self.subscriptions, fx);
             }
         }
         if self.settings.clears_unseen && message.retain && message.payload.is_empty() {
@@ -100,7 +103,7 @@ impl Shard {
             return Recipients { observed, ..Recipients::default() };
         }
         if targets.is_empty() || (message.qos == QoS::AtMostOnce && targets.are_all_unreachable()) {
-            self.record_drop(from, message, DropReason::NoSubscribers, fx);
+            self.reporter().record_drop(from, message, DropReason::NoSubscribers, fx);
             return Recipients { observed, ..Recipients::default() };
         }
         Recipients { observed, ..self.dispatch_to(message, cache, from, marks, routes, fx) }
@@ -121,9 +124,13 @@ impl Shard {
             self.track_missed_groups(message, &routes.targets, fx);
         }
         let (is_ordered, behind) = match from {
-            Some(slot) if routes.targets.has_log() => {
-                self.track_logged_message(slot, message, routes.targets.logs.any, &mut routes.trail)
-            }
+            Some(slot) if routes.targets.has_log() => self.sessions.track_logged_message(
+                slot,
+                message,
+                routes.targets.logs.any,
+                &mut routes.trail,
+                &self.subscriptions,
+            ),
             Some(_) => (false, SessionGroups::NONE),
             None => (is_will && self.sessions.is_will_ordered(message, routes.targets.logs.any), SessionGroups::NONE),
         };
@@ -150,7 +157,7 @@ impl Shard {
             let mark = self.sessions.publish_mark();
             recipients.count += self.dispatch_groups_and_remote(message, head, cache, routes, fx);
             if !behind.is_empty() && self.sessions.publish_mark() != mark {
-                self.hold_behind_relays(behind, &mut routes.trail);
+                self.sessions.hold_behind_relays(behind, &mut routes.trail);
             }
         }
         recipients
@@ -167,7 +174,9 @@ impl Shard {
     ) -> usize {
         let RouteCache { targets, picks: last_picks, token, .. } = routes;
         let Targets { absent, groups, is_observed, logs, .. } = &*targets;
-        let destinations = targets.destinations_for(|| self.skips_qos0_routes(message, head.retained.is_some()));
+        let destinations = targets.destinations_for(|| {
+            self.sessions.skips_qos0_routes(message, head.retained.is_some(), &self.subscriptions)
+        });
         let (mut picks, mut members) = (RemotePicks::new(), 0);
         for (n, group) in groups.iter().enumerate() {
             let publisher =
@@ -180,7 +189,7 @@ impl Shard {
             }
             members += 1;
             if (candidate.is_absent || !self.group_backlog.is_empty())
-                && self.hold_for_group_if_needed(group, &candidate, message, fx)
+                && self.group_backlog.hold_for_group_if_needed(group, &candidate, message, &mut self.sessions, fx)
             {
                 if *is_observed {
                     let hop = if candidate.is_absent { NextHop::AbsentPeer } else { NextHop::Peer };
@@ -199,7 +208,12 @@ impl Shard {
                 report_forwarded(message, absent, NextHop::AbsentPeer, fx);
             }
             picks.iter().for_each(|(to, ..)| report_forwarded(message, &[*to], NextHop::Peer, fx));
-            self.trace_qos0_refusal(message, if head.is_ordered { logs.plain } else { logs.with_qos0 }, fx);
+            self.sessions.trace_qos0_refusal(
+                message,
+                if head.is_ordered { logs.plain } else { logs.with_qos0 },
+                &self.subscriptions,
+                fx,
+            );
         }
         let logs = if message.qos == QoS::AtMostOnce && !head.is_ordered { logs.with_qos0 } else { logs.plain };
         let with_absent: SmallVec<[Destination; 8]>;
@@ -239,24 +253,34 @@ impl Shard {
     /// The other destinations to which a message of this topic may be sent.
     pub fn destinations_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<[Destination; 8]> {
         let mut routes = self.targets.relayed.take().unwrap_or_default();
-        self.look_up_targets(&mut routes.targets, topic, fx);
+        self.targets.look_up_targets(&mut routes.targets, topic, &self.subscriptions, fx);
         let Targets { destinations, groups, .. } = &routes.targets;
         let of_groups = groups.iter().flat_map(|group| &group.candidates).map(|member| member.destination);
         let all = destinations.iter().copied().chain(of_groups).collect();
         self.targets.relayed = Some(routes);
         all
     }
+}
 
+impl ShardTargetCache {
     /// Updates `targets` to the targets of `topic`, unless they are already up to date.
     #[inline(always)]
-    pub(crate) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
-        self.targets.refresh(targets, topic, &self.subscriptions, fx.interest());
+    pub(crate) fn look_up_targets(
+        &mut self,
+        targets: &mut Targets,
+        topic: &str,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) {
+        self.refresh(targets, topic, subscriptions, fx.interest());
     }
+}
 
+impl Buffers {
     /// Takes the encode cache for the next message. The caller puts it back after the deliveries.
     #[inline(always)]
     pub(crate) fn take_encode_cache(&mut self) -> Box<EncodeCache> {
-        let mut cache = self.buffers.encode_cache.take().unwrap_or_default();
+        let mut cache = self.encode_cache.take().unwrap_or_default();
         cache.begin_message();
         cache
     }
@@ -264,7 +288,7 @@ impl Shard {
     /// An assignment would call the destructor of the empty place.
     #[inline(always)]
     pub(crate) fn return_encode_cache(&mut self, cache: Box<EncodeCache>) {
-        if let Some(of_nested_message) = self.buffers.encode_cache.replace(cache) {
+        if let Some(of_nested_message) = self.encode_cache.replace(cache) {
             drop(of_nested_message);
         }
     }

@@ -25,7 +25,7 @@ impl Shard {
         }
         if let Some(secs) = session_expiry {
             let secs = self.clients[slot].zone.granted_session_expiry(secs);
-            self.set_expiry(slot, secs, fx);
+            self.sessions.set_expiry(slot, secs, &mut self.clients, &mut self.subscriptions, &self.settings, fx);
         }
     }
 
@@ -86,20 +86,25 @@ impl Shard {
     }
 
     /// The stream of a connection has ended.
-    pub fn on_connection_closed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub fn handle_connection_closed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
         match self.clients.slot_of_conn(conn).filter(|slot| self.clients[*slot].is_connected()) {
             Some(slot) => self.on_disconnected(slot, conn, ConnectionEndCause::Lost, None, now, fx),
-            None => self.forget_waiting_conn(conn),
+            None => self.sessions.forget_waiting_conn(conn, &mut self.clients),
         }
     }
 
     /// Ends a connection that has sent a malformed packet.
-    pub fn close_malformed(&mut self, conn: ConnId, reason: Reason, now: Now, fx: &mut impl Effects) {
+    pub fn handle_malformed_packet(&mut self, conn: ConnId, reason: Reason, now: Now, fx: &mut impl Effects) {
         let Some(slot) = self.clients.slot_of_conn(conn) else { return };
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             session.close(reason, fx.out(conn));
         }
-        self.record_drops(Some(slot), (reason == Reason::PacketTooLarge).into(), DropReason::PacketTooLarge, fx);
+        self.reporter().record_drops(
+            Some(slot),
+            (reason == Reason::PacketTooLarge).into(),
+            DropReason::PacketTooLarge,
+            fx,
+        );
         self.end_connection(slot, ConnectionEndCause::Refused(reason), now, fx);
     }
 
@@ -130,6 +135,6 @@ impl Shard {
         let unreleased = session.awaiting_rel_count();
         session.handle_timeouts(now, fx.out(*conn));
         let given_up = unreleased - session.awaiting_rel_count();
-        self.record_drops(Some(slot), given_up, DropReason::NotReleased, fx);
+        self.reporter().record_drops(Some(slot), given_up, DropReason::NotReleased, fx);
     }
 }

@@ -6,45 +6,64 @@ use std::sync::Arc;
 use mqtt::Properties;
 
 use super::Shard;
+use crate::clients::directory::Directory;
+use crate::clients::pending::PendingAnswers;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
 use crate::effects::{Effects, Ticket};
 use crate::observers::event::{Event, Profile};
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::Changed;
 
 impl Shard {
-    /// Asks the control thread to grant the exclusive filters of a SUBSCRIBE.
-    pub(super) fn request_exclusive_filters(&mut self, answer: ExclusiveSubscribe, fx: &mut impl Effects) {
-        let ticket = self.pending.next_ticket();
-        let filters: Vec<Arc<str>> = answer.wanted.iter().map(|wanted| Arc::clone(&wanted.filter)).collect();
-        fx.request_exclusive(&self.clients[answer.slot].id, &filters, ticket);
-        self.pending.add_suback(answer.serial);
-        self.pending.insert(ticket, PendingAction::Exclusive(Box::new(answer)));
-    }
-
     /// Ends the exclusive subscription that was granted with this ticket, because a client of another node turns out to have
     /// had the filter first.
     pub fn end_exclusive_subscription(&mut self, ticket: Ticket, filter: &str, fx: &mut impl Effects) {
         let Some((slot, key)) = self.subscriptions.revoke_exclusive(filter, ticket) else { return };
         self.end_subscription(slot, key, Properties::NONE, fx);
         fx.report_event(Event::ExclusiveLost { client: Profile(&self.clients[slot]), filter });
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
+    }
+}
+
+impl PendingAnswers {
+    /// Asks the control thread to grant the exclusive filters of a SUBSCRIBE.
+    pub(super) fn request_exclusive_filters(
+        &mut self,
+        answer: ExclusiveSubscribe,
+        clients: &Directory,
+        fx: &mut impl Effects,
+    ) {
+        let ticket = self.next_ticket();
+        let filters: Vec<Arc<str>> = answer.wanted.iter().map(|wanted| Arc::clone(&wanted.filter)).collect();
+        fx.request_exclusive(&clients[answer.slot].id, &filters, ticket);
+        self.add_suback(answer.serial);
+        self.insert(ticket, PendingAction::Exclusive(Box::new(answer)));
     }
 
     /// Claims the exclusive filters of a session that came from a peer. The session is already subscribed to them.
-    pub(crate) fn reclaim_exclusive_filters(&mut self, slot: u32, filters: Vec<Arc<str>>, fx: &mut impl Effects) {
+    pub(crate) fn reclaim_exclusive_filters(
+        &mut self,
+        slot: u32,
+        filters: Vec<Arc<str>>,
+        clients: &Directory,
+        subscriptions: &mut Subscriptions,
+        fx: &mut impl Effects,
+    ) {
         if filters.is_empty() {
             return;
         }
-        let ticket = self.pending.next_ticket();
+        let ticket = self.next_ticket();
         for filter in &filters {
-            self.subscriptions.mark_exclusive(slot, filter, ticket);
+            subscriptions.mark_exclusive(slot, filter, ticket);
         }
-        fx.request_exclusive(&self.clients[slot].id, &filters, ticket);
-        self.pending.insert(ticket, PendingAction::KeepExclusive { filters });
+        fx.request_exclusive(&clients[slot].id, &filters, ticket);
+        self.insert(ticket, PendingAction::KeepExclusive { filters });
     }
+}
 
+impl Subscriptions {
     /// The exclusive filters of this shard's sessions, with the client ids.
-    pub fn exclusive_filters(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.subscriptions.exclusive_filters().map(|(filter, slot)| (filter, &*self.clients[slot].id))
+    pub fn exclusive_holders<'a>(&'a self, clients: &'a Directory) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.exclusive_filters().map(|(filter, slot)| (filter, &*clients[slot].id))
     }
 }

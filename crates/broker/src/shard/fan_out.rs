@@ -8,6 +8,7 @@ use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES};
 use crate::clients::client::State;
 use crate::effects::Effects;
 use crate::sessions::BurstDelivery;
+use crate::shard::events::Reporter;
 use model::routing::subscription::Target;
 
 /// Number of targets from which on the call pays off.
@@ -50,7 +51,7 @@ impl Shard {
         {
             rest = others;
         }
-        self.count_qos0_deliveries((targets.len() - 1 - rest.len()) as u64);
+        self.reporter().count_qos0_deliveries((targets.len() - 1 - rest.len()) as u64);
         rest
     }
 
@@ -76,7 +77,9 @@ impl Shard {
         client.info.counts.count_sent_qos0(is_sent.into());
         is_sent
     }
+}
 
+impl Reporter<'_> {
     #[inline]
     pub(super) fn count_qos0_deliveries(&mut self, count: u64) {
         self.stats.messages_delivered += count;

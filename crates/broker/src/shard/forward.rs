@@ -12,6 +12,8 @@ use super::retained_wills::is_outdated_will;
 use super::send_frames::RemotePicks;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
+use crate::routing::lookup::ShardTargetCache;
+use crate::routing::subscriptions::Subscriptions;
 use model::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
 use model::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, PassStep, nth_member, shared_key};
 use model::routing::routes::Destination;
@@ -19,12 +21,12 @@ use model::will_time::is_will_stamp;
 
 impl Shard {
     /// Handles a message frame from a sibling shard or a peer.
-    pub fn receive_forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
+    pub fn handle_forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
         self.handle_forwarded_frame(from, frame::parse(bytes), None, fx);
     }
 
     /// Handles a forwarded frame that is given as `head` and `message`. The subscribers share the buffer of `message`.
-    pub fn receive_forwarded_by_ref(
+    pub fn handle_forwarded_by_ref(
         &mut self,
         from: Destination,
         head: &[u8],
@@ -62,10 +64,10 @@ impl Shard {
         {
             return;
         }
-        if self.wants_event(EventKind::Arrived) || self.wants_event(EventKind::Matched) {
-            self.report_arrived(from, &message, fx);
+        if self.subscriptions.wants_event(EventKind::Arrived) || self.subscriptions.wants_event(EventKind::Matched) {
+            self.clients.report_arrived(from, &message, &self.subscriptions, fx);
         }
-        let mut cache = self.take_encode_cache();
+        let mut cache = self.buffers.take_encode_cache();
         if let Some(shared) = shared {
             cache.set_message(shared.clone());
         }
@@ -74,14 +76,16 @@ impl Shard {
         let mut siblings: SmallVec<[Destination; 8]> = SmallVec::new();
         if frame.head.reach == FrameRecipients::Everyone {
             let mut routes = self.targets.relayed.take().unwrap_or_default();
-            self.look_up_targets(&mut routes.targets, message.topic, fx);
+            self.targets.look_up_targets(&mut routes.targets, message.topic, &self.subscriptions, fx);
             let own = &routes.targets.own;
             cache.expect_receivers(own.len());
             if message.qos > QoS::AtMostOnce && own.first().is_some_and(|t| t.options().qos > 0) {
                 cache.shared_message_from(&canonical);
             }
             if from.is_peer() {
-                let wanted = routes.targets.destinations_for(|| self.skips_qos0_routes(&message, false));
+                let wanted = routes
+                    .targets
+                    .destinations_for(|| self.sessions.skips_qos0_routes(&message, false, &self.subscriptions));
                 siblings.extend(wanted.iter().copied().filter(|p| !p.is_peer()));
                 // Record the retained message, so that a new subscription does not get an older one afterwards
                 // [MQTT-4.6.0-6]. Skip this if there are no local subscribers: the message may come from a cluster that this
@@ -89,7 +93,7 @@ impl Shard {
                 // for the last one of a dead node, and replace it (ADR 0143).
                 if let Some(stamp) = frame.head.retained
                     && !(own.is_empty() && routes.targets.destinations.iter().all(|p| p.is_peer()))
-                    && !self.is_out_of_reach(from)
+                    && !self.sessions.is_out_of_reach(from)
                 {
                     fx.retained_by_peer(cache.shared_message_from(&canonical), stamp);
                 }
@@ -104,12 +108,7 @@ impl Shard {
         if frame.has_selected_members() || !siblings.is_empty() {
             self.relay_within_node(from, &frame, &message, &mut cache, &siblings, fx);
         }
-        self.return_encode_cache(cache);
-    }
-
-    /// The plain filters of [`Shard::announced_routes`] for which this shard wants only QoS 0 messages directly.
-    pub fn qos0_only_routes(&self) -> Vec<&str> {
-        self.subscriptions.qos0_only_filters()
+        self.buffers.return_encode_cache(cache);
     }
 
     /// Passes the message of a frame to the shared group members that were picked on this node, and to sibling shards.
@@ -126,7 +125,7 @@ impl Shard {
         let mut picks = RemotePicks::new();
         for (name, filter, pick) in frame.selected_members() {
             let here = self.subscriptions.local_group_targets(name, filter, fx.interest());
-            let Some((candidate, pick)) = self.resolve_selected_member(&here, pick, from) else {
+            let Some((candidate, pick)) = self.targets.resolve_selected_member(&here, pick, from) else {
                 self.stats.shared_missed += 1;
                 // The last member of the shared group on this node has just left.
                 let hops = if let FrameRecipients::Picks(left) = frame.head.reach { left } else { HOPS_MAX };
@@ -135,7 +134,7 @@ impl Shard {
                     Some(hops_left) => self.redispatch_to_group(&key, &message, hops_left, fx),
                     // The message may not be forwarded again, as other nodes still route to group members that have just
                     // left. Keep it here until their routes are updated.
-                    None => self.keep_for_group(&key, self.subscriptions.destination, message, fx),
+                    None => self.group_backlog.keep_for_group(&key, self.subscriptions.destination, message, fx),
                 }
                 continue;
             };
@@ -149,7 +148,16 @@ impl Shard {
         }
         self.send_frames((message, cache), frame.head, siblings, &groups, &picks, fx);
     }
+}
 
+impl Subscriptions {
+    /// The plain filters of `Subscriptions::announced_routes` for which this shard wants only QoS 0 messages directly.
+    pub fn qos0_only_routes(&self) -> Vec<&str> {
+        self.qos0_only_filters()
+    }
+}
+
+impl ShardTargetCache {
     /// Returns the shard of the shared group member that the sender chose, and the member's selector within that shard. An
     /// index from a sibling shard refers to this shard; an index from a peer counts through the members of all shards.
     fn resolve_selected_member(
@@ -173,11 +181,11 @@ impl Shard {
             let absent = nth_member(here.destinations_of_absent(), nth).filter(|_| step.includes_absent());
             return Some((absent.or_else(|| nth_member(here.eligible_destinations(), nth))?.0, pick));
         }
-        if let Some(candidate) = self.targets.sticky_destination(here, token) {
+        if let Some(candidate) = self.sticky_destination(here, token) {
             return Some((candidate, pick));
         }
         let (candidate, _) = nth_member(here.eligible_destinations(), |count| token % count)?;
-        self.targets.remember_sticky(here, token, candidate.destination);
+        self.remember_sticky(here, token, candidate.destination);
         Some((candidate, pick))
     }
 }

@@ -15,6 +15,8 @@ use crate::clients::will::{Will, WillPermission};
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile};
 use crate::sessions::Changed;
+use crate::shard::access::AclCheck;
+use crate::shard::events::Reporter;
 use model::access::{AllTopicsVerdicts, Operation, Verdict};
 use model::drops::DropReason;
 use model::ending::{ConnectionEndCause, zone_expiry_secs};
@@ -29,20 +31,23 @@ impl Shard {
             return;
         };
         let Some(gateway) = self.clients[slot].info.listener.gateway else {
-            return self.close_malformed(conn, Reason::ProtocolError, now, fx);
+            return self.handle_malformed_packet(conn, Reason::ProtocolError, now, fx);
         };
         match control {
             Control::Authorize { packet_id, topic, access } => {
-                let ack =
-                    Ack::new(AckKind::Puback, packet_id, self.authorize_gateway_request(slot, topic, access, now, fx));
+                let ack = Ack::new(
+                    AckKind::Puback,
+                    packet_id,
+                    self.acl().authorize_gateway_request(slot, topic, access, now, fx),
+                );
                 fx.out(conn).append_packet(|bytes| ack.encode(Version::V5, bytes));
             }
             Control::SetWill(will) => match will.map(|will| check_will(&will, &self.clients[slot].zone)) {
-                Some(Err(reason)) => self.close_malformed(conn, reason, now, fx),
+                Some(Err(reason)) => self.handle_malformed_packet(conn, reason, now, fx),
                 _ => self.set_will(slot, will, now, fx),
             },
             Control::Moved(peer) => self.set_client_address(slot, peer, now, fx),
-            Control::Dropped { topic, qos, loss } => self.record_gateway_drop(slot, topic, qos, loss, fx),
+            Control::Dropped { topic, qos, loss } => self.reporter().record_gateway_drop(slot, topic, qos, loss, fx),
             Control::KeepSession(secs) => self.keep_session(slot, secs, fx),
             Control::End(end) => {
                 let keeps_will = !matches!(end, EndReason::Normal | EndReason::Unwanted);
@@ -59,7 +64,7 @@ impl Shard {
         control: &Control<'_>,
         now: Now,
     ) -> Vec<(Operation, String)> {
-        self.collect_missing_verdicts(conn, now, |client, need| match *control {
+        self.acl().collect_missing_verdicts(conn, now, |client, need| match *control {
             Control::Authorize { topic, access, .. } => {
                 if let Some((operation, topic)) = acl_request_for(client, topic, access)
                     && is_checked_for_gateway(client, operation)
@@ -72,6 +77,48 @@ impl Shard {
         })
     }
 
+    fn set_will(&mut self, slot: u32, will: Option<packet::Will<'_>>, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        client.will = will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
+        if let Some(will) = will {
+            self.acl().keep_will_verdict(slot, &will, now);
+            self.drop_will_denied_by_attributes(slot, now, fx);
+        }
+        self.will_replaced(slot, now, fx);
+    }
+
+    /// Sets the expiry of a persistent session to that of its zone, but at least to `secs`.
+    fn keep_session(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let expiry = secs.max(zone_expiry_secs(&client.zone));
+        if client.expiry == 0 || client.expiry == expiry {
+            return;
+        }
+        self.sessions.session_changed(slot, Changed::Expiry(expiry), &mut self.clients, &self.subscriptions);
+        self.sessions.set_expiry(slot, expiry, &mut self.clients, &mut self.subscriptions, &self.settings, fx);
+    }
+
+    fn set_client_address(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let before = SocketAddr::from(std::mem::replace(&mut client.info.peer, peer.into()));
+        if before.ip() != peer.ip() {
+            // ACL rules may depend on the IP address, so the cached verdicts are discarded.
+            (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
+            if client.zone.checks_deliveries() {
+                self.sessions.session_changed(slot, Changed::Subject, &mut self.clients, &self.subscriptions);
+            }
+            self.recheck_client(slot, &[], now, fx);
+        }
+        self.sessions.session_changed(slot, Changed::Header, &mut self.clients, &self.subscriptions);
+    }
+
+    /// Counts messages that still waited in a gateway when their sessions ended.
+    pub fn count_gateway_drops(&mut self, count: usize, fx: &mut impl Effects) {
+        self.reporter().record_drops(None, count, DropReason::Expired, fx);
+    }
+}
+
+impl AclCheck<'_> {
     fn authorize_gateway_request(
         &mut self,
         slot: u32,
@@ -86,22 +133,13 @@ impl Shard {
         let is_checked = is_checked_for_gateway(&self.clients[slot], operation);
         if (!is_checked || self.authorize(slot, operation, topic, now, fx) == Verdict::Allow)
             && !self.clients[slot].is_barred_from_unmounted(topic)
-            && (operation.is_publish() || !self.denies_gateway_read(slot, topic, operation.qos(), fx))
+            && (operation.is_publish()
+                || !self.permissions.denies_gateway_read(slot, topic, operation.qos(), self.clients, fx))
         {
             return Reason::Success;
         }
         fx.report_event(Event::Denied { client: Profile(&self.clients[slot]), operation, topic });
         Reason::NotAuthorized
-    }
-
-    fn set_will(&mut self, slot: u32, will: Option<packet::Will<'_>>, now: Now, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
-        client.will = will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
-        if let Some(will) = will {
-            self.keep_will_verdict(slot, &will, now);
-            self.drop_will_denied_by_attributes(slot, now, fx);
-        }
-        self.will_replaced(slot, now, fx);
     }
 
     /// Stores the ACL verdict that back ends have just given for a will. After a failure they are asked again.
@@ -118,37 +156,9 @@ impl Shard {
             }
         }
     }
+}
 
-    /// Sets the expiry of a persistent session to that of its zone, but at least to `secs`.
-    fn keep_session(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let expiry = secs.max(zone_expiry_secs(&client.zone));
-        if client.expiry == 0 || client.expiry == expiry {
-            return;
-        }
-        self.session_changed(slot, Changed::Expiry(expiry));
-        self.set_expiry(slot, expiry, fx);
-    }
-
-    fn set_client_address(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
-        let before = SocketAddr::from(std::mem::replace(&mut client.info.peer, peer.into()));
-        if before.ip() != peer.ip() {
-            // ACL rules may depend on the IP address, so the cached verdicts are discarded.
-            (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
-            if client.zone.checks_deliveries() {
-                self.session_changed(slot, Changed::Subject);
-            }
-            self.recheck_client(slot, &[], now, fx);
-        }
-        self.session_changed(slot, Changed::Header);
-    }
-
-    /// Counts messages that still waited in a gateway when their sessions ended.
-    pub fn count_gateway_drops(&mut self, count: usize, fx: &mut impl Effects) {
-        self.record_drops(None, count, DropReason::Expired, fx);
-    }
-
+impl Reporter<'_> {
     /// Counts a message that a gateway has dropped. The gateway knows only its topic and its QoS.
     fn record_gateway_drop(&mut self, slot: u32, topic: &str, qos: QoS, loss: LossReason, fx: &mut impl Effects) {
         let reason = match loss {

@@ -9,7 +9,9 @@ use mqtt::Epoch;
 use super::Shard;
 use crate::ConnId;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::shard::events::PublishSource;
 
 /// The input that the driver reads from a connection after a pause.
 #[derive(Clone, Copy)]
@@ -23,19 +25,26 @@ pub(super) struct LateInput {
 impl Shard {
     /// The driver is about to read input that has waited. `silence_ms` gives the time since the last bytes have reached the host.
     #[inline]
-    pub fn note_late_input(&mut self, conn: ConnId, silence_ms: impl FnOnce() -> u64, fx: &impl Effects) {
-        if self.is_split() {
+    pub fn handle_late_input(&mut self, conn: ConnId, silence_ms: impl FnOnce() -> u64, fx: &impl Effects) {
+        if self.sessions.is_split() {
             let read_at = fx.epoch();
             self.source.late_input =
                 Some(LateInput { conn, read_at, arrived_at: Epoch(read_at.0.saturating_sub(silence_ms())) });
         }
     }
+}
 
+impl Directory {
     /// The stamp for a retained message of a client, if it is read late. The message still replaces the value of this node.
-    pub(super) fn stamp_of_late_input(&self, slot: u32, topic: &str, fx: &mut impl Effects) -> Option<Stamp> {
-        let late =
-            self.source.late_input.filter(|late| late.read_at == fx.epoch() && late.arrived_at < late.read_at)?;
-        let client = &self.clients[slot];
+    pub(super) fn stamp_of_late_input(
+        &self,
+        slot: u32,
+        topic: &str,
+        source: &PublishSource,
+        fx: &mut impl Effects,
+    ) -> Option<Stamp> {
+        let late = source.late_input.filter(|late| late.read_at == fx.epoch() && late.arrived_at < late.read_at)?;
+        let client = &self[slot];
         matches!(client.state, State::Connected { conn, .. } if conn == late.conn).then(|| {
             let arrived = Stamp { time: client.stamp.time.max(late.arrived_at.0 << 16), ..fx.next_stamp() };
             arrived.advanced_past(fx.retained_stamp(topic).unwrap_or_default())

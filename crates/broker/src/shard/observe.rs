@@ -22,21 +22,21 @@ impl Shard {
         is_retained: bool,
         fx: &mut impl Effects,
     ) -> (ObserverOutcome, bool) {
-        self.report_published(from, message, is_retained, fx);
+        self.clients.report_published(from, message, is_retained, &self.subscriptions, &self.source, fx);
         if from.is_none() {
             fx.drain_records(|records| self.log_records(records));
             return (ObserverOutcome::Done, false);
         }
-        let qos = if self.is_qos_lowered(from, message) { self.source.qos } else { message.qos };
+        let qos = if self.clients.is_qos_lowered(from, message, &self.source) { self.source.qos } else { message.qos };
         let follow_up = |shard: &mut Shard| {
-            shard.keep_records_with_packet_id(from, qos);
+            shard.sessions.keep_records_with_packet_id(from, qos, &mut shard.source);
             shard.publish_follow_ups(from, fx)
         };
         match self.with_records_required(PublishOrigin::Client(qos), follow_up) {
             Ok(has_published) if self.source.recording.wants_hold => (ObserverOutcome::Held, has_published),
             Ok(has_published) => (ObserverOutcome::Done, has_published),
             Err(reason) => {
-                self.record_drop(from, message, reason, fx);
+                self.reporter().record_drop(from, message, reason, fx);
                 (ObserverOutcome::Refused, false)
             }
         }
@@ -60,7 +60,7 @@ impl Shard {
         let (conn, has_many) = (*conn, session.has_many_pending_acks());
         match recipients.observed {
             ObserverOutcome::Done => {}
-            ObserverOutcome::Refused => return self.refuse_publish(slot, conn, ack, fx),
+            ObserverOutcome::Refused => return self.clients.refuse_publish(slot, conn, ack, fx),
             ObserverOutcome::Held => fx.pass_ticket_to_observers(*ticket.insert(self.tickets.add_hold(ticket))),
         }
         let reason = recipients.reason(ack.qos());
@@ -83,7 +83,7 @@ impl Shard {
         while let Some(message) = fx.next_follow_up(cause) {
             let mark = self.sessions.publish_mark();
             self.publish_local(&message.view(), fx);
-            self.keep_follow_up_with_packet_id(mark);
+            self.sessions.keep_follow_up_with_packet_id(mark, &self.clients, &self.subscriptions, &mut self.source);
             fx.drain_records(|records| self.log_records(records));
             has_published = true;
         }

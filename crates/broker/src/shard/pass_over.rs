@@ -12,21 +12,15 @@ use super::deliver::delivery_qos;
 use super::send_frames::RemotePicks;
 use crate::effects::Effects;
 use crate::routing::assignments::Via;
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
+use crate::shard::access::AclCheck;
 use model::drops::DropReason;
 use model::routing::frame::{FrameHeader, FrameRecipients};
 use model::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
 use model::routing::subscription::Target;
 
 impl Shard {
-    /// True if a member of a shared group may not receive a message.
-    #[inline(always)]
-    pub(crate) fn denies_member(&mut self, member: Target, message: &MessageRef<'_>, fx: &impl Effects) -> bool {
-        let client = self.clients.get(member.session()).filter(|client| client.zone.checks_deliveries());
-        let qos = client.map(|client| delivery_qos(member.options().qos, message.qos, &client.zone));
-        qos.is_some_and(|qos| self.denies_delivery(member.session(), message.topic, qos, Via::Shared, fx))
-    }
-
     /// Returns a member on this shard that may receive the message in place of `denied`. If there is none, the message goes
     /// on to the members from `step` on.
     #[inline(never)]
@@ -44,7 +38,7 @@ impl Shard {
         let others: SmallVec<[Target; 16]> = others.collect();
         // A random start spreads the messages evenly over the members that may receive them.
         let (earlier, later) = others.split_at(self.rng.below(others.len().max(1) as u64) as usize);
-        let reader = later.iter().chain(earlier).copied().find(|other| !self.denies_member(*other, message, fx));
+        let reader = later.iter().chain(earlier).copied().find(|other| !self.acl().denies_member(*other, message, fx));
         if reader.is_none() {
             let key = self.subscriptions.groups.group(number)?.key();
             let group = self.subscriptions.group_targets_by_key(&key, fx.interest())?;
@@ -63,10 +57,11 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) {
-        let next =
-            self.next_destination(&group, first).filter(|_| !slot.is_some_and(|it| self.is_only_member(it, &group)));
+        let next = self
+            .next_destination(&group, first)
+            .filter(|_| !slot.is_some_and(|it| self.subscriptions.is_only_member(it, &group)));
         let Some((candidate, pick)) = next.and_then(|(it, step, index)| Some((it, step.to_selector(index)?))) else {
-            return self.record_drop(slot, message, DropReason::DeliveryNotAuthorized, fx);
+            return self.reporter().record_drop(slot, message, DropReason::DeliveryNotAuthorized, fx);
         };
         // The message counts as a new one, so the limits of the member's queue apply.
         let (publication, reach) = (self.publications.next_id(), FrameRecipients::Picks(0));
@@ -104,20 +99,32 @@ impl Shard {
             || group.candidates.iter().filter(|it| can_try(it)).filter_map(step_of).min_by_key(|(_, step, _)| step.0);
         in_round(short).or_else(by_log).or_else(|| in_round(long).filter(|_| has_second_round))
     }
+}
 
+impl AclCheck<'_> {
+    /// True if a member of a shared group may not receive a message.
+    #[inline(always)]
+    pub(crate) fn denies_member(&mut self, member: Target, message: &MessageRef<'_>, fx: &impl Effects) -> bool {
+        let client = self.clients.get(member.session()).filter(|client| client.zone.checks_deliveries());
+        let qos = client.map(|client| delivery_qos(member.options().qos, message.qos, &client.zone));
+        qos.is_some_and(|qos| self.denies_delivery(member.session(), message.topic, qos, Via::Shared, fx))
+    }
+}
+
+impl Subscriptions {
     /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.
     pub(crate) fn group_with_tag(&self, tag: u32, topic: &str, fx: &impl Effects) -> Option<GroupTargets> {
         if tag == 0 {
             return None;
         }
         let mut targets = Targets::default();
-        self.subscriptions.look_up(&mut targets, topic, fx.interest());
+        self.look_up(&mut targets, topic, fx.interest());
         let is_it = |group: &GroupTargets| group_tag(&shared_key(&group.name, &group.filter)) == tag;
         targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
     }
 
     fn is_only_member(&self, slot: u32, group: &GroupTargets) -> bool {
-        let own = || self.subscriptions.groups.group(self.subscriptions.groups.find(&group.name, &group.filter)?);
+        let own = || self.groups.group(self.groups.find(&group.name, &group.filter)?);
         matches!(&group.candidates[..], [only] if only.count.members == 1)
             && own().is_some_and(|own| own.sessions().eq([slot]))
     }

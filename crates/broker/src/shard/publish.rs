@@ -11,11 +11,15 @@ use super::dispatch::{DispatchMetadata, ObserverOutcome};
 use super::retained_wills::will_stamp;
 use super::{PacketInput, Shard};
 use crate::clients::client::{PublisherCache, State};
+use crate::clients::directory::Directory;
 use crate::effects::{Completion, Effects, Pressure, Ticket};
 use crate::observers::event::{Event, EventKind, Profile};
 use crate::observers::rewriting::{InvalidRewrite, Rewritten};
+use crate::routing::lookup::ShardTargetCache;
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::RouteCache;
 use crate::sessions::PublishAnswer;
+use crate::shard::events::Reporter;
 use model::access::{Operation, Verdict};
 use model::delayed;
 use model::drops::DropReason;
@@ -38,9 +42,9 @@ impl Shard {
         if published.ticket.qos() == QoS::ExactlyOnce && self.answer_if_qos2_duplicate(slot, published, now, fx) {
             return 0;
         }
-        self.count_published(slot, published.qos, 1);
+        self.reporter().count_published(slot, published.qos, 1);
         if let Err(reason) = self.admit_publish(slot, conn, published, now, fx) {
-            self.record_refused_publish(slot, published, reason, fx);
+            self.reporter().record_refused_publish(slot, published, reason, fx);
             return 0;
         }
         let client = &mut self.clients[slot];
@@ -66,7 +70,8 @@ impl Shard {
             let (replacement, replaced);
             let mut message = &original;
             if topic.len() > usize::from(u16::MAX)
-                || (self.wants_event(EventKind::Publishing) && self.is_observed(topic, routes, fx))
+                || (self.subscriptions.wants_event(EventKind::Publishing)
+                    && self.targets.is_observed(topic, routes, &self.subscriptions, fx))
             {
                 match self.rewrite_and_report(slot, conn, published.ticket, &original, fx) {
                     Ok(None) => {}
@@ -89,9 +94,10 @@ impl Shard {
             let is_held = match ack.qos() {
                 QoS::AtMostOnce => false,
                 QoS::AtLeastOnce => {
-                    self.may_delay_broadcasts() && self.postpone_until_routed(slot, ack, message, targets, now, fx)
+                    self.sessions.may_delay_broadcasts()
+                        && self.postpone_until_routed(slot, ack, message, targets, now, fx)
                 }
-                QoS::ExactlyOnce if !self.may_hold_qos2(slot) => false,
+                QoS::ExactlyOnce if !self.sessions.may_hold_qos2(slot, &self.clients) => false,
                 QoS::ExactlyOnce => {
                     self.postpone_until_routed(slot, ack, message, targets, now, fx)
                         || self.refuse_before_dispatch((slot, conn), ack, message, targets, fx)
@@ -114,7 +120,7 @@ impl Shard {
             self.gateways.add_publisher(slot, &mut self.clients);
         }
         let trail = self.sessions.new_trail(&self.clients[slot].id, fx);
-        let routes = RouteCache { token: self.rng.next(), trail, ..RouteCache::default() };
+        let routes = RouteCache { token: self.rng.next_u64(), trail, ..RouteCache::default() };
         Box::new(PublisherCache { client_id: self.clients[slot].acting_id().clone(), routes })
     }
 
@@ -130,17 +136,17 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Result<(), DropReason> {
         let operation = Operation::Publish { qos: published.qos, retain: published.retain };
-        if self.authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
+        if self.acl().authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
             fx.report_event(Event::Denied { client, operation, topic: &published.topic });
-            self.refuse_unauthorized_publish(slot, conn, published.ticket, fx);
+            self.clients.refuse_unauthorized_publish(slot, conn, published.ticket, fx);
             return Err(DropReason::NotAuthorized);
         }
         if self.refuse_if_memory_short(slot, conn, published, fx) {
             return Err(DropReason::MemoryShort);
         }
         if let Some(reason) = self.source.recording.refusal {
-            self.refuse_publish(slot, conn, published.ticket, fx);
+            self.clients.refuse_publish(slot, conn, published.ticket, fx);
             return Err(reason);
         }
         if self.clients[slot].zone.has_routing_quota() && !fx.try_consume_quota(conn) {
@@ -148,27 +154,6 @@ impl Shard {
             return Err(DropReason::Quota);
         }
         Ok(())
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn record_refused_publish(
-        &mut self,
-        slot: u32,
-        published: &AcceptedPublish<'_>,
-        reason: DropReason,
-        fx: &mut impl Effects,
-    ) {
-        let client = &self.clients[slot];
-        let (id, topic) = (client.acting_id().clone(), [client.mountpoint(), &published.topic].concat());
-        self.record_drop(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
-    }
-
-    /// True if an observer watches the topic. Reuses the route look-up, so an observer costs nothing for other topics.
-    #[inline(never)]
-    fn is_observed(&mut self, topic: &str, routes: &mut RouteCache, fx: &impl Effects) -> bool {
-        self.look_up_targets(&mut routes.targets, topic, fx);
-        routes.targets.is_observed
     }
 
     /// Rewrites the topic of a message, and reports [`Event::Publishing`]. Refuses a message whose topic becomes invalid.
@@ -185,8 +170,9 @@ impl Shard {
         // The mountpoint may make the topic longer than any packet can hold.
         let is_valid = (1..=usize::from(u16::MAX)).contains(&message.topic.len());
         let client = Profile(&self.clients[slot]);
-        let Some(new) = self.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid) else {
-            self.record_drop(Some(slot), message, DropReason::InvalidTopic, fx);
+        let Some(new) = self.subscriptions.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid)
+        else {
+            self.reporter().record_drop(Some(slot), message, DropReason::InvalidTopic, fx);
             self.answer_publish(slot, conn, ack, Reason::TopicNameInvalid, None, fx);
             return Err(InvalidRewrite);
         };
@@ -209,11 +195,11 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        let mut cache = self.take_encode_cache();
+        let mut cache = self.buffers.take_encode_cache();
         let (ticket, retained) = if !message.retain {
             (None, None)
         } else if self.refuse_beyond_retained_limit((slot, conn), published.ticket, message, fx) {
-            self.return_encode_cache(cache);
+            self.buffers.return_encode_cache(cache);
             return 0;
         } else {
             self.retain_published(slot, message, &mut cache, fx)
@@ -249,7 +235,7 @@ impl Shard {
             self.end_log_ordering(slot, &mut routes.trail, now, fx);
         }
         self.targets.cache_if_large(&mut routes.targets);
-        self.return_encode_cache(cache);
+        self.buffers.return_encode_cache(cache);
         burst.map_or(0, |burst| burst.total_bytes() - input.packet)
     }
 
@@ -288,8 +274,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let will_of = self.source.will_client_of(message);
-        let Ok(new) = self.rewritten_message(will_of, message, fx) else {
-            return self.record_drop(None, message, DropReason::InvalidTopic, fx);
+        let Ok(new) = self.subscriptions.rewritten_message(will_of, message, fx) else {
+            return self.reporter().record_drop(None, message, DropReason::InvalidTopic, fx);
         };
         let message = &new.as_ref().map_or(*message, Message::view);
         if !will_of.is_some_and(|client| self.submit_for_review(client, None, end, message, fx)) {
@@ -309,12 +295,12 @@ impl Shard {
         if self.settings.is_delayed(message.topic) {
             return self.store_delayed_message(None, message, fx).1;
         }
-        let mut cache = self.take_encode_cache();
+        let mut cache = self.buffers.take_encode_cache();
         let at = end.and_then(|end| will_stamp(message, end, fx));
         let (ticket, retained) = if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
-        routes.token = self.rng.next();
+        routes.token = self.rng.next_u64();
         self.dispatch(
             message,
             &mut cache,
@@ -324,7 +310,7 @@ impl Shard {
             fx,
         );
         self.targets.relayed = Some(routes);
-        self.return_encode_cache(cache);
+        self.buffers.return_encode_cache(cache);
         ticket
     }
 
@@ -364,8 +350,8 @@ impl Shard {
             && !fx.is_within_retained_limit(message)
             && self.clients[slot].info.version.is_v5();
         if is_refused {
-            self.record_drop(Some(slot), message, DropReason::Quota, fx);
-            self.refuse_publish(slot, conn, ack, fx);
+            self.reporter().record_drop(Some(slot), message, DropReason::Quota, fx);
+            self.clients.refuse_publish(slot, conn, ack, fx);
         }
         is_refused
     }
@@ -379,10 +365,10 @@ impl Shard {
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) -> (Option<Ticket>, Option<Stamp>) {
-        let at = self.stamp_of_late_input(slot, message.topic, fx);
+        let at = self.clients.stamp_of_late_input(slot, message.topic, &self.source, fx);
         let (ticket, stamp) = self.retain(message, at, cache, fx);
         if let (QoS::ExactlyOnce, Some(stamp)) = (self.source.qos, stamp) {
-            self.keep_retained_with_packet_id(slot, cache.shared_message(message), stamp);
+            self.sessions.keep_retained_with_packet_id(slot, cache.shared_message(message), stamp);
         }
         (ticket, stamp)
     }
@@ -398,9 +384,9 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.refuses_delayed(Some(slot), message) {
-            self.record_drop(Some(slot), message, DropReason::NoCapacity, fx);
-            return self.refuse_publish(slot, conn, ack, fx);
+        if self.sessions.refuses_delayed(Some(slot), message, &self.clients, &self.settings) {
+            self.reporter().record_drop(Some(slot), message, DropReason::NoCapacity, fx);
+            return self.clients.refuse_publish(slot, conn, ack, fx);
         }
         let mark = self.sessions.publish_mark();
         let (reason, ticket) = self.store_delayed_message(Some(slot), message, fx);
@@ -419,45 +405,23 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> (Reason, Option<Ticket>) {
         let Some((topic, due)) = delayed::parse(message.topic, message.created) else {
-            self.record_drop(publisher, message, DropReason::InvalidTopic, fx);
+            self.reporter().record_drop(publisher, message, DropReason::InvalidTopic, fx);
             return (Reason::TopicNameInvalid, None);
         };
         let ticket = self.tickets.add_hold(None);
         let topic = &*mqtt::tenant::stored_name(mqtt::tenant::of(message.topic), topic);
         let later = MessageRef { topic, ..*message };
-        let stamp = delayed::stamp_in(self.delayed_group(publisher), fx.next_stamp());
+        let stamp = delayed::stamp_in(self.sessions.delayed_group(publisher, &self.clients), fx.next_stamp());
         if !fx.store_delayed(&later, due, stamp, ticket) {
             self.tickets.cancel(ticket);
-            self.record_drop(publisher, message, DropReason::Delayed, fx);
+            self.reporter().record_drop(publisher, message, DropReason::Delayed, fx);
             return (Reason::QuotaExceeded, None);
         }
         self.stats.messages_delayed += 1;
-        self.keep_delayed_copy(publisher, delayed::key(due, stamp), &later);
+        self.sessions.keep_delayed_copy(publisher, delayed::key(due, stamp), &later, &self.clients, &self.settings);
         fx.report_event(Event::Delayed { message });
         // The subscribers of a delayed message are looked up only when it is published, so the answer is always success.
         (Reason::Success, Some(ticket))
-    }
-
-    /// Counts the messages that a client has published, and their PUBACK or PUBREC packets.
-    #[inline(always)]
-    pub(super) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
-        self.clients[slot].info.counts.count_received(qos, count);
-        let stats = &mut self.stats;
-        stats.messages_received += count;
-        stats.messages_publish += count;
-        match qos {
-            QoS::AtMostOnce => stats.messages_qos0_received += count,
-            QoS::AtLeastOnce => {
-                stats.messages_qos1_received += count;
-                stats.packets_puback_sent += count;
-                stats.packets_sent += count;
-            }
-            QoS::ExactlyOnce => {
-                stats.messages_qos2_received += count;
-                stats.packets_pubrec_sent += count;
-                stats.packets_sent += count;
-            }
-        }
     }
 
     /// Drops or refuses a message if the node is short of memory. Returns false if the message is accepted.
@@ -490,9 +454,64 @@ impl Shard {
         }
         false
     }
+}
 
+impl Reporter<'_> {
+    #[cold]
+    #[inline(never)]
+    fn record_refused_publish(
+        &mut self,
+        slot: u32,
+        published: &AcceptedPublish<'_>,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        let (id, topic) = (client.acting_id().clone(), [client.mountpoint(), &published.topic].concat());
+        self.record_drop(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
+    }
+
+    /// Counts the messages that a client has published, and their PUBACK or PUBREC packets.
+    #[inline(always)]
+    pub(super) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
+        self.clients[slot].info.counts.count_received(qos, count);
+        let stats = &mut *self.stats;
+        stats.messages_received += count;
+        stats.messages_publish += count;
+        match qos {
+            QoS::AtMostOnce => stats.messages_qos0_received += count,
+            QoS::AtLeastOnce => {
+                stats.messages_qos1_received += count;
+                stats.packets_puback_sent += count;
+                stats.packets_sent += count;
+            }
+            QoS::ExactlyOnce => {
+                stats.messages_qos2_received += count;
+                stats.packets_pubrec_sent += count;
+                stats.packets_sent += count;
+            }
+        }
+    }
+}
+
+impl ShardTargetCache {
+    /// True if an observer watches the topic. Reuses the route look-up, so an observer costs nothing for other topics.
+    #[inline(never)]
+    fn is_observed(
+        &mut self,
+        topic: &str,
+        routes: &mut RouteCache,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) -> bool {
+        self.look_up_targets(&mut routes.targets, topic, subscriptions, fx);
+        routes.targets.is_observed
+    }
+}
+
+impl Directory {
     fn refuse_unauthorized_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
+        let client = &mut self[slot];
         let disconnect = client.zone.acl_deny_action == DenyAction::Disconnect;
         let State::Connected { session, .. } = &mut client.state else { return };
         if disconnect {

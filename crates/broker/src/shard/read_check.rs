@@ -5,24 +5,17 @@ use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::Effects;
+use crate::permissions::Permissions;
 use crate::routing::assignments::Via;
+use crate::shard::access::AclCheck;
+use crate::shard::events::Reporter;
 use model::drops::DropReason;
 use model::routing::groups::PassStep;
 
 impl Shard {
-    /// True if the client in `slot` may not receive a message with this QoS. A feature without a session may receive all.
-    #[inline(always)]
-    pub(crate) fn denies_delivery(&mut self, slot: u32, topic: &str, qos: u8, via: Via, fx: &impl Effects) -> bool {
-        let permissions = &self.permissions;
-        self.clients.get_mut(slot).is_some_and(|client| {
-            client.zone.checks_deliveries()
-                && permissions.denies_delivery(client, topic, qos, fx.epoch())
-                && !self.subscriptions.is_topic_assigned(slot, client, topic, via)
-        })
-    }
-
     /// Handles a message that has left the queue of a client that may not receive it. A message of a shared group goes to the
     /// members from `step` on, and any other is dropped.
     #[inline(never)]
@@ -34,9 +27,9 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let message = queued.message.view();
-        match self.group_with_tag(queued.group, message.topic, fx) {
+        match self.subscriptions.group_with_tag(queued.group, message.topic, fx) {
             Some(group) => self.pass_to_next_members(slot, group, step, &message, fx),
-            None => self.record_drop(slot, &message, DropReason::DeliveryNotAuthorized, fx),
+            None => self.reporter().record_drop(slot, &message, DropReason::DeliveryNotAuthorized, fx),
         }
     }
 
@@ -51,31 +44,55 @@ impl Shard {
     ) {
         match reason {
             DropReason::DeliveryNotAuthorized => self.pass_on_denied(Some(slot), queued, step, fx),
-            _ => self.record_drop(Some(slot), &queued.message.view(), reason, fx),
+            _ => self.reporter().record_drop(Some(slot), &queued.message.view(), reason, fx),
         }
     }
+}
 
+impl AclCheck<'_> {
+    /// True if the client in `slot` may not receive a message with this QoS. A feature without a session may receive all.
+    #[inline(always)]
+    pub(crate) fn denies_delivery(&mut self, slot: u32, topic: &str, qos: u8, via: Via, fx: &impl Effects) -> bool {
+        let permissions = &*self.permissions;
+        self.clients.get_mut(slot).is_some_and(|client| {
+            client.zone.checks_deliveries()
+                && permissions.denies_delivery(client, topic, qos, fx.epoch())
+                && !self.subscriptions.is_topic_assigned(slot, client, topic, via)
+        })
+    }
+}
+
+impl Reporter<'_> {
     #[inline(always)]
     pub(crate) fn record_denial(&mut self, slot: u32, message: &MessageRef<'_>, fx: &mut impl Effects) {
         self.record_drop(Some(slot), message, DropReason::DeliveryNotAuthorized, fx);
     }
+}
 
+impl Permissions {
     /// True if a client may receive no topic of a shared group. As a member it would only pass messages on.
-    pub(super) fn denies_membership(&self, slot: u32, filter: ParsedFilter<'_>, qos: QoS) -> bool {
-        let client = &self.clients[slot];
+    pub(super) fn denies_membership(&self, slot: u32, filter: ParsedFilter<'_>, qos: QoS, clients: &Directory) -> bool {
+        let client = &clients[slot];
         matches!(filter, ParsedFilter::Shared { .. })
             && client.zone.checks_deliveries()
-            && self.permissions.denies_all_of(client, filter.filter(), qos)
+            && self.denies_all_of(client, filter.filter(), qos)
     }
 
     /// True if a gateway's client may not read the one topic of a filter. A gateway may answer such a request with a value
     /// that it has stored itself, and which passes no delivery.
-    pub(super) fn denies_gateway_read(&mut self, slot: u32, filter: &str, qos: QoS, fx: &impl Effects) -> bool {
-        let client = &self.clients[slot];
+    pub(super) fn denies_gateway_read(
+        &self,
+        slot: u32,
+        filter: &str,
+        qos: QoS,
+        clients: &mut Directory,
+        fx: &impl Effects,
+    ) -> bool {
+        let client = &clients[slot];
         if !client.zone.checks_deliveries() || client.info.listener.gateway.is_none() || has_wildcard(filter) {
             return false;
         }
         let topic = [client.mountpoint(), filter].concat();
-        self.permissions.denies_delivery(&mut self.clients[slot], &topic, qos as u8, fx.epoch())
+        self.denies_delivery(&mut clients[slot], &topic, qos as u8, fx.epoch())
     }
 }

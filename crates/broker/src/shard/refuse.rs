@@ -8,10 +8,23 @@ use super::Shard;
 use super::events::report_connack;
 use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
+use crate::shard::events::Reporter;
 use model::ending::ConnectionEndCause;
 use model::info::ConnId;
 
 impl Shard {
+    /// Counts a client that the driver has refused for this reason.
+    pub fn count_denied_connect(&mut self, reason: Reason) {
+        self.reporter().count_connect();
+        self.reporter().count_refused();
+        if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized | Reason::Banned) {
+            self.stats.client_auth_failure += 1;
+            self.stats.packets_connack_auth_error += 1;
+        }
+    }
+}
+
+impl Reporter<'_> {
     pub(crate) fn refuse_connect(
         &mut self,
         conn: ConnId,
@@ -38,16 +51,6 @@ impl Shard {
         if let Some(waiting) = waiting {
             // A CONNACK has no code for a session that was taken over.
             self.refuse_waiting(waiting, Reason::Unspecified, fx);
-        }
-    }
-
-    /// Counts a client that the driver has refused for this reason.
-    pub fn count_denied_connect(&mut self, reason: Reason) {
-        self.count_connect();
-        self.count_refused();
-        if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized | Reason::Banned) {
-            self.stats.client_auth_failure += 1;
-            self.stats.packets_connack_auth_error += 1;
         }
     }
 

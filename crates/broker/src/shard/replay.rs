@@ -3,12 +3,14 @@
 
 use super::Shard;
 use super::deliver::delivery_qos;
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::RetainedReplay;
 use crate::effects::Effects;
 use model::drops::DropReason;
 use model::retained::RetainedSearch;
 use model::routing::linked;
 use model::routing::subscription::Options;
+use model::settings::Settings;
 
 /// Number of retained messages that are fetched at a time for a new subscription.
 const REPLAY_BATCH: usize = 64;
@@ -16,36 +18,15 @@ const REPLAY_BATCH: usize = 64;
 const LOOKS_MAX: usize = 2_000;
 
 impl Shard {
-    /// Schedules the retained messages for a new subscription. The search starts only when all nodes know the subscription,
-    /// because until then a newer message could be retained without reaching the client.
-    pub(super) fn schedule_retained_replay(&mut self, slot: u32, filter: &str, options: Options) {
-        // Send nothing while the retainer is disabled: stored messages cannot be replaced then, and may be outdated.
-        if !self.settings.retains {
-            return;
-        }
-        let replay = RetainedReplay { filter: filter.into(), options, after: None };
-        let client = &mut self.clients[slot];
-        let subscriptions = client.subscriptions().len();
-        client.mailbox.add_replay(replay, subscriptions);
-    }
-
     /// Begins to send the scheduled retained messages of new subscriptions.
     pub(super) fn start_retained_replay(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if !self.pending.has_suback(client.serial) && client.mailbox.replays().next().is_some() {
             // Queue up to a batch of retained messages before any newly published message. Otherwise the client would take
             // an older value for the latest one [MQTT-4.6.0-6].
-            while self.has_capacity_for_batch(slot) && self.fetch_retained_batch(slot, fx) {}
+            while self.clients.has_capacity_for_batch(slot) && self.fetch_retained_batch(slot, fx) {}
         }
         self.send_queued(slot, fx);
-    }
-
-    /// True if the mailbox has room for a batch of retained messages without dropping any queued message.
-    fn has_capacity_for_batch(&self, slot: u32) -> bool {
-        let client = &self.clients[slot];
-        let len = client.mailbox.len();
-        let fits = |max: usize| len + REPLAY_BATCH.min(max) <= max;
-        len < REPLAY_BATCH && client.zone.max_mqueue_len.is_none_or(fits)
     }
 
     /// Moves the next retained messages of a new subscription into the mailbox. Returns false if there are no more, or if the
@@ -102,8 +83,31 @@ impl Shard {
             self.searching.push(slot);
         }
         self.buffers.retained = batch;
-        self.record_drops(Some(slot), denied, DropReason::DeliveryNotAuthorized, fx);
-        self.record_drops(Some(slot), banned, DropReason::PublisherBanned, fx);
+        self.reporter().record_drops(Some(slot), denied, DropReason::DeliveryNotAuthorized, fx);
+        self.reporter().record_drops(Some(slot), banned, DropReason::PublisherBanned, fx);
         found
+    }
+}
+
+impl Directory {
+    /// Schedules the retained messages for a new subscription. The search starts only when all nodes know the subscription,
+    /// because until then a newer message could be retained without reaching the client.
+    pub(super) fn schedule_retained_replay(&mut self, slot: u32, filter: &str, options: Options, settings: &Settings) {
+        // Send nothing while the retainer is disabled: stored messages cannot be replaced then, and may be outdated.
+        if !settings.retains {
+            return;
+        }
+        let replay = RetainedReplay { filter: filter.into(), options, after: None };
+        let client = &mut self[slot];
+        let subscriptions = client.subscriptions().len();
+        client.mailbox.add_replay(replay, subscriptions);
+    }
+
+    /// True if the mailbox has room for a batch of retained messages without dropping any queued message.
+    fn has_capacity_for_batch(&self, slot: u32) -> bool {
+        let client = &self[slot];
+        let len = client.mailbox.len();
+        let fits = |max: usize| len + REPLAY_BATCH.min(max) <= max;
+        len < REPLAY_BATCH && client.zone.max_mqueue_len.is_none_or(fits)
     }
 }

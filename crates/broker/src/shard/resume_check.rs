@@ -5,19 +5,16 @@ use mqtt::{Message, QoS};
 
 use super::Shard;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::Effects;
 use crate::routing::assignments::Via;
 use model::access::SessionRights;
 use model::drops::DropReason;
 use model::routing::subscription::{Options, Subscription};
+use model::settings::Settings;
 
 impl Shard {
-    /// True if waiting messages may be withheld from a client that has kept all its subscriptions.
-    pub(crate) fn needs_resume_check(&self, slot: u32) -> bool {
-        self.settings.rechecks_publishers || self.clients[slot].grant().is_some_and(|it| !it.attributes.is_empty())
-    }
-
     /// Returns the reason why a client must not get a message that has waited for it with this QoS.
     #[inline(never)]
     pub(crate) fn withholding_reason(
@@ -56,8 +53,9 @@ impl Shard {
         rights: SessionRights,
         fx: &impl Effects,
     ) -> Vec<(QueuedMessage, DropReason)> {
-        let is_checked =
-            rights == SessionRights::Reduced || self.needs_resume_check(slot) || self.has_barred_messages(slot);
+        let is_checked = rights == SessionRights::Reduced
+            || self.clients.needs_resume_check(slot, &self.settings)
+            || self.clients.has_barred_messages(slot);
         if !is_checked && !self.clients[slot].zone.checks_deliveries() {
             return Vec::new();
         }
@@ -73,15 +71,6 @@ impl Shard {
             self.clients[slot].mailbox = mailbox;
         }
         withheld
-    }
-
-    /// True if a client has inherited messages of tenants. Their subscription may have ended long ago.
-    fn has_barred_messages(&self, slot: u32) -> bool {
-        let client = &self.clients[slot];
-        let State::Connected { session, .. } = &client.state else { return false };
-        let is_barred = |message: &Message| client.is_barred_from_message(message);
-        session.inflight_entries().filter_map(|entry| entry.message()).any(is_barred)
-            || client.mailbox.iter().any(|queued| is_barred(&queued.message))
     }
 
     #[cold]
@@ -127,5 +116,21 @@ impl Shard {
                 && !self.subscriptions.is_topic_assigned(slot, client, topic, via);
             is_denied.then_some(DropReason::DeliveryNotAuthorized)
         })
+    }
+}
+
+impl Directory {
+    /// True if waiting messages may be withheld from a client that has kept all its subscriptions.
+    pub(crate) fn needs_resume_check(&self, slot: u32, settings: &Settings) -> bool {
+        settings.rechecks_publishers || self[slot].grant().is_some_and(|it| !it.attributes.is_empty())
+    }
+
+    /// True if a client has inherited messages of tenants. Their subscription may have ended long ago.
+    fn has_barred_messages(&self, slot: u32) -> bool {
+        let client = &self[slot];
+        let State::Connected { session, .. } = &client.state else { return false };
+        let is_barred = |message: &Message| client.is_barred_from_message(message);
+        session.inflight_entries().filter_map(|entry| entry.message()).any(is_barred)
+            || client.mailbox.iter().any(|queued| is_barred(&queued.message))
     }
 }

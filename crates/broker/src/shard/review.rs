@@ -18,7 +18,7 @@ use replica::SessionGroups;
 impl Shard {
     /// False if no observer can want an external process to check this message before it is published.
     pub fn is_reviewable(&self, message: &MessageRef<'_>) -> bool {
-        self.wants_event(EventKind::Publishing) && !self.settings.is_delayed(message.topic)
+        self.subscriptions.wants_event(EventKind::Publishing) && !self.settings.is_delayed(message.topic)
     }
 
     /// Returns true if the message of a PUBLISH now waits for a review by an external process.
@@ -53,8 +53,10 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        let awaited = ack.qos2_packet_id().and_then(|_| self.routes_awaited_by(slot, now, fx));
-        if awaited.is_none() && !self.delays_broadcast(message.topic, targets, fx) {
+        let awaited = ack.qos2_packet_id().and_then(|_| self.sessions.routes_awaited_by(slot, now, fx));
+        if awaited.is_none()
+            && !self.sessions.delays_broadcast(message.topic, targets, &self.subscriptions, &mut self.targets, fx)
+        {
             return false;
         }
         let client = &mut self.clients[slot];
@@ -70,7 +72,7 @@ impl Shard {
             measured: SessionGroups::NONE,
             turns: 0,
         };
-        self.await_routes(Box::new(publish), now, fx).is_none()
+        self.sessions.await_routes(Box::new(publish), now, &self.clients, fx).is_none()
     }
 
     pub(super) fn submit_for_review(

@@ -6,15 +6,34 @@ use mqtt::{Message, MessageRef, tenant};
 
 use super::Shard;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
+use crate::routing::subscriptions::Subscriptions;
 use model::drops::DropReason;
 use model::info::ConnId;
 
 const TEXT_BYTES_MAX: usize = u16::MAX as usize;
 
 impl Shard {
+    /// Rewrites the topics of messages that the node itself publishes. A message whose topic becomes invalid is dropped.
+    pub fn rewrite_all(&mut self, messages: &mut Vec<Message>, fx: &mut impl Effects) {
+        messages.retain_mut(|message| match self.subscriptions.rewritten_message(None, &message.view(), fx) {
+            Ok(None) => true,
+            Ok(Some(new)) => {
+                *message = new;
+                true
+            }
+            Err(InvalidRewrite) => {
+                self.reporter().record_drop(None, &message.view(), DropReason::InvalidTopic, fx);
+                false
+            }
+        });
+    }
+}
+
+impl Subscriptions {
     /// The rules act on the names of devices, and lead neither into a tenant nor out of it.
     pub(crate) fn rewritten_topic(&self, topic: &str, by: ClientNames<'_>, fx: &impl Effects) -> Rewritten {
         if !self.wants_event(EventKind::Publishing) {
@@ -50,28 +69,13 @@ impl Shard {
         Ok(new.map(|topic| MessageRef { topic: &topic, ..*message }.to_message()))
     }
 
-    /// Rewrites the topics of messages that the node itself publishes. A message whose topic becomes invalid is dropped.
-    pub fn rewrite_all(&mut self, messages: &mut Vec<Message>, fx: &mut impl Effects) {
-        messages.retain_mut(|message| match self.rewritten_message(None, &message.view(), fx) {
-            Ok(None) => true,
-            Ok(Some(new)) => {
-                *message = new;
-                true
-            }
-            Err(InvalidRewrite) => {
-                self.record_drop(None, &message.view(), DropReason::InvalidTopic, fx);
-                false
-            }
-        });
-    }
-
     /// The replacement for a filter of a SUBSCRIBE or UNSUBSCRIBE. It keeps the prefix, such as `$share/GROUP/`.
-    pub(super) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
+    pub(super) fn rewritten_filter(&self, slot: u32, text: &str, clients: &Directory, fx: &impl Effects) -> Rewritten {
         if !self.wants_event(EventKind::Subscribing) {
             return Ok(None);
         }
         let Some(old) = ParsedFilter::parse(text, None) else { return Ok(None) };
-        let by = Profile(&self.clients[slot]).into();
+        let by = Profile(&clients[slot]).into();
         let Some(filter) = fx.rewrite(Rewritable::Filter(old.filter()), by)? else { return Ok(None) };
         let new = [text.strip_suffix(old.filter()).unwrap_or_default(), &filter].concat();
         // A rewrite must not change the kind of subscription (plain, shared, exclusive): the zone has allowed only the
@@ -81,8 +85,14 @@ impl Shard {
     }
 
     /// The topic that a PUBLISH of a connection goes to, after its alias, its mountpoint and rewriting.
-    pub fn effective_topic(&self, conn: ConnId, publish: &Publish<'_>, fx: &impl Effects) -> Option<String> {
-        let client = &self.clients[self.clients.slot_of_conn(conn)?];
+    pub fn effective_topic(
+        &self,
+        conn: ConnId,
+        publish: &Publish<'_>,
+        clients: &Directory,
+        fx: &impl Effects,
+    ) -> Option<String> {
+        let client = &clients[clients.slot_of_conn(conn)?];
         let State::Connected { session, .. } = &client.state else { return None };
         let topic = [client.mountpoint(), session.topic_of(publish)?].concat();
         Some(self.rewritten_topic(&topic, Profile(client).into(), fx).ok().flatten().unwrap_or(topic))

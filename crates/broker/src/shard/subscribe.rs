@@ -10,11 +10,15 @@ use mqtt::{Now, Properties, Reason, Version};
 
 use super::Shard;
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
+use crate::clients::pending::PendingAnswers;
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
 use crate::effects::{AllowedPackets, Completion, Effects, Pressure, RouteSyncScope};
 use crate::observers::event::{Event, EventKind, Profile, SubscribeDetails};
 use crate::routing::subscriptions::AddOutcome;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::{Changed, HeldAnswer};
+use crate::shard::access::AclCheck;
 use model::access::{Operation, Verdict, is_checked_at_subscribe};
 use model::assignment::ASSIGNED_BYTES_MAX;
 use model::info::ConnId;
@@ -54,7 +58,8 @@ impl Shard {
         let (packet_id, serial) = (packet.packet_id, client.serial);
         let (codes, is_announced, wanted) = (Vec::new(), false, Vec::new());
         let mut answer = ExclusiveSubscribe { slot, serial, packet_id, codes, is_announced, wanted };
-        let is_observed = self.wants_event(EventKind::Subscribing) || self.wants_event(EventKind::Subscribed);
+        let is_observed = self.subscriptions.wants_event(EventKind::Subscribing)
+            || self.subscriptions.wants_event(EventKind::Subscribed);
         let mut events = is_observed.then(SubscribeEvents::default);
         for wanted in packet.filters() {
             let code = self.subscribe_filter(packet, &wanted, &mut answer, &mut events, now, fx);
@@ -66,7 +71,7 @@ impl Shard {
         if let Some(events) = events {
             events.report(Profile(&self.clients[slot]), packet.properties, fx);
         }
-        self.session_changed(slot, Changed::ConfirmedState);
+        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         let is_denied = answer.codes.contains(&Reason::NotAuthorized.code());
         let client = &mut self.clients[slot];
         if is_denied && client.zone.acl_deny_action == DenyAction::Disconnect {
@@ -77,7 +82,7 @@ impl Shard {
         }
         if !answer.wanted.is_empty() {
             fx.pause(conn);
-            self.request_exclusive_filters(answer, fx);
+            self.pending.request_exclusive_filters(answer, &self.clients, fx);
         } else if !self.delay_suback(&mut answer, |fx| fx.hold_back_input(conn, AllowedPackets::Subscriptions), now, fx)
         {
             self.answer_subscribe(slot, conn, packet_id, &answer.codes, fx);
@@ -96,8 +101,11 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Result<u8, Reason> {
         let slot = answer.slot;
-        let rewritten = self.rewritten_filter(slot, wanted.filter, fx).map_err(|_| Reason::TopicFilterInvalid)?;
-        let allowed = self.may_subscribe(slot, wanted, rewritten.as_deref(), answer.wanted.len(), now, fx);
+        let rewritten = self
+            .subscriptions
+            .rewritten_filter(slot, wanted.filter, &self.clients, fx)
+            .map_err(|_| Reason::TopicFilterInvalid)?;
+        let allowed = self.acl().may_subscribe(slot, wanted, rewritten.as_deref(), answer.wanted.len(), now, fx);
         if allowed == Err(Reason::NotAuthorized) {
             let client = Profile(&self.clients[slot]);
             let operation = Operation::Subscribe { qos: wanted.options.qos };
@@ -107,12 +115,12 @@ impl Shard {
         if let Some(events) = events {
             events.allowed.push((filter_for_event(subscribed), wanted.options));
         }
-        let is_new = || !self.has_subscribed(slot, subscribed);
+        let is_new = || !self.subscriptions.has_subscribed(slot, subscribed, &self.clients);
         if (fx.pressure() >= Pressure::Refuse && is_new()) || !fx.admit_subscription(&self.clients[slot].id, is_new) {
             self.stats.overload_refused += 1;
             return Err(Reason::QuotaExceeded);
         }
-        let options = self.subscription_options(slot, wanted, packet.subscription_id().unwrap_or(0));
+        let options = self.clients.subscription_options(slot, wanted, packet.subscription_id().unwrap_or(0));
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         let retain_handling = wanted.options.retain_handling;
         if self.subscriptions.has_exclusive() || matches!(subscribed, ParsedFilter::Exclusive(_)) {
@@ -139,7 +147,7 @@ impl Shard {
             events.made.push((filter_with_group(group.as_deref(), &filter), options, request));
         }
         if group.is_none() && should_send_retained(retain_handling, added) {
-            self.schedule_retained_replay(slot, &filter, options);
+            self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
         }
         Ok(options.qos)
     }
@@ -156,7 +164,8 @@ impl Shard {
         for (text, asked) in all {
             let is_open = |it: &ParsedFilter<'_>| !self.clients[slot].is_barred_from_unmounted(it.filter());
             let Some(parsed) = ParsedFilter::parse(&text, None).filter(is_open) else { continue };
-            let options = self.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
+            let options =
+                self.clients.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
             let (group, filter) = self.clients[slot].group_and_mounted_filter(parsed);
             let added = self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
             is_announced |= added.is_announced;
@@ -164,10 +173,10 @@ impl Shard {
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, ..SubscribeDetails::default() };
             self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
             if group.is_none() && should_send_retained(retain_handling, added) {
-                self.schedule_retained_replay(slot, &filter, options);
+                self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
             }
         }
-        self.session_changed(slot, Changed::ConfirmedState);
+        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         let (serial, codes, wanted) = (self.clients[slot].serial, Vec::new(), Vec::new());
         let mut answer = ExclusiveSubscribe { slot, serial, packet_id: 0, codes, is_announced, wanted };
         let hold = |fx: &mut E| {
@@ -190,7 +199,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.session_subscribed(slot, group, filter, fx);
-        if self.wants_event(EventKind::Subscribed) {
+        if self.subscriptions.wants_event(EventKind::Subscribed) {
             let filter = &filter_with_group(group, filter);
             fx.report_event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options, request });
         }
@@ -250,20 +259,9 @@ impl Shard {
     ) {
         self.pending.remove_suback(serial);
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
-            self.resume_reading(slot, conn, fx);
+            self.pending.resume_reading(slot, conn, &self.clients, fx);
             self.answer_subscribe(slot, conn, packet_id, codes, fx);
             self.end_if_closing(slot, conn, now, fx);
-        }
-    }
-
-    /// Reads from a client again unless more answers are outstanding.
-    pub(super) fn resume_reading(&mut self, slot: u32, conn: ConnId, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if let State::Connected { session, .. } = &client.state
-            && !session.has_pending_acks()
-            && !self.pending.has_suback(client.serial)
-        {
-            fx.resume(conn);
         }
     }
 
@@ -285,69 +283,6 @@ impl Shard {
         self.stats.packets_sent += 1;
         self.clients[slot].count_control_packet();
         self.start_retained_replay(slot, fx);
-    }
-
-    /// Checks one filter of a SUBSCRIBE. `asked` is the number of exclusive filters of the packet that are not granted yet;
-    /// they count as subscriptions.
-    fn may_subscribe<'a>(
-        &mut self,
-        slot: u32,
-        wanted: &SubscribeFilter<'a>,
-        rewritten: Option<&'a str>,
-        asked: usize,
-        now: Now,
-        fx: &mut impl Effects,
-    ) -> Result<ParsedFilter<'a>, Reason> {
-        let client = &self.clients[slot];
-        let zone = &client.zone;
-        let original = check_filter(wanted.filter, zone)?;
-        let subscribed = rewritten.and_then(|text| ParsedFilter::parse(text, None)).unwrap_or(original);
-        let stored_bytes = client.mountpoint().len() + rewritten.unwrap_or(wanted.filter).len();
-        if stored_bytes > usize::from(u16::MAX) && mqtt::tenant::is_reserved(&client.id) {
-            return Err(Reason::TopicFilterInvalid);
-        }
-        if let Some(max) = zone.max_subscriptions
-            && client.subscriptions().len() + asked >= max
-            && !self.has_subscribed(slot, subscribed)
-        {
-            return Err(Reason::QuotaExceeded);
-        }
-        let operation = Operation::Subscribe { qos: wanted.options.qos };
-        let is_checked = is_checked_at_subscribe(original, zone);
-        if client.is_barred_from_unmounted(subscribed.filter())
-            || (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
-            || self.denies_membership(slot, subscribed, wanted.options.qos)
-            || self.denies_gateway_read(slot, original.filter(), wanted.options.qos, fx)
-        {
-            self.stats.packets_subscribe_auth_error += 1;
-            return Err(Reason::NotAuthorized);
-        }
-        Ok(subscribed)
-    }
-
-    /// The options of a new subscription, within the rules of the client's zone.
-    fn subscription_options(&self, slot: u32, wanted: &SubscribeFilter<'_>, identifier: u32) -> Options {
-        let client = &self.clients[slot];
-        let (zone, asked) = (&client.zone, wanted.options);
-        let is_v5 = client.info.version == Version::V5;
-        // MQTT 5.0 has No Local and Retain As Published. An MQTT 3.x bridge cannot request them, and always gets both.
-        let is_old_bridge = client.info.is_bridge && !is_v5;
-        let follows_zone =
-            !is_v5 || client.protocol().gateway.is_some_and(|kind| kind.properties().obeys_ignore_loop_deliver);
-        Options {
-            qos: (asked.qos as u8).min(zone.max_qos_allowed),
-            no_local: asked.no_local || is_old_bridge || (follows_zone && zone.ignore_loop_deliver),
-            retain_as_published: asked.retain_as_published || is_old_bridge,
-            identifier,
-        }
-    }
-
-    /// True if a SUBSCRIBE would only change the options of a subscription.
-    fn has_subscribed(&self, slot: u32, subscribed: ParsedFilter<'_>) -> bool {
-        let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
-        let key = self.subscriptions.subscription_key(group.as_deref(), &filter);
-        let own = self.clients[slot].subscriptions.as_ref();
-        key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
     }
 
     /// Subscribes a client to a filter at an operator's request, whatever the ACL says. Returns false if there is no such client, or
@@ -377,23 +312,105 @@ impl Shard {
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         if let Some(key) = self.subscriptions.subscription_key(group.as_deref(), &filter) {
             self.subscriptions.assignments.insert(slot, key, client.login_digest());
-            self.session_changed(slot, Changed::Assigned(key));
+            self.sessions.session_changed(slot, Changed::Assigned(key), &mut self.clients, &self.subscriptions);
         }
         let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
         self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
         if group.is_none() && added.is_new && retain_handling != RetainHandling::Never {
-            self.schedule_retained_replay(slot, &filter, options);
+            self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
             self.start_retained_replay(slot, fx);
         }
         true
     }
+}
+
+impl PendingAnswers {
+    /// Reads from a client again unless more answers are outstanding.
+    pub(super) fn resume_reading(&self, slot: u32, conn: ConnId, clients: &Directory, fx: &mut impl Effects) {
+        let client = &clients[slot];
+        if let State::Connected { session, .. } = &client.state
+            && !session.has_pending_acks()
+            && !self.has_suback(client.serial)
+        {
+            fx.resume(conn);
+        }
+    }
+}
+
+impl AclCheck<'_> {
+    /// Checks one filter of a SUBSCRIBE. `asked` is the number of exclusive filters of the packet that are not granted yet;
+    /// they count as subscriptions.
+    fn may_subscribe<'a>(
+        &mut self,
+        slot: u32,
+        wanted: &SubscribeFilter<'a>,
+        rewritten: Option<&'a str>,
+        asked: usize,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Result<ParsedFilter<'a>, Reason> {
+        let client = &self.clients[slot];
+        let zone = &client.zone;
+        let original = check_filter(wanted.filter, zone)?;
+        let subscribed = rewritten.and_then(|text| ParsedFilter::parse(text, None)).unwrap_or(original);
+        let stored_bytes = client.mountpoint().len() + rewritten.unwrap_or(wanted.filter).len();
+        if stored_bytes > usize::from(u16::MAX) && mqtt::tenant::is_reserved(&client.id) {
+            return Err(Reason::TopicFilterInvalid);
+        }
+        if let Some(max) = zone.max_subscriptions
+            && client.subscriptions().len() + asked >= max
+            && !self.subscriptions.has_subscribed(slot, subscribed, self.clients)
+        {
+            return Err(Reason::QuotaExceeded);
+        }
+        let operation = Operation::Subscribe { qos: wanted.options.qos };
+        let is_checked = is_checked_at_subscribe(original, zone);
+        if client.is_barred_from_unmounted(subscribed.filter())
+            || (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
+            || self.permissions.denies_membership(slot, subscribed, wanted.options.qos, self.clients)
+            || self.permissions.denies_gateway_read(slot, original.filter(), wanted.options.qos, self.clients, fx)
+        {
+            self.stats.packets_subscribe_auth_error += 1;
+            return Err(Reason::NotAuthorized);
+        }
+        Ok(subscribed)
+    }
+}
+
+impl Directory {
+    /// The options of a new subscription, within the rules of the client's zone.
+    fn subscription_options(&self, slot: u32, wanted: &SubscribeFilter<'_>, identifier: u32) -> Options {
+        let client = &self[slot];
+        let (zone, asked) = (&client.zone, wanted.options);
+        let is_v5 = client.info.version == Version::V5;
+        // MQTT 5.0 has No Local and Retain As Published. An MQTT 3.x bridge cannot request them, and always gets both.
+        let is_old_bridge = client.info.is_bridge && !is_v5;
+        let follows_zone =
+            !is_v5 || client.protocol().gateway.is_some_and(|kind| kind.properties().obeys_ignore_loop_deliver);
+        Options {
+            qos: (asked.qos as u8).min(zone.max_qos_allowed),
+            no_local: asked.no_local || is_old_bridge || (follows_zone && zone.ignore_loop_deliver),
+            retain_as_published: asked.retain_as_published || is_old_bridge,
+            identifier,
+        }
+    }
+}
+
+impl Subscriptions {
+    /// True if a SUBSCRIBE would only change the options of a subscription.
+    fn has_subscribed(&self, slot: u32, subscribed: ParsedFilter<'_>, clients: &Directory) -> bool {
+        let (group, filter) = clients[slot].group_and_mounted_filter(subscribed);
+        let key = self.subscription_key(group.as_deref(), &filter);
+        let own = clients[slot].subscriptions.as_ref();
+        key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
+    }
 
     /// The sorted QoS 1 and 2 filters of persistent sessions, including shared ones. The driver restores its tables from
     /// them.
-    pub fn persistent_filters(&self) -> Vec<String> {
-        let all = self.clients.iter().flat_map(|(_, client)| client.subscriptions());
-        let persistent = all.filter(|s| self.subscriptions.is_persistent(**s));
-        let mut filters: Vec<String> = persistent.map(|s| self.subscriptions.filter_text(*s)).collect();
+    pub fn persistent_filters(&self, clients: &Directory) -> Vec<String> {
+        let all = clients.iter().flat_map(|(_, client)| client.subscriptions());
+        let persistent = all.filter(|s| self.is_persistent(**s));
+        let mut filters: Vec<String> = persistent.map(|s| self.filter_text(*s)).collect();
         filters.sort();
         filters.dedup();
         filters

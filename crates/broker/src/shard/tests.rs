@@ -13,6 +13,7 @@ mod in_place;
 mod merging;
 mod outboxes;
 mod owner_queries;
+mod parts;
 mod sessions;
 mod sharing;
 mod storing;

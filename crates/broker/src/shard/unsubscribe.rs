@@ -7,13 +7,17 @@ use mqtt::{Now, Properties, Reason};
 use super::Shard;
 use super::subscribe::filter_for_event;
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
 use crate::sessions::{Changed, HeldAnswer};
 use model::assignment::ASSIGNED_BYTES_MAX;
 use model::info::ConnId;
 use model::routing::routes::Member;
 use model::routing::subscription::Subscription;
+use model::stats::Stats;
 
 impl Shard {
     pub(super) fn handle_unsubscribe(
@@ -25,13 +29,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.stats.client_unsubscribe += 1;
-        if self.wants_event(EventKind::Unsubscribing) {
-            self.report_unsubscribing(slot, packet, fx);
+        if self.subscriptions.wants_event(EventKind::Unsubscribing) {
+            self.subscriptions.report_unsubscribing(slot, packet, &self.clients, fx);
         }
         let mut codes = Vec::new();
         for text in packet.filters() {
             // Also try the original filter, because the subscription may be older than the rewrite rule.
-            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
+            let rewritten = self.subscriptions.rewritten_filter(slot, text, &self.clients, fx).ok().flatten();
             let is_ended = rewritten.is_some_and(|new| self.unsubscribe(slot, &new, packet.properties, fx))
                 || self.unsubscribe(slot, text, packet.properties, fx);
             codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
@@ -41,35 +45,8 @@ impl Shard {
             cache.drop_excess_filter_entries();
         }
         if !self.hold_answer(slot, HeldAnswer::Unsuback, packet.packet_id, &mut codes, now, fx) {
-            self.answer_unsubscribe(slot, conn, packet.packet_id, &codes, fx);
+            self.clients.answer_unsubscribe(slot, conn, packet.packet_id, &codes, &mut self.stats, fx);
         }
-    }
-
-    #[cold]
-    fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, fx: &mut impl Effects) {
-        let key = |text| {
-            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
-            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(filter_for_event)
-        };
-        let keys: Vec<_> = packet.filters().filter_map(key).collect();
-        let filters: Vec<_> = keys.iter().map(String::as_str).collect();
-        let client = Profile(&self.clients[slot]);
-        fx.report_event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
-    }
-
-    pub(crate) fn answer_unsubscribe(
-        &mut self,
-        slot: u32,
-        conn: ConnId,
-        packet_id: u16,
-        codes: &[u8],
-        fx: &mut impl Effects,
-    ) {
-        let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
-        session.send_unsuback(packet_id, codes, fx.out(conn));
-        self.stats.packets_unsuback_sent += 1;
-        self.stats.packets_sent += 1;
-        self.clients[slot].count_control_packet();
     }
 
     /// Unsubscribes a client from a filter at an operator's request. Returns false if there is no such client or
@@ -83,7 +60,7 @@ impl Shard {
         let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         let Some(key) = self.subscriptions.subscription_key(group.as_deref(), &filter) else { return false };
-        self.session_changed(slot, Changed::ConfirmedState);
+        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
         self.end_subscription(slot, key, properties, fx)
     }
 
@@ -95,8 +72,8 @@ impl Shard {
         properties: Properties<'_>,
         fx: &mut impl Effects,
     ) -> bool {
-        self.end_assignment(slot, key);
-        self.session_changed(slot, Changed::Unsubscribing(key));
+        self.subscriptions.end_assignment(slot, key, &mut self.clients, &mut self.sessions);
+        self.sessions.session_changed(slot, Changed::Unsubscribing(key), &mut self.clients, &self.subscriptions);
         let client = &mut self.clients[slot];
         if self.subscriptions.selection().wants_event_kind(EventKind::Unsubscribed)
             && let Some(ended) = client.subscription(key)
@@ -114,25 +91,6 @@ impl Shard {
             self.redispatch_for_left_groups(slot, fx);
         }
         is_ended
-    }
-
-    fn end_assignment(&mut self, slot: u32, key: u64) {
-        if self.subscriptions.assignments.contains(slot, key) {
-            self.session_changed(slot, Changed::Unassigning(key));
-            self.subscriptions.assignments.remove(slot, key);
-        }
-    }
-
-    /// Turns the subscriptions that were assigned to another login into ordinary ones. Returns true if there were any.
-    pub(super) fn end_foreign_assignments(&mut self, slot: u32) -> bool {
-        let assignments = &self.subscriptions.assignments;
-        if !assignments.has_session(slot) {
-            return false;
-        }
-        let own = self.clients[slot].login_digest();
-        let foreign: Vec<_> = assignments.of_session(slot).filter(|(_, login)| *login != own).collect();
-        foreign.iter().for_each(|(key, _)| self.end_assignment(slot, *key));
-        !foreign.is_empty()
     }
 
     /// Ends the subscriptions that the changed ACL no longer allows, with their pending retained messages. One call checks a
@@ -171,7 +129,7 @@ impl Shard {
                 "a subscription ends, as its topics belong to a tenant",
             );
             self.end_subscription(slot, key, Properties::NONE, fx);
-            self.session_changed(slot, Changed::Permission);
+            self.sessions.session_changed(slot, Changed::Permission, &mut self.clients, &self.subscriptions);
         }
     }
 
@@ -195,33 +153,93 @@ impl Shard {
         let all: Vec<_> = client.subscriptions().iter().filter(is_own).map(each).collect();
         let mut ended = Vec::new();
         for (key, operation, filter) in all {
-            if denied.contains(&filter) || !self.still_may_subscribe(slot, operation, &filter, now, fx) {
+            if denied.contains(&filter) || !self.acl().still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);
-                self.session_changed(slot, Changed::Permission);
+                self.sessions.session_changed(slot, Changed::Permission, &mut self.clients, &self.subscriptions);
                 ended.push(filter);
             }
         }
         ended
     }
+}
+
+impl Subscriptions {
+    #[cold]
+    fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, clients: &Directory, fx: &mut impl Effects) {
+        let key = |text| {
+            let rewritten = self.rewritten_filter(slot, text, clients, fx).ok().flatten();
+            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(filter_for_event)
+        };
+        let keys: Vec<_> = packet.filters().filter_map(key).collect();
+        let filters: Vec<_> = keys.iter().map(String::as_str).collect();
+        let client = Profile(&clients[slot]);
+        fx.report_event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
+    }
+
+    fn end_assignment(&mut self, slot: u32, key: u64, clients: &mut Directory, sessions: &mut ShardSessions) {
+        if self.assignments.contains(slot, key) {
+            sessions.session_changed(slot, Changed::Unassigning(key), clients, self);
+            self.assignments.remove(slot, key);
+        }
+    }
+
+    /// Turns the subscriptions that were assigned to another login into ordinary ones. Returns true if there were any.
+    pub(super) fn end_foreign_assignments(
+        &mut self,
+        slot: u32,
+        clients: &mut Directory,
+        sessions: &mut ShardSessions,
+    ) -> bool {
+        let assignments = &self.assignments;
+        if !assignments.has_session(slot) {
+            return false;
+        }
+        let own = clients[slot].login_digest();
+        let foreign: Vec<_> = assignments.of_session(slot).filter(|(_, login)| *login != own).collect();
+        foreign.iter().for_each(|(key, _)| self.end_assignment(slot, *key, clients, sessions));
+        !foreign.is_empty()
+    }
 
     /// Lets the subscriptions with these filters count as those of an operator.
-    pub(super) fn assign_filters(&mut self, slot: u32, filters: &[String], fx: &mut impl Effects) {
-        let (client, login) = (&self.clients[slot], self.clients[slot].login_digest());
+    pub(super) fn assign_filters(
+        &mut self,
+        slot: u32,
+        filters: &[String],
+        clients: &mut Directory,
+        sessions: &mut ShardSessions,
+        fx: &mut impl Effects,
+    ) {
+        let (client, login) = (&clients[slot], clients[slot].login_digest());
         let each = |it: &Subscription| {
-            let (own, text) = (
-                client.strip_mountpoint(self.subscriptions.index.filter(it.filter)),
-                self.subscriptions.filter_text(*it),
-            );
+            let (own, text) = (client.strip_mountpoint(self.index.filter(it.filter)), self.filter_text(*it));
             (filters.iter().any(|filter| filter == own) && text.len() <= ASSIGNED_BYTES_MAX).then_some((it.key(), text))
         };
         for (key, filter) in Vec::from_iter(client.subscriptions().iter().filter_map(each)) {
             fx.log_resume(
-                &self.clients[slot].id,
+                &clients[slot].id,
                 Some(&filter),
                 "a subscription from release 0.4 stays, although no back end allows it",
             );
-            self.subscriptions.assignments.insert(slot, key, login);
-            self.session_changed(slot, Changed::Assigned(key));
+            self.assignments.insert(slot, key, login);
+            sessions.session_changed(slot, Changed::Assigned(key), clients, self);
         }
+    }
+}
+
+impl Directory {
+    pub(crate) fn answer_unsubscribe(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        packet_id: u16,
+        codes: &[u8],
+        stats: &mut Stats,
+        fx: &mut impl Effects,
+    ) {
+        let State::Connected { session, .. } = &mut self[slot].state else { return };
+        session.send_unsuback(packet_id, codes, fx.out(conn));
+        stats.packets_unsuback_sent += 1;
+        stats.packets_sent += 1;
+        self[slot].count_control_packet();
     }
 }

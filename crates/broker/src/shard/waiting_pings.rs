@@ -4,22 +4,17 @@ use mqtt::Now;
 use mqtt::packet::{Packet, kind};
 
 use super::Shard;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use model::info::ConnId;
 
 impl Shard {
-    /// False before the CONNACK, and for a gateway, which learns from a PINGRESP that its earlier packets are done.
-    pub fn lets_pings_overtake(&self, conn: ConnId) -> bool {
-        let client = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]);
-        client.is_some_and(|client| client.is_connected() && client.info.listener.gateway.is_none())
-    }
-
     /// Answers the PINGREQs in the waiting input of a connection, which begins with a packet. Returns the other bytes.
-    pub fn answer_waiting_pings(&mut self, conn: ConnId, mut input: &[u8], now: Now, fx: &mut impl Effects) -> Vec<u8> {
+    pub fn handle_waiting_pings(&mut self, conn: ConnId, mut input: &[u8], now: Now, fx: &mut impl Effects) -> Vec<u8> {
         let mut others = Vec::with_capacity(input.len());
         while let Ok(Some(frame)) = mqtt::frame(input, usize::MAX)
             && frame.kind != kind::DISCONNECT
-            && self.lets_pings_overtake(conn)
+            && self.clients.lets_pings_overtake(conn)
         {
             let packet;
             (packet, input) = input.split_at(frame.length);
@@ -31,5 +26,13 @@ impl Shard {
         }
         others.extend_from_slice(input);
         others
+    }
+}
+
+impl Directory {
+    /// False before the CONNACK, and for a gateway, which learns from a PINGRESP that its earlier packets are done.
+    pub fn lets_pings_overtake(&self, conn: ConnId) -> bool {
+        let client = self.slot_of_conn(conn).map(|slot| &self[slot]);
+        client.is_some_and(|client| client.is_connected() && client.info.listener.gateway.is_none())
     }
 }

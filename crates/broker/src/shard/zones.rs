@@ -6,17 +6,14 @@ use config::Zone;
 
 use super::Shard;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::Changed;
+use crate::sessions::ShardSessions;
 use model::info::ConnId;
 
 impl Shard {
-    /// The zone of a connected client.
-    pub fn zone_of_connection(&self, conn: ConnId) -> Option<&Zone> {
-        let client = &self.clients[self.clients.slot_of_conn(conn)?];
-        client.is_connected().then_some(&*client.zone)
-    }
-
     /// Replaces the zone of a connection by one from [`Zone::for_connection`]. Cached ACL verdicts stay until
     /// [`Shard::set_access`].
     pub fn set_zone(&mut self, conn: ConnId, zone: Arc<Zone>, fx: &mut impl Effects) {
@@ -31,18 +28,39 @@ impl Shard {
             // Only the limits of a tenant change the queue of a connected, replicated session. The request also has the expiry,
             // which the client of a gateway may have changed in the Raft log.
             let has_other_queue = queue(&client.zone) != queue(&zone) && client.info.listener.gateway.is_none();
-            self.change_zone(slot, zone);
+            self.subscriptions.change_zone(slot, zone, &mut self.clients, &mut self.sessions);
             if has_other_queue {
-                self.session_changed(slot, Changed::Expiry(self.clients[slot].expiry));
+                self.sessions.session_changed(
+                    slot,
+                    Changed::Expiry(self.clients[slot].expiry),
+                    &mut self.clients,
+                    &self.subscriptions,
+                );
             }
             if has_other_window {
                 self.send_queued(slot, fx);
             }
         }
     }
+}
 
-    pub(crate) fn change_zone(&mut self, slot: u32, zone: Arc<Zone>) {
-        let client = &mut self.clients[slot];
+impl Directory {
+    /// The zone of a connected client.
+    pub fn zone_of_connection(&self, conn: ConnId) -> Option<&Zone> {
+        let client = &self[self.slot_of_conn(conn)?];
+        client.is_connected().then_some(&*client.zone)
+    }
+}
+
+impl Subscriptions {
+    pub(crate) fn change_zone(
+        &self,
+        slot: u32,
+        zone: Arc<Zone>,
+        clients: &mut Directory,
+        sessions: &mut ShardSessions,
+    ) {
+        let client = &mut clients[slot];
         let before = std::mem::replace(&mut client.zone, zone);
         client.acl_cache.iter_mut().for_each(|cache| cache.reading = None);
         let has_other_order = before.mqueue_priorities != client.zone.mqueue_priorities
@@ -52,11 +70,11 @@ impl Shard {
         }
         let has_other_name = before.name != client.zone.name;
         if has_other_name && before.checks_deliveries() {
-            self.session_changed(slot, Changed::Subject);
+            sessions.session_changed(slot, Changed::Subject, clients, self);
         }
         if has_other_order || has_other_name {
-            self.session_changed(slot, Changed::State);
+            sessions.session_changed(slot, Changed::State, clients, self);
         }
-        self.clients.arm_timer(slot);
+        clients.arm_timer(slot);
     }
 }

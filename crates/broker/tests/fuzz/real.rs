@@ -134,7 +134,7 @@ impl Real {
             Op::Malformed { at } => {
                 if let Some((shard, conn, _)) = self.lines[at] {
                     let Machine { shard, driver } = &mut self.machines[shard];
-                    shard.close_malformed(conn, Reason::MalformedPacket, now, driver);
+                    shard.handle_malformed_packet(conn, Reason::MalformedPacket, now, driver);
                 }
             }
             Op::Wait { ms } => self.wait(ms),
@@ -153,7 +153,7 @@ impl Real {
                     let Machine { shard, driver } = &mut self.machines[shard];
                     match Packet::decode_from_client(version, &whole) {
                         Ok(packet) => shard.handle_packet(conn, packet, now, driver),
-                        Err(reason) => shard.close_malformed(conn, reason, now, driver),
+                        Err(reason) => shard.handle_malformed_packet(conn, reason, now, driver),
                     }
                 }
             }
@@ -180,7 +180,7 @@ impl Real {
                 }
                 for (ticket, filters) in std::mem::take(&mut driver.exclusive_requests) {
                     let every_other: Vec<bool> = (0..filters).map(|nth| nth % 2 == 0).collect();
-                    shard.exclusive_answered(ticket, &every_other, now, driver);
+                    shard.on_exclusive_answered(ticket, &every_other, now, driver);
                     moved = true;
                 }
                 moved |= !self.is_late && self.hand(n);
@@ -195,7 +195,7 @@ impl Real {
         let frames: Vec<_> = machine.driver.frames.extract_if(.., is_here).collect();
         for (destination, frame) in &frames {
             let Machine { shard, driver } = &mut self.machines[usize::from(destination.number())];
-            shard.receive_forwarded(Destination::shard(from as u16), frame, driver);
+            shard.handle_forwarded(Destination::shard(from as u16), frame, driver);
         }
         !frames.is_empty()
     }
@@ -203,14 +203,14 @@ impl Real {
     /// Delivers a frame from a peer.
     pub fn forwarded(&mut self, peer: Destination, frame: &[u8]) {
         let Machine { shard, driver } = &mut self.machines[0];
-        shard.receive_forwarded(peer, frame, driver);
+        shard.handle_forwarded(peer, frame, driver);
     }
 
     /// Delivers a handoff message from a peer.
     pub fn receive_handoff(&mut self, peer: Destination, bytes: &[u8]) {
         let now = self.now();
         let Machine { shard, driver } = &mut self.machines[0];
-        shard.receive_handoff(peer, bytes, now, driver);
+        shard.handle_handoff(peer, bytes, now, driver);
     }
 
     /// A peer claims a client id.
@@ -224,7 +224,7 @@ impl Real {
         let now = self.now();
         if let Some((shard, conn, _)) = self.lines[at].take() {
             let Machine { shard, driver } = &mut self.machines[shard];
-            shard.on_connection_closed(conn, now, driver);
+            shard.handle_connection_closed(conn, now, driver);
             driver.outs.remove(&conn);
         }
     }
@@ -252,7 +252,7 @@ impl Real {
         let now = self.now();
         // The other program may have the client id: its output is read first.
         let Machine { shard, driver } = &mut self.machines[home];
-        shard.connect(conn, &connect, info, now, driver);
+        shard.handle_connect(conn, &connect, info, now, driver);
     }
 
     fn wait(&mut self, ms: u64) {
@@ -299,7 +299,7 @@ impl Real {
         let mut all: Vec<SessionView> = self
             .machines
             .iter()
-            .flat_map(|m| m.shard.clients())
+            .flat_map(|m| m.shard.directory().clients())
             .map(|c| SessionView {
                 connected: c.connected,
                 subscriptions: c.subscriptions,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use broker::{RemainingClientCounts, SessionMoveCounts, Shard};
+use broker::{RemainingClientCounts, SessionMoveCounts};
 
 use super::driver::LifecycleDriver;
 use super::evacuate::{evict_clients, occupancy, push_sessions};
@@ -132,7 +132,7 @@ async fn staying_peers(node: &impl LifecycleDriver) -> Vec<PeerHandoffStatus> {
 
 /// Waits until no session is being transferred, and the peers have received the last handoff messages.
 async fn finish_handoffs(node: &impl LifecycleDriver) {
-    while node.query_shards(Shard::has_handoffs).await.contains(&true) {
+    while node.query_shards(|shard| shard.directory().has_handoffs()).await.contains(&true) {
         node.sleep(PAUSE).await;
     }
     // A shard that answers again has passed the messages of its last turn to control.
@@ -163,7 +163,7 @@ pub(super) async fn report_remaining_sessions(node: &impl LifecycleDriver, cause
             "sessions stay on the disk of this node, and get no messages until it starts again"
         );
     }
-    let sessions: usize = node.query_shards(Shard::sessions_in_memory).await.iter().sum();
+    let sessions: usize = node.query_shards(|shard| shard.directory().sessions_in_memory()).await.iter().sum();
     match cause {
         _ if sessions == 0 => {}
         None => {

@@ -103,7 +103,7 @@ pub async fn leave<T>(node: &impl LifecycleDriver, command: impl Future<Output =
 
 /// True if the node has persistent sessions with `memory` or `local`.
 async fn has_own_sessions(node: &impl LifecycleDriver) -> bool {
-    node.query_shards(|shard| shard.sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0)
+    node.query_shards(|shard| shard.directory().sessions_in_memory() > 0 || shard.gauges().sessions_stored > 0)
         .await
         .contains(&true)
 }

@@ -40,7 +40,7 @@ pub trait MemoryDriver: Timer {
     /// The time since a piece of a large session has arrived from a peer.
     fn since_session_arrival(&self) -> Option<Duration>;
 
-    /// The answer of each shard to [`broker::Shard::top_memory_users`].
+    /// The answer of each shard to `Directory::top_memory_users`.
     async fn top_memory_users(&self, count: usize) -> Vec<(Vec<(Arc<str>, usize)>, usize)>;
 
     async fn evict(&self, shard: usize, client: Arc<str>);

@@ -210,7 +210,7 @@ pub trait Access: Send {
         false
     }
 
-    /// True if a slow back end must be queried before [`Access::check_permission`]. `Shard::store_verdicts` takes
+    /// True if a slow back end must be queried before [`Access::check_permission`]. `Shard::on_verdicts` takes
     /// its answer.
     fn needs_back_end(&self, _subject: &AclSubject<'_>, _operation: Operation, _topic: &str) -> bool {
         false

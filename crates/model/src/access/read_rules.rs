@@ -134,6 +134,10 @@ impl ReadRules {
         self.rules.len()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// Encodes the rules for the Raft log.
     pub fn encode(&self) -> Vec<u8> {
         let rules = self.rules.iter();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-/// Identifies a question about a will. The driver passes it back to `Shard::will_answered`.
+/// Identifies a question about a will. The driver passes it back to `Shard::on_will_answered`.
 #[derive(Debug)]
 pub struct WillQuery {
     pub client: Arc<str>,

@@ -173,8 +173,8 @@ mod tests {
     fn slots_behave_like_a_map_that_assigns_the_lowest_free_key() {
         let (mut slots, mut map, mut rng) = (Slots::<u64, 4>::default(), BTreeMap::new(), Rng::new(1));
         for step in 0..20_000 {
-            let (key, is_growing) = ((rng.next() % 40) as usize, step / 200 % 2 == 0);
-            match (rng.next() % 3, (0..40).find(|key| !map.contains_key(key))) {
+            let (key, is_growing) = ((rng.next_u64() % 40) as usize, step / 200 % 2 == 0);
+            match (rng.next_u64() % 3, (0..40).find(|key| !map.contains_key(key))) {
                 (0, Some(lowest)) if is_growing => {
                     assert_eq!(slots.insert(step), lowest);
                     map.insert(lowest, step);

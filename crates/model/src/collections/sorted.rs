@@ -72,6 +72,10 @@ impl<T: Keyed> SortedSet<T> {
         self.len
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// The item with this key.
     pub fn get(&self, key: &[u8]) -> Option<&T> {
         self.at(self.find(key))

@@ -9,6 +9,12 @@ const PARTS: usize = 256;
 
 pub struct SplitTable<T>(Box<[HashTable<T>; PARTS]>);
 
+impl<T> Default for SplitTable<T> {
+    fn default() -> SplitTable<T> {
+        SplitTable::new()
+    }
+}
+
 impl<T> SplitTable<T> {
     pub fn new() -> SplitTable<T> {
         SplitTable(Box::new([const { HashTable::new() }; PARTS]))

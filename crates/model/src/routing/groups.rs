@@ -534,7 +534,7 @@ impl Rng {
         Rng(seed)
     }
 
-    pub fn next(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -544,7 +544,7 @@ impl Rng {
 
     /// A number below `limit`, which is not 0.
     pub fn below(&mut self, limit: u64) -> u64 {
-        ((u128::from(self.next()) * u128::from(limit)) >> 64) as u64
+        ((u128::from(self.next_u64()) * u128::from(limit)) >> 64) as u64
     }
 }
 
@@ -601,7 +601,7 @@ mod tests {
 
     #[test]
     fn different_seeds_give_different_sequences() {
-        let first: std::collections::BTreeSet<u64> = (0..1000).map(|seed| Rng::new(seed << 32).next()).collect();
+        let first: std::collections::BTreeSet<u64> = (0..1000).map(|seed| Rng::new(seed << 32).next_u64()).collect();
         assert_eq!(first.len(), 1000);
     }
 

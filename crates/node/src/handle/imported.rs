@@ -33,7 +33,11 @@ impl Node {
     pub(super) async fn wait_for_adoption(&self) {
         let (mut least, mut since) = (usize::MAX, Instant::now());
         loop {
-            let sessions: usize = self.query_all_shards(|view| view.shard.unadopted_count()).await.into_iter().sum();
+            let sessions: usize = self
+                .query_all_shards(|view| view.shard.raft_log().unadopted_count(view.shard.directory()))
+                .await
+                .into_iter()
+                .sum();
             if sessions == 0 {
                 return;
             }

@@ -68,8 +68,8 @@ impl PublishReceipt {
             if let Ok(answer) = tokio::time::timeout(Duration::from_millis(wait_ms), &mut self.0).await {
                 return answer.is_ok();
             }
-            let may_wait = move |view: crate::ShardView<'_>| match view.shard.has_raft_log() {
-                true => view.shard.may_wait_for_log(setting, since, view.now),
+            let may_wait = move |view: crate::ShardView<'_>| match view.shard.raft_log().has_raft_log() {
+                true => view.shard.raft_log().may_wait_for_log(setting, since, view.now),
                 false => view.now.since(since) < long_wait_ms(setting),
             };
             if setting.is_some()

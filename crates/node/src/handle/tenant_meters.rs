@@ -130,7 +130,7 @@ fn count_sessions(view: ShardView<'_>, slots: Range<u32>) -> (SessionCounts, boo
         };
         add_count(&mut counts, session.tenant, one);
     };
-    let in_shard = view.shard.count_tenant_sessions(slots.clone(), &mut count);
+    let in_shard = view.shard.subscriptions().count_tenant_sessions(slots.clone(), &mut count, view.shard.directory());
     let in_replica = view.replica.is_some_and(|replica| replica.count_tenant_sessions(slots, &mut count));
     (counts, in_shard || in_replica)
 }

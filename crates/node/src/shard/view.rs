@@ -47,12 +47,12 @@ impl ShardView<'_> {
 
     /// Returns a version that changes whenever the result of [`ShardView::filter_page`] changes.
     pub fn filters_version(self) -> (u64, Option<[u64; 3]>) {
-        (self.shard.filters_version(), self.replica.map(Replicas::filters_version))
+        (self.shard.subscriptions().filters_version(), self.replica.map(Replicas::filters_version))
     }
 
     /// Returns one page of the subscribed filters. Pages are numbered from 0.
     pub fn filter_page(self, number: usize) -> FilterPage {
-        let mut page = self.shard.filter_page(number);
+        let mut page = self.shard.directory().filter_page(number, self.shard.subscriptions());
         if let Some(replicated) = self.replica.map(|replica| replica.filter_page(number)) {
             page.filters.extend(replicated.filters);
             page.has_more |= replicated.has_more;
@@ -68,7 +68,7 @@ impl ShardView<'_> {
     }
 
     pub fn index_entry(self, client: &str) -> Option<IndexEntry> {
-        self.shard.index_entry(client).or_else(|| self.replica?.index_entry(client))
+        self.shard.directory().index_entry(client).or_else(|| self.replica?.index_entry(client))
     }
 
     /// Returns the next batch of clients that `matches` selects. `from` is 0 at first, then the cursor returned by the last
@@ -78,7 +78,7 @@ impl ShardView<'_> {
         from: u32,
         mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
     ) -> (Vec<IndexEntry>, Option<u32>) {
-        let (mut found, next) = self.shard.scan_clients(from, INDEX_STEP, &mut matches);
+        let (mut found, next) = self.shard.directory().scan_clients(from, INDEX_STEP, &mut matches);
         let (absent, further) =
             self.replica.map(|replica| replica.scan_clients(from, INDEX_STEP, &mut matches)).unwrap_or_default();
         found.extend(absent);
@@ -96,7 +96,12 @@ impl ShardView<'_> {
 
     /// Returns the subscriptions of the listed clients that are on this shard.
     pub fn subscriptions(self, ids: &[Arc<str>]) -> Vec<SubscriptionInfo> {
-        let of = |id: &Arc<str>| self.shard.client_subscriptions(id).or_else(|| self.replica?.client_subscriptions(id));
+        let of = |id: &Arc<str>| {
+            self.shard
+                .directory()
+                .client_subscriptions(id, self.shard.subscriptions())
+                .or_else(|| self.replica?.client_subscriptions(id))
+        };
         ids.iter().filter_map(of).flatten().collect()
     }
 
@@ -104,6 +109,11 @@ impl ShardView<'_> {
     /// connected.
     pub fn group_members(self, group: &str, limit: usize) -> Vec<(String, bool)> {
         let absent = self.replica.into_iter().flat_map(|replica| replica.group_members(group, limit));
-        self.shard.group_members(group, limit).into_iter().chain(absent).collect()
+        self.shard
+            .directory()
+            .group_members(group, limit, self.shard.subscriptions())
+            .into_iter()
+            .chain(absent)
+            .collect()
     }
 }

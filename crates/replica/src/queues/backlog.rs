@@ -310,7 +310,7 @@ mod tests {
     use model::routing::groups::Rng;
 
     fn item(rng: &mut Rng) -> QueueItem {
-        let mut any = || rng.next() >> rng.below(64);
+        let mut any = || rng.next_u64() >> rng.below(64);
         let blob = Blob { address: any(), len: any() as u32, sum: any() };
         let retained = std::num::NonZeroU64::new(any());
         let [expiry, group] = [(); 2].map(|()| Some(any() as u32).filter(|n| n % 2 == 1));
@@ -329,7 +329,7 @@ mod tests {
             let stored = Some(JournalMessage { blob, created: n, expiry: None, retained: None, qos: 1 });
             QueueItem { position, stored, options: 1, ..QueueItem::default() }
         };
-        let sums: Vec<u64> = (0..4_000).map(|_| rng.next()).collect();
+        let sums: Vec<u64> = (0..4_000).map(|_| rng.next_u64()).collect();
         for (sum, n) in sums.iter().zip(0..) {
             for (backlog, first) in all.iter_mut().zip(10..) {
                 backlog.push(&broadcast(n, *sum, first + n));

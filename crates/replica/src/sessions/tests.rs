@@ -23,7 +23,7 @@ fn one_of<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
 
 fn body(rng: &mut Rng) -> CheckedMessage {
     let (topic, qos) = (one_of(rng, &["a/b", "a/c", "d"]), QoS::from_bits(rng.below(3) as u8).unwrap());
-    let (payload, properties) = (&rng.next().to_be_bytes(), Properties::NONE);
+    let (payload, properties) = (&rng.next_u64().to_be_bytes(), Properties::NONE);
     CheckedMessage(
         MessageRef {
             topic,
@@ -201,7 +201,7 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 assert_eq!(late.locate_blobs(None, [blob.sum].into()), [*blob]);
             }
             if machine_version == 0 || rng.below(20) == 0 {
-                late = copy_of(&late, rng.next());
+                late = copy_of(&late, rng.next_u64());
             }
         }
     }
@@ -265,7 +265,7 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
             assert_eq!((all.queued, &all.timers, &all.detached), (late.queued, &late.timers, &late.detached));
             assert_eq!((all.queued_bytes, all.session_bytes), (late.queued_bytes, late.session_bytes));
             if rng.below(30) == 0 {
-                late = copy_of(&late, rng.next());
+                late = copy_of(&late, rng.next_u64());
             }
         }
     }

@@ -222,7 +222,8 @@ impl Run<'_> {
         for (h, (host, visits)) in self.world.hosts.iter().zip(&mut device.visits).enumerate() {
             let mut workers = host.process.iter().flat_map(|process| &process.workers);
             let is_on_disk = is_local && !self.world.admits_clients(h) && visits.since(now);
-            visits.note_if(is_on_disk || workers.any(|it| it.shard.client(&device.client.id).is_some()), now);
+            visits
+                .note_if(is_on_disk || workers.any(|it| it.shard.directory().client(&device.client.id).is_some()), now);
         }
         let hosts: Vec<_> = device.hosts_during(now.saturating_sub(AGREE_MS), now).collect();
         let is_out_of_touch = |a: &usize| {

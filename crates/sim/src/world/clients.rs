@@ -139,9 +139,9 @@ impl World {
         let Some(conn) = io.conn_of(attempt) else { return };
         let Some(input) = io.sockets[conn.0 as usize].as_ref().map(|socket| socket.input.clone()) else { return };
         let others =
-            process.shard_input(shard, now, |shard, now, fx| shard.answer_waiting_pings(conn, &input, now, fx));
+            process.shard_input(shard, now, |shard, now, fx| shard.handle_waiting_pings(conn, &input, now, fx));
         let mut pingresps = Vec::new();
-        if process.shard_input(shard, now, |shard, _, _| shard.lets_pings_overtake(conn))
+        if process.shard_input(shard, now, |shard, _, _| shard.directory().lets_pings_overtake(conn))
             && let io = &mut process.workers[shard].io
             && io.output_holds.iter().any(|hold| hold.attempt == attempt && hold.is_for_disk)
             && let Some(socket) = io.sockets[conn.0 as usize].as_mut().filter(|it| !it.flow.is_write_blocked)
@@ -164,7 +164,7 @@ impl World {
         let socket = process.workers[shard].io.sockets[conn.0 as usize].as_ref();
         let closed = socket.filter(|it| it.flow.has_eof && it.input.is_empty() && it.ended.is_none());
         let Some(attempt) = closed.map(|socket| socket.attempt) else { return };
-        process.shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
+        process.shard_input(shard, now, |shard, now, fx| shard.handle_connection_closed(conn, now, fx));
         process.workers[shard].io.sockets[conn.0 as usize] = None;
         self.reports.push_back(Report::EndSeen { attempt });
     }
@@ -209,7 +209,7 @@ impl World {
         });
         process.shard_input(shard, now, |shard, now, fx| {
             let awaited = shard.changes_awaiting_disk();
-            shard.connect_after_wait(conn, &connect, info, arrived_at, now, fx);
+            shard.handle_late_connect(conn, &connect, info, arrived_at, now, fx);
             if shard.changes_awaiting_disk() != awaited {
                 fx.hold_until_stored(conn);
             }
@@ -275,9 +275,9 @@ impl World {
         let is_full = backpressure == Some(DropReason::BufferFull);
         let backpressure = backpressure.filter(|_| !is_full || conn.0.is_multiple_of(2));
         socket.blocked_since = backpressure.map(|_| socket.blocked_since.unwrap_or(self.now));
-        let waits = socket
-            .blocked_since
-            .is_some_and(|since| shard.may_wait_for_buffer(socket.quorum_wait, mqtt::Now(since), mqtt::Now(self.now)));
+        let waits = socket.blocked_since.is_some_and(|since| {
+            shard.raft_log().may_wait_for_buffer(socket.quorum_wait, mqtt::Now(since), mqtt::Now(self.now))
+        });
         shard.refuse_next_publish(backpressure.filter(|_| !waits));
         self.reports.extend((is_full && !waits).then_some(Report::BufferFull));
         waits
@@ -296,7 +296,7 @@ impl World {
         let Some((process, now)) = self.process(host) else { return used };
         let is_refused = process.shard_input(shard, now, |shard, now, fx| {
             let received_at = fx.io.socket(conn).flow.received_at;
-            shard.note_late_input(conn, || now.0 - received_at, fx);
+            shard.handle_late_input(conn, || now.0 - received_at, fx);
             let refused = shard.stats().durable_refused;
             used += shard.handle_packets(conn, packet, input, now, fx);
             shard.stats().durable_refused > refused

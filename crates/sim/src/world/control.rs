@@ -57,7 +57,13 @@ impl World {
         let mut all = Vec::new();
         for (n, host) in self.hosts.iter().enumerate() {
             for worker in host.process.iter().flat_map(|process| &process.workers) {
-                all.extend(worker.shard.exclusive_filters().map(|(f, c)| (n, f.to_owned(), c.to_owned())));
+                all.extend(
+                    worker
+                        .shard
+                        .subscriptions()
+                        .exclusive_holders(worker.shard.directory())
+                        .map(|(f, c)| (n, f.to_owned(), c.to_owned())),
+                );
             }
         }
         all

@@ -19,7 +19,7 @@ impl World {
         let Some(process) = &self.hosts[host].process else { return };
         let (mut receipts, shard) =
             (process.tasks.handle.life().receipts.borrow_mut(), |n: usize| &process.workers[n].shard);
-        receipts.retain(|(n, batch, _)| !batch.is_some_and(|batch| shard(*n).is_batch_lost(batch)));
+        receipts.retain(|(n, batch, _)| !batch.is_some_and(|batch| shard(*n).raft_log().is_batch_lost(batch)));
         let confirmed =
             receipts.extract_if(.., |(n, batch, _)| batch.is_none_or(|it| shard(*n).is_batch_committed(it)));
         confirmed.for_each(|(.., reply)| _ = reply.send(()));
@@ -112,7 +112,9 @@ impl DelayedDriver for Handle {
 }
 
 fn has_capacity_for(messages: &[Message], shard: &Shard, fx: &ShardEffects<'_>) -> bool {
-    shard.log_has_capacity()
+    shard.raft_log().log_has_capacity()
         && fx.pressure() < Pressure::Refuse
-        && !messages.iter().any(|message| shard.lacks_capacity_for(message, fx))
+        && !messages
+            .iter()
+            .any(|message| shard.raft_log().lacks_capacity_for_message(message, shard.subscriptions(), fx))
 }

@@ -57,7 +57,9 @@ impl World {
 }
 
 fn top_memory_users(Worker { shard, io, .. }: &Worker, count: usize) -> (Vec<(Arc<str>, usize)>, usize) {
-    shard.top_memory_users(count, |conn| io.sockets[conn.0 as usize].as_ref().map_or(0, |socket| socket.out.len()))
+    shard
+        .directory()
+        .top_memory_users(count, |conn| io.sockets[conn.0 as usize].as_ref().map_or(0, |socket| socket.out.len()))
 }
 
 struct Monitor {

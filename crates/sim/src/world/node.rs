@@ -70,15 +70,16 @@ impl World {
                 }
             }
             ShardMessage::Forward { from, bytes } => {
-                process.shard_input(shard, now, |shard, _, fx| shard.receive_forwarded(from, &bytes, fx))
+                process.shard_input(shard, now, |shard, _, fx| shard.handle_forwarded(from, &bytes, fx))
             }
-            ShardMessage::Stored(ticket) => process
-                .shard_input(shard, now, |shard, now, fx| shard.release_hold(ticket, mqtt::Reason::Success, now, fx)),
+            ShardMessage::Stored(ticket) => process.shard_input(shard, now, |shard, now, fx| {
+                shard.on_hold_released(ticket, mqtt::Reason::Success, now, fx)
+            }),
             ShardMessage::Notices(notices) => {
                 let confirmed = notices.last_confirmed();
                 let unconfirmed = &mut process.workers[shard].io.unconfirmed;
                 unconfirmed.retain(|(group, number, _)| *group != notices.group() || Some(*number) > confirmed);
-                process.shard_input(shard, now, |shard, now, fx| shard.receive_notices(notices, now, fx))
+                process.shard_input(shard, now, |shard, now, fx| shard.handle_notices(notices, now, fx))
             }
             ShardMessage::DisconnectAll => {
                 process.shard_input(shard, now, |shard, now, fx| shard.disconnect_all(now, fx))
@@ -161,7 +162,7 @@ impl World {
             }
             for conn in drained {
                 let Some((process, now)) = self.process(host) else { break };
-                process.shard_input(shard, now, |shard, _, fx| shard.on_writable(conn, fx));
+                process.shard_input(shard, now, |shard, _, fx| shard.handle_writable(conn, fx));
                 any = true;
             }
             for conn in readable {

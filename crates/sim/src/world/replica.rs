@@ -104,7 +104,7 @@ impl World {
             if process.busy_until(shard) > now.at {
                 continue;
             }
-            while process.workers[shard].shard.has_unopened_sessions() && self.rng.random() {
+            while process.workers[shard].shard.raft_log().has_unopened_sessions() && self.rng.random() {
                 any |= process.shard_input(shard, now, |shard, now, fx| shard.open_next_session(now, fx));
             }
             let batches = std::iter::from_fn(|| process.workers[shard].shard.take_batch(mqtt::Now(now.at)));

@@ -98,7 +98,7 @@ impl World {
         let Some((lane, frames)) = io.lanes.receive(stream, bytes, now, &mut io.to_control) else { return };
         for (kind, frame) in frames.0 {
             if kind == FRAME_FORWARD {
-                process.shard_input(shard, now, |shard, _, fx| shard.receive_forwarded(lane.peer, &frame, fx));
+                process.shard_input(shard, now, |shard, _, fx| shard.handle_forwarded(lane.peer, &frame, fx));
             } else if let (FRAME_REPLICA, Some((peer, _))) = (kind, lane.from) {
                 process.replicated.frames.push((peer, frame.into()));
             }

@@ -77,8 +77,6 @@ fn matches_topic_query(wanted: &str, filter: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
     fn a_topic_may_be_encoded_twice() {
         for (given, expected) in

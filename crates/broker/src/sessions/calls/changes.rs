@@ -3,13 +3,16 @@
 use mqtt::Now;
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::state::ShardSessions;
 use crate::shard::Shard;
 use model::access::SessionRights;
 use model::ending::{NEVER, zone_expiry_secs};
+use model::settings::Settings;
 use replica::request::{Extension, QueueRules, SessionUpdate, Subscription};
 
 /// The part of a session that has changed.
@@ -45,10 +48,58 @@ pub(crate) enum HeldAnswer {
 }
 
 impl Shard {
+    /// Reports a new or changed subscription to the Raft log, or to the table of persistent sessions per route.
+    pub(crate) fn session_subscribed(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if !client.is_replicated() {
+            self.sessions.registry.report_subscribed(slot, group, filter, &self.clients, &self.settings, fx);
+        } else if let Some(own) =
+            self.subscriptions.subscription_key(group, filter).and_then(|key| client.subscription(key))
+        {
+            let subscription = self.subscriptions.subscription_for_log(slot, own);
+            self.sessions.outbox.push_session_change(slot, SessionUpdate::Subscribe(subscription));
+        }
+    }
+
+    /// Takes `codes` and returns true if the answer has to wait for the Raft log. It is then sent after the commit.
+    pub(crate) fn hold_answer(
+        &mut self,
+        slot: u32,
+        answer: HeldAnswer,
+        id: u16,
+        codes: &mut Vec<u8>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let client = &self.clients[slot];
+        let (Durability::Quorum { .. }, &State::Connected { conn, .. }) = (client.durability.0, &client.state) else {
+            return false;
+        };
+        let codes = std::mem::take(codes);
+        self.pending.add_suback(client.serial);
+        let then = match answer {
+            HeldAnswer::Suback => AfterCommit::Suback { id, codes },
+            HeldAnswer::Unsuback => {
+                fx.pause(conn);
+                AfterCommit::Unsuback { id, codes }
+            }
+        };
+        self.sessions.outbox.answer_after_log(slot, then, now, &self.clients, fx);
+        true
+    }
+}
+
+impl ShardSessions {
     /// Records a change in the session log or in the Raft log. A session in memory needs no record.
     #[inline(always)]
-    pub(crate) fn session_changed(&mut self, slot: u32, changed: Changed) {
-        let (client, ShardSessions { outbox, session_log, .. }) = (&mut self.clients[slot], &mut self.sessions);
+    pub(crate) fn session_changed(
+        &mut self,
+        slot: u32,
+        changed: Changed,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        let (client, ShardSessions { outbox, session_log, .. }) = (&mut clients[slot], &mut *self);
         match changed {
             Changed::State => session_log.mark_changed(slot, client, false),
             Changed::ConfirmedState => session_log.mark_changed(slot, client, true),
@@ -60,13 +111,12 @@ impl Shard {
                 if client.is_replicated()
                     && let Some(ended) = client.subscription(key)
                 {
-                    outbox
-                        .push_session_change(slot, SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)));
+                    outbox.push_session_change(slot, SessionUpdate::Unsubscribe(&subscriptions.filter_text(ended)));
                 }
             }
             Changed::Assigned(key) | Changed::Unassigning(key) => {
                 if client.is_replicated()
-                    && let Some(marker) = client.subscription(key).and_then(|own| self.subscriptions.marker(slot, own))
+                    && let Some(marker) = client.subscription(key).and_then(|own| subscriptions.marker(slot, own))
                 {
                     let update = match changed {
                         Changed::Assigned(_) => SessionUpdate::Subscribe(Subscription::from_marker(marker)),
@@ -103,68 +153,44 @@ impl Shard {
         }
     }
 
-    /// Reports a new or changed subscription to the Raft log, or to the table of persistent sessions per route.
-    pub(crate) fn session_subscribed(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if !client.is_replicated() {
-            self.report_subscribed(slot, group, filter, fx);
-        } else if let Some(own) =
-            self.subscriptions.subscription_key(group, filter).and_then(|key| client.subscription(key))
-        {
-            let subscription = self.subscription_for_log(slot, own);
-            self.sessions.outbox.push_session_change(slot, SessionUpdate::Subscribe(subscription));
-        }
-    }
-
-    /// Takes `codes` and returns true if the answer has to wait for the Raft log. It is then sent after the commit.
-    pub(crate) fn hold_answer(
+    /// Sets the seconds that a session outlives its connection. A value above 0 makes the session persistent.
+    pub(crate) fn set_expiry(
         &mut self,
         slot: u32,
-        answer: HeldAnswer,
-        id: u16,
-        codes: &mut Vec<u8>,
-        now: Now,
+        secs: u32,
+        clients: &mut Directory,
+        subscriptions: &mut Subscriptions,
+        settings: &Settings,
         fx: &mut impl Effects,
-    ) -> bool {
-        let client = &self.clients[slot];
-        let (Durability::Quorum { .. }, &State::Connected { conn, .. }) = (client.durability.0, &client.state) else {
-            return false;
-        };
-        let codes = std::mem::take(codes);
-        self.pending.add_suback(client.serial);
-        let then = match answer {
-            HeldAnswer::Suback => AfterCommit::Suback { id, codes },
-            HeldAnswer::Unsuback => {
-                fx.pause(conn);
-                AfterCommit::Unsuback { id, codes }
-            }
-        };
-        self.answer_after_log(slot, then, now, fx);
-        true
-    }
-
-    /// Sets the seconds that a session outlives its connection. A value above 0 makes the session persistent.
-    pub(crate) fn set_expiry(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
+    ) {
+        let client = &mut clients[slot];
         let before = std::mem::replace(&mut client.expiry, secs);
         client.store_if_due();
-        self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client) && !client.is_replicated();
+        self.outbox.has_unadopted |= self.outbox.should_replicate(client) && !client.is_replicated();
         if (before > 0) != (secs > 0) && !client.is_replicated() {
-            self.subscriptions.set_persistent(client, secs > 0, fx);
+            subscriptions.set_persistent(client, secs > 0, fx);
         }
         if client.subscriptions.is_some() {
             client.announce_lifetime(fx);
         }
         if before.max(secs) > 0 && !client.is_replicated() {
-            self.announce_owner(slot, fx);
+            clients.announce_owner(slot, settings, fx);
         }
-        self.session_changed(slot, Changed::State);
+        self.session_changed(slot, Changed::State, clients, subscriptions);
     }
 
     /// Applies the zone's expiry to a persistent session, unless its client has set its own. Expiry counts from the
     /// disconnect.
-    pub(in crate::sessions) fn apply_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
+    pub(in crate::sessions) fn apply_zone_expiry(
+        &mut self,
+        slot: u32,
+        now: Now,
+        clients: &mut Directory,
+        subscriptions: &mut Subscriptions,
+        settings: &Settings,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut clients[slot];
         let (secs, gateway) = (zone_expiry_secs(&client.zone), client.info.listener.gateway);
         let is_from_client = gateway.map_or(client.info.version.is_v5(), |it| it.may_need_expiry(client.expiry, secs));
         if is_from_client || client.expiry == 0 || client.expiry == secs {
@@ -175,7 +201,7 @@ impl Shard {
             kept.ends_at = (secs != NEVER).then(|| now.plus(left));
             kept.will_at = kept.will_at.map(|at| at.min(kept.ends_at.unwrap_or(at)));
         }
-        self.set_expiry(slot, secs, fx);
-        self.clients.arm_timer(slot);
+        self.set_expiry(slot, secs, clients, subscriptions, settings, fx);
+        clients.arm_timer(slot);
     }
 }

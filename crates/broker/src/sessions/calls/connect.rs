@@ -3,8 +3,11 @@
 use mqtt::packet::Connect;
 use mqtt::{Now, Reason};
 
+use crate::clients::directory::Directory;
 use crate::clients::pending_conn::{ConnInfo, PendingConn};
 use crate::effects::{Effects, Pressure};
+use crate::sessions::handoff::registry::ClaimRegistry;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use model::info::ConnId;
 use model::tenant_limits::LoginCondition;
@@ -21,23 +24,27 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
-            return self.refuse_connect(conn, connect, &info, Reason::ServerBusy, fx);
+        if fx.pressure() >= Pressure::Admission
+            && !self.sessions.outbox.may_have_queue(&info.client_id, &self.clients, &self.sessions.registry)
+        {
+            return self.reporter().refuse_connect(conn, connect, &info, Reason::ServerBusy, fx);
         }
         let checks_owner =
             self.needs_owner_check(&info, connect.clean_start) || fx.login_condition(conn) != LoginCondition::None;
         let pending = PendingConn::new(conn, connect, info, arrived_at);
         if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
     }
+}
 
+impl RaftOutbox {
     /// True if the client may have queued messages. While memory is short only such clients are admitted, as they free
     /// memory by reading.
     #[cold]
-    fn may_have_queue(&self, client_id: &str) -> bool {
-        match self.clients.find(client_id).map(|slot| &self.clients[slot]) {
+    fn may_have_queue(&self, client_id: &str, clients: &Directory, registry: &ClaimRegistry) -> bool {
+        match clients.find(client_id).map(|slot| &clients[slot]) {
             Some(client) if client.is_here() && !client.is_replicated() => client.kept_bytes() > 0,
             Some(_) => true,
-            None => self.has_raft_log() || self.sessions.registry.owner(client_id).is_some(),
+            None => self.has_raft_log() || registry.owner(client_id).is_some(),
         }
     }
 }

@@ -6,10 +6,13 @@ use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, DisconnectedSession, State};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
+use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::calls::tracing::trace_ended_session;
+use crate::sessions::claims::claim;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
@@ -27,15 +30,15 @@ impl Shard {
         debug_assert!(self.clients[slot].is_connected(), "a session is opened for a connection");
         if self.sessions.will_checks.has_due_wills() {
             let (id, stamp) = (Arc::clone(&self.clients[slot].id), self.clients[slot].stamp);
-            self.hurry_due_wills(&id, stamp, now, fx);
+            self.sessions.will_checks.hurry_due_wills(&id, stamp, now, &self.settings, &self.permissions, fx);
         }
         if self.clients[slot].will.is_some() {
             self.ask_about_new_will(slot, fx);
-            self.report_reconnect(slot, fx);
+            self.sessions.report_reconnect(slot, &self.clients, &self.subscriptions, fx);
         }
         if self.sessions.registry.has_unreachable_peer() {
-            self.track_received_messages(slot);
-            self.report_client_move(slot, fx);
+            self.sessions.dedup.track_received_messages(slot, &self.clients);
+            self.sessions.registry.report_client_move(slot, &self.clients, &self.subscriptions, &self.settings, fx);
         }
         let client = &mut self.clients[slot];
         // The previous connection may have ended while its QoS exchanges were still waiting for the disk.
@@ -48,20 +51,11 @@ impl Shard {
         self.sessions.eviction_order = Vec::new();
         if self.sessions.held_wills.len() > 0 {
             let (id, stamp) = (Arc::clone(&client.id), client.stamp);
-            self.cancel_held_will(&id, stamp, fx);
+            self.sessions.held_wills.cancel_held_will(&id, stamp, fx);
         }
         if self.sessions.outbox.wills.published.contains(&self.clients[slot].id, now) {
             self.pause_until_applied(slot, now, fx);
         }
-    }
-
-    /// A connection has ended while it was waiting for its session, or for the owner of its client id.
-    pub(crate) fn forget_waiting_conn(&mut self, conn: ConnId) {
-        let Some(slot) = self.clients.slot_of_conn(conn) else { return self.sessions.owner_checks.remove_conn(conn) };
-        if let Some(waiting) = self.clients[slot].waiting_conn_mut() {
-            *waiting = None;
-        }
-        self.clients.unbind_conn(conn);
     }
 
     /// The connection of a session has ended: the session is kept, goes back to the Raft log, or ends too.
@@ -75,16 +69,16 @@ impl Shard {
     ) {
         debug_assert!(self.clients[slot].is_connected(), "a connection ends once");
         forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
-        self.drop_given_up(slot);
+        self.sessions.drop_given_up(slot, &mut self.clients);
         let (outbox, client) = (&mut self.sessions.outbox, &self.clients[slot]);
         let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping, fx);
         let staged = outbox.staged_count;
         if client.will.is_some() {
-            self.stamp_will_end(slot, fx);
+            self.sessions.stamp_will_end(slot, &mut self.clients, &self.subscriptions, fx);
         }
         let will = self.clients[slot].will.as_ref();
         let kept_copy = kept_copy.map(|copy| (copy, will.map(|will| ConnectionEnd::from_will(&will.message))));
-        self.apply_zone_expiry(slot, now, fx);
+        self.sessions.apply_zone_expiry(slot, now, &mut self.clients, &mut self.subscriptions, &self.settings, fx);
         let client = &mut self.clients[slot];
         let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
         client.info.disconnected_at = fx.epoch().0;
@@ -109,7 +103,7 @@ impl Shard {
             }
             self.redispatch_for_left_groups(slot, fx);
         }
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         self.expire_disconnected(slot, end, now, fx);
         self.clients.arm_timer(slot);
         if let Some((copy, end)) = kept_copy {
@@ -138,17 +132,17 @@ impl Shard {
             if is_due {
                 self.retain_published_will(slot, now, fx);
             }
-            self.leave_will_to_log(slot, now, fx);
+            self.acl().leave_will_to_log(slot, now, fx);
         }
         self.judge_replicated_will(slot, now, fx);
         let client = &self.clients[slot];
         // Report the end of a session without expiry here, as only the shard knows why the connection has ended. The Raft log
         // reports only sessions that have outlived their connections.
         if client.expiry == 0 {
-            self.report_session(slot, end, fx);
+            self.clients.report_session(slot, end, &self.subscriptions, fx);
         }
         if !matches!(cause, ConnectionEndCause::NoQuorum | ConnectionEndCause::Discarded) {
-            self.leave_stand_in(slot, now, fx);
+            self.sessions.leave_stand_in(slot, now, &mut self.clients, &mut self.subscriptions, fx);
         }
         self.detach_replicated_session(slot, now, fx);
     }
@@ -161,28 +155,34 @@ impl Shard {
         }
         let group_messages = self.clients[slot].group_messages();
         let will = self.take_allowed_will(slot, now, now, fx);
-        let mut client = self.remove_client(slot, fx);
+        let mut client = self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
         if self
             .sessions
             .registry
             .defer_ending_older(&client.id, client.stamp, || client.encode_claimant(self.settings.session_owner))
         {
-            self.report_moved_session_end(&client, fx);
+            self.sessions.registry.report_moved_session_end(&client, &self.settings, fx);
         }
         self.stats.session_terminated += 1;
         if let Some(arriving) = client.arriving.take() {
             arriving.abandon(&client.id, client.stamp, fx);
         }
         if let Some(will) = &will {
-            self.publish_will(will, (&client.id, client.stamp), self.will_owner_for_events(will, &client), now, fx);
+            self.publish_will(
+                will,
+                (&client.id, client.stamp),
+                self.subscriptions.will_owner_for_events(will, &client),
+                now,
+                fx,
+            );
         }
         if self.sessions.outbox.releasing.is_empty() || !self.sessions.outbox.releasing.contains_key(&client.id) {
-            self.claim(&client.id, None, fx);
+            claim(&self.settings, &client.id, None, fx);
         }
-        if self.wants_event(EventKind::Session) && client.is_here() {
+        if self.subscriptions.wants_event(EventKind::Session) && client.is_here() {
             fx.report_event(Event::Session { client: Profile(&client), change: end });
         }
-        if self.wants_event(EventKind::QueueStep) {
+        if self.subscriptions.wants_event(EventKind::QueueStep) {
             trace_ended_session(&client, end, fx);
         }
         for queued in &group_messages {
@@ -226,7 +226,7 @@ impl Shard {
                 self.publish_will(
                     &will,
                     (&client.id.clone(), client.stamp),
-                    self.will_owner_for_events(&will, client),
+                    self.subscriptions.will_owner_for_events(&will, client),
                     now,
                     fx,
                 );
@@ -265,6 +265,17 @@ impl Shard {
             self.clients[slot].will = None;
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::NoQuorum, now, fx);
         }
+    }
+}
+
+impl ShardSessions {
+    /// A connection has ended while it was waiting for its session, or for the owner of its client id.
+    pub(crate) fn forget_waiting_conn(&mut self, conn: ConnId, clients: &mut Directory) {
+        let Some(slot) = clients.slot_of_conn(conn) else { return self.owner_checks.remove_conn(conn) };
+        if let Some(waiting) = clients[slot].waiting_conn_mut() {
+            *waiting = None;
+        }
+        clients.unbind_conn(conn);
     }
 }
 

@@ -7,6 +7,7 @@ use crate::clients::client::{Client, State};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::sessions::state::ShardSessions;
@@ -148,18 +149,6 @@ impl ShardSessions {
 }
 
 impl Shard {
-    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
-    /// still get a retained message for their store, and any message while a trace follows messages across nodes. They get
-    /// all messages while sessions move back into memory, whatever their routes say so far.
-    #[inline]
-    pub(crate) fn skips_qos0_routes(&self, message: &MessageRef<'_>, is_retained: bool) -> bool {
-        message.qos > QoS::AtMostOnce
-            && !is_retained
-            && !self.sessions.outbox.is_switching_back()
-            && !self.wants_event(EventKind::Arrived)
-            && !self.wants_event(EventKind::Matched)
-    }
-
     /// Keeps a message for a session that cannot take it now, or that is in transit to or from another node.
     /// `is_ordered` marks a will, which later messages of its client must not overtake.
     #[inline(never)]
@@ -196,7 +185,7 @@ impl Shard {
             let Some(oldest) = queue.pop_front() else { return };
             client.mailbox.count_dropped();
             self.sessions.session_log.mark_changed(slot, client, false);
-            self.record_drop(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
+            self.reporter().record_drop(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
         }
     }
 
@@ -206,5 +195,24 @@ impl Shard {
         if self.clients[slot].is_replicated() {
             self.feed_mailbox(slot, fx);
         }
+    }
+}
+
+impl ShardSessions {
+    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
+    /// still get a retained message for their store, and any message while a trace follows messages across nodes. They get
+    /// all messages while sessions move back into memory, whatever their routes say so far.
+    #[inline]
+    pub(crate) fn skips_qos0_routes(
+        &self,
+        message: &MessageRef<'_>,
+        is_retained: bool,
+        subscriptions: &Subscriptions,
+    ) -> bool {
+        message.qos > QoS::AtMostOnce
+            && !is_retained
+            && !self.outbox.is_switching_back()
+            && !subscriptions.wants_event(EventKind::Arrived)
+            && !subscriptions.wants_event(EventKind::Matched)
     }
 }

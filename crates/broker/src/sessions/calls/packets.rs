@@ -3,7 +3,9 @@
 use mqtt::Now;
 use mqtt::packet::{Ack, AckKind};
 
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::sessions::ShardSessions;
 use crate::shard::Shard;
 use crate::shard::received_acks::receive_acks;
 
@@ -32,14 +34,22 @@ impl Shard {
         }
         used
     }
+}
 
+impl ShardSessions {
     /// Returns true if the PINGRESP has to wait for messages of the Raft log. It is then sent later.
     #[inline]
-    pub(crate) fn hold_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
-        let client = &self.clients[slot];
+    pub(crate) fn hold_pingresp(
+        &mut self,
+        slot: u32,
+        now: Now,
+        clients: &mut Directory,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let client = &clients[slot];
         let waits = client.is_replicated() && client.info.listener.gateway.is_some();
         if waits {
-            self.defer_pingresp(slot, now, fx);
+            self.outbox.defer_pingresp(slot, now, clients, fx);
         }
         waits
     }

@@ -5,11 +5,15 @@ use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::{Effects, Ticket};
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::handoff::holders::HolderChange;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::state::ShardSessions;
 use crate::shard::Shard;
+use crate::shard::events::PublishSource;
 use model::info::ConnId;
 use model::routing::frame::{self, FrameHeader};
 use model::routing::groups::{GroupTargets, MemberSelector};
@@ -158,61 +162,6 @@ impl ShardSessions {
 }
 
 impl Shard {
-    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and must go through them to stay in
-    /// order (ADR 0062). Also returns the groups for which the caller has to call [`Shard::hold_behind_relays`].
-    #[inline(always)]
-    pub(crate) fn track_logged_message(
-        &mut self,
-        slot: u32,
-        message: &MessageRef<'_>,
-        groups: SessionGroups,
-        trail: &mut RecentPublishes,
-    ) -> (bool, SessionGroups) {
-        if self.sessions.outbox.is_divided() {
-            return self.track_divided_message(slot, message, groups, trail);
-        }
-        (self.sessions.outbox.needs_log_ordering(message, SessionGroups::UNDIVIDED, trail), SessionGroups::NONE)
-    }
-
-    /// Holds back the message that has just been dispatched, until the groups `behind` have its publisher's relayed messages.
-    #[cold]
-    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
-        self.hold_staged_message(behind, trail);
-    }
-
-    /// Puts the sink records of a QoS 2 message into the same proposal as its packet identifier. Otherwise a crash could keep the
-    /// identifier and lose the records, and the repeated message would run no rule. The publisher's group relays each record to
-    /// the group of its key. Later records of the connection are relayed too, to stay in order.
-    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS) {
-        let outbox = &mut self.sessions.outbox;
-        self.source.recording.relayed_for = publisher.filter(|slot| {
-            outbox.is_divided()
-                && outbox
-                    .attachment_mut(*slot)
-                    .is_some_and(|own| qos == QoS::ExactlyOnce || own.record_targets.is_some())
-        });
-    }
-
-    /// Sends a follow-up of a QoS 2 message in one proposal with the packet identifier, for the same reason as its records.
-    /// Later follow-ups of the connection take the same way. The mark is from before the follow-up was dispatched.
-    pub(crate) fn keep_follow_up_with_packet_id(&mut self, mark: PublishMark) {
-        let recording = &self.source.recording;
-        if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
-            self.relay_follow_up(slot, qos, mark.0);
-        }
-    }
-
-    /// Sends a retained QoS 2 message in one proposal with its packet identifier. A crash could otherwise keep the identifier and
-    /// lose the write to the store, and the repeated message would not be retained.
-    #[cold]
-    pub(crate) fn keep_retained_with_packet_id(&mut self, slot: u32, message: &Message, stamp: cluster::Stamp) {
-        let outbox = &mut self.sessions.outbox;
-        let group = outbox.attachment_mut(slot).map(|own| own.group);
-        if let Some(group) = group.filter(|group| !outbox.is_full((*group).into())) {
-            outbox.push_extension(group, &Extension::Retain(stamp.encode(), CheckedMessage(message.clone())));
-        }
-    }
-
     /// Refuses a QoS 2 message of a replicated session before its dispatch, if a Raft log would refuse it. Other subscribers would
     /// otherwise get it again with each attempt. Returns true if the message is refused.
     #[inline(never)]
@@ -227,11 +176,14 @@ impl Shard {
         if !self.clients[slot].is_replicated() {
             return false;
         }
-        self.look_up_targets(targets, message.topic, fx);
-        let Some(reason) = self.certain_refusal(slot, targets.logs.plain, message.topic) else { return false };
-        self.trace_refusal(message, reason, fx);
-        self.record_drops(Some(slot), 1, reason, fx);
-        self.refuse_publish(slot, conn, ack, fx);
+        self.targets.look_up_targets(targets, message.topic, &self.subscriptions, fx);
+        let Some(reason) = self.sessions.outbox.certain_refusal(slot, targets.logs.plain, message.topic, &self.clients)
+        else {
+            return false;
+        };
+        self.subscriptions.trace_refusal(message, reason, fx);
+        self.reporter().record_drops(Some(slot), 1, reason, fx);
+        self.clients.refuse_publish(slot, conn, ack, fx);
         true
     }
 
@@ -257,8 +209,8 @@ impl Shard {
             routes.trail.direct_batch = batch;
             return self.log_burst(slot, ack, (burst, message), groups, now, fx);
         }
-        let may_wait =
-            self.has_raft_log() && (self.sessions.outbox.staged_count != mark.0 || message.qos == QoS::ExactlyOnce);
+        let may_wait = self.sessions.outbox.has_raft_log()
+            && (self.sessions.outbox.staged_count != mark.0 || message.qos == QoS::ExactlyOnce);
         if !may_wait || !self.log_publish(slot, ack, reason, ticket, mark.0, now, fx) {
             self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }
@@ -274,42 +226,6 @@ impl Shard {
         let PublishAnswer { slot, conn, ack, reason, ticket, mark } = answer;
         if !self.log_publish(slot, ack, reason, ticket, mark.0, now, fx) {
             self.answer_publish(slot, conn, ack, reason, ticket, fx);
-        }
-    }
-
-    /// Maximum number of messages of a burst whose topic the Raft log wants. `None` if they have to go one by one.
-    #[inline]
-    pub(crate) fn burst_capacity(
-        &self,
-        slot: u32,
-        first: &MessageRef<'_>,
-        targets: &Targets,
-        trail: &RecentPublishes,
-    ) -> Option<usize> {
-        if first.qos > QoS::AtMostOnce {
-            let may_overtake = !trail.relayed.is_empty() && trail.may_have_topic(first.topic);
-            return Some(self.raft_burst_capacity(slot, first.topic, targets))
-                .filter(|count| *count > 0 && !may_overtake);
-        }
-        (!targets.destinations.contains(&Destination::LOG) && !trail.may_have_topic(first.topic)).then_some(usize::MAX)
-    }
-
-    /// Maximum number of messages of a QoS 1 burst that [`Shard::log_burst`] accepts now.
-    #[inline(never)]
-    fn raft_burst_capacity(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
-        let client = &self.clients[slot];
-        match &client.state {
-            State::Connected { session, .. }
-                if self.has_raft_log()
-                    && self.sessions.outbox.refusal_reason(targets.logs.plain, topic).is_none()
-                    && targets.groups.is_empty()
-                    && targets.logs.unknown.is_empty() =>
-            {
-                let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
-                let by_weight = self.sessions.outbox.capacity_for_topic(targets.logs.plain, topic);
-                session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names).min(by_weight)
-            }
-            _ => 0,
         }
     }
 
@@ -350,5 +266,108 @@ impl Shard {
     pub(crate) fn end_log_ordering(&mut self, slot: u32, trail: &mut RecentPublishes, now: Now, fx: &mut impl Effects) {
         trail.has_ended = false;
         self.pause_after_publish(slot, trail.groups, now, fx);
+    }
+}
+
+impl ShardSessions {
+    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and must go through them to stay in
+    /// order (ADR 0062). Also returns the groups for which the caller has to call `ShardSessions::hold_behind_relays`.
+    #[inline(always)]
+    pub(crate) fn track_logged_message(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        trail: &mut RecentPublishes,
+        subscriptions: &Subscriptions,
+    ) -> (bool, SessionGroups) {
+        if self.outbox.is_divided() {
+            return self.relays.track_divided_message(slot, message, groups, trail, subscriptions, &mut self.outbox);
+        }
+        (self.outbox.needs_log_ordering(message, SessionGroups::UNDIVIDED, trail), SessionGroups::NONE)
+    }
+
+    /// Holds back the message that has just been dispatched, until the groups `behind` have its publisher's relayed messages.
+    #[cold]
+    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
+        self.relays.hold_staged_message(behind, trail, &mut self.outbox);
+    }
+
+    /// Puts the sink records of a QoS 2 message into the same proposal as its packet identifier. Otherwise a crash could keep the
+    /// identifier and lose the records, and the repeated message would run no rule. The publisher's group relays each record to
+    /// the group of its key. Later records of the connection are relayed too, to stay in order.
+    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS, source: &mut PublishSource) {
+        let outbox = &mut self.outbox;
+        source.recording.relayed_for = publisher.filter(|slot| {
+            outbox.is_divided()
+                && outbox
+                    .attachment_mut(*slot)
+                    .is_some_and(|own| qos == QoS::ExactlyOnce || own.record_targets.is_some())
+        });
+    }
+
+    /// Sends a follow-up of a QoS 2 message in one proposal with the packet identifier, for the same reason as its records.
+    /// Later follow-ups of the connection take the same way. The mark is from before the follow-up was dispatched.
+    pub(crate) fn keep_follow_up_with_packet_id(
+        &mut self,
+        mark: PublishMark,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        source: &mut PublishSource,
+    ) {
+        let recording = &source.recording;
+        if let (Some(slot), PublishOrigin::Client(qos)) = (recording.relayed_for, recording.root) {
+            self.relay_follow_up(slot, qos, mark.0, clients, subscriptions, source);
+        }
+    }
+
+    /// Sends a retained QoS 2 message in one proposal with its packet identifier. A crash could otherwise keep the identifier and
+    /// lose the write to the store, and the repeated message would not be retained.
+    #[cold]
+    pub(crate) fn keep_retained_with_packet_id(&mut self, slot: u32, message: &Message, stamp: cluster::Stamp) {
+        let outbox = &mut self.outbox;
+        let group = outbox.attachment_mut(slot).map(|own| own.group);
+        if let Some(group) = group.filter(|group| !outbox.is_full((*group).into())) {
+            outbox.push_extension(group, &Extension::Retain(stamp.encode(), CheckedMessage(message.clone())));
+        }
+    }
+
+    /// Maximum number of messages of a burst whose topic the Raft log wants. `None` if they have to go one by one.
+    #[inline]
+    pub(crate) fn burst_capacity(
+        &self,
+        slot: u32,
+        first: &MessageRef<'_>,
+        targets: &Targets,
+        trail: &RecentPublishes,
+        clients: &Directory,
+    ) -> Option<usize> {
+        if first.qos > QoS::AtMostOnce {
+            let may_overtake = !trail.relayed.is_empty() && trail.may_have_topic(first.topic);
+            return Some(self.outbox.raft_burst_capacity(slot, first.topic, targets, clients))
+                .filter(|count| *count > 0 && !may_overtake);
+        }
+        (!targets.destinations.contains(&Destination::LOG) && !trail.may_have_topic(first.topic)).then_some(usize::MAX)
+    }
+}
+
+impl RaftOutbox {
+    /// Maximum number of messages of a QoS 1 burst that [`Shard::log_burst`] accepts now.
+    #[inline(never)]
+    fn raft_burst_capacity(&self, slot: u32, topic: &str, targets: &Targets, clients: &Directory) -> usize {
+        let client = &clients[slot];
+        match &client.state {
+            State::Connected { session, .. }
+                if self.has_raft_log()
+                    && self.refusal_reason(targets.logs.plain, topic).is_none()
+                    && targets.groups.is_empty()
+                    && targets.logs.unknown.is_empty() =>
+            {
+                let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
+                let by_weight = self.capacity_for_topic(targets.logs.plain, topic);
+                session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names).min(by_weight)
+            }
+            _ => 0,
+        }
     }
 }

@@ -1,17 +1,17 @@
 //! The peers that a network split keeps out of reach.
 
-use crate::shard::Shard;
+use crate::sessions::ShardSessions;
 use model::routing::routes::Destination;
 
-impl Shard {
+impl ShardSessions {
     /// True if a peer that may still run is unreachable.
     #[inline]
     pub(crate) fn is_split(&self) -> bool {
-        self.sessions.registry.has_unreachable_peer()
+        self.registry.has_unreachable_peer()
     }
 
     /// True if this peer may still run, but counts as unreachable.
     pub(crate) fn is_out_of_reach(&self, peer: Destination) -> bool {
-        self.sessions.registry.is_out_of_reach(peer)
+        self.registry.is_out_of_reach(peer)
     }
 }

@@ -2,6 +2,7 @@
 
 use mqtt::Now;
 
+use crate::clients::directory::Directory;
 use crate::clients::pending::PendingAction;
 use crate::effects::{Completion, Effects, RouteSyncScope};
 use crate::sessions::handoff::migration::HandoffMessage;
@@ -17,10 +18,12 @@ impl Shard {
             SessionStep::Settle { slot, request } => self.settle_when_stored(slot, request, now, fx),
             SessionStep::SettleStored { slot, request } => self.announce_settled(slot, request, now, fx),
             SessionStep::Decline { client, request } => request.refuse(&client, fx),
-            SessionStep::Adopt { slot, serial } => self.on_adoption_routes_synced(slot, serial, now),
+            SessionStep::Adopt { slot, serial } => self.clients.on_adoption_routes_synced(slot, serial, now),
             SessionStep::Overlap { slot, serial } => self.advance_overlap(slot, serial, now, fx),
             SessionStep::StandIn(slot) => self.close_stand_in(slot, now, fx),
-            SessionStep::LateWill(client) => self.report_late_will(&client, fx),
+            SessionStep::LateWill(client) => {
+                self.sessions.published_wills.report_late_will(&client, &self.sessions.registry, fx)
+            }
             SessionStep::LiveCopies => self.sessions.outbox.on_direct_messages_arrived(now),
             SessionStep::Release(switched) => self.sessions.outbox.release_switched_sessions(switched),
         }
@@ -67,16 +70,17 @@ impl Shard {
             fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
         }
     }
+}
 
+impl Directory {
     /// All messages that bypassed the Raft log have reached this node. The adoption is completed after a delay in which they
     /// reach this shard.
     fn on_adoption_routes_synced(&mut self, slot: u32, serial: u64, now: Now) {
-        if let Some(Transit::Adopting(adopting)) =
-            self.clients.get_mut(slot).and_then(|client| client.state.transit_mut())
+        if let Some(Transit::Adopting(adopting)) = self.get_mut(slot).and_then(|client| client.state.transit_mut())
             && adopting.serial == serial
         {
             adopting.done_at = Some(now.plus(SHARD_HOP_MS));
-            self.clients.arm_timer(slot);
+            self.arm_timer(slot);
         }
     }
 }

@@ -28,7 +28,7 @@ impl Shard {
 
     /// Runs all timers of a client that are due.
     pub(crate) fn expire_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let client = &mut self.clients[slot];
         match client.arriving.as_mut().filter(|a| a.give_up_at <= now) {
             Some(arriving) if arriving.step == ArrivingStep::TakenIn => {
@@ -45,7 +45,7 @@ impl Shard {
         let Some(client) = self.clients.get(slot) else { return };
         if client.is_here() && client.is_overfull() {
             self.stats.session_discarded += 1;
-            self.report_session_drops(slot, DropReason::ForceShutdown, fx);
+            self.reporter().report_session_drops(slot, DropReason::ForceShutdown, fx);
             self.disconnect_with_reason(slot, Reason::QuotaExceeded, ConnectionEndCause::Overfull, now, fx);
             if self.clients.contains(slot) {
                 self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Overfull.name()), now, fx);

@@ -3,9 +3,12 @@
 use mqtt::{MessageRef, QoS};
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind};
-use crate::shard::Shard;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use model::drops::DropReason;
 use model::ending::SessionChange;
 use model::queue_step::{QueueStep, QueueStepKind};
@@ -16,7 +19,7 @@ use replica::queues::item::QueueItem;
 /// Maximum number of queued messages that an ending session reports. They are the last ones of its mailbox.
 const ENDED_MESSAGES_MAX: usize = 1_000;
 
-impl Shard {
+impl Subscriptions {
     #[cold]
     #[inline(never)]
     pub(in crate::sessions) fn trace_refusal(
@@ -32,44 +35,70 @@ impl Shard {
             });
         }
     }
+}
 
+impl RaftOutbox {
     #[cold]
     #[inline(never)]
-    pub(in crate::sessions) fn trace_refusal_of_staged(&self, reason: DropReason, fx: &mut impl Effects) {
-        let staged = self.sessions.outbox.staged();
+    pub(in crate::sessions) fn trace_refusal_of_staged(
+        &self,
+        reason: DropReason,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        let staged = self.staged();
         if let Some(message) = staged.message() {
             let payload = staged.large_payload().unwrap_or(message.payload);
-            self.trace_refusal(&MessageRef { payload, ..message }, reason, fx);
-        }
-    }
-
-    /// Reports a QoS 0 message that one of these groups is about to refuse. The outbox itself only counts such messages.
-    #[inline]
-    pub(crate) fn trace_qos0_refusal(&self, message: &MessageRef<'_>, groups: SessionGroups, fx: &mut impl Effects) {
-        if self.wants_event(EventKind::QueueStep) && message.qos == QoS::AtMostOnce {
-            self.trace_refusal_in(message, groups, fx);
+            subscriptions.trace_refusal(&MessageRef { payload, ..message }, reason, fx);
         }
     }
 
     #[cold]
     #[inline(never)]
-    fn trace_refusal_in(&self, message: &MessageRef<'_>, groups: SessionGroups, fx: &mut impl Effects) {
-        let outbox = &self.sessions.outbox;
-        let crowding = outbox.needs_backpressure(groups).then_some(DropReason::NoCapacity);
-        if let Some(reason) = outbox.refusal_reason(groups, message.topic).or(crowding) {
-            self.trace_refusal(message, reason, fx);
+    fn trace_refusal_in(
+        &self,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        let crowding = self.needs_backpressure(groups).then_some(DropReason::NoCapacity);
+        if let Some(reason) = self.refusal_reason(groups, message.topic).or(crowding) {
+            subscriptions.trace_refusal(message, reason, fx);
         }
     }
 
     /// Reports a message that has expired before its connection has read it from the disk.
     #[cold]
     #[inline(never)]
-    pub(in crate::sessions) fn trace_expired_item(&mut self, slot: u32, item: QueueItem) {
-        if self.wants_event(EventKind::QueueStep) {
-            let id = &self.clients[slot].id;
+    pub(in crate::sessions) fn trace_expired_item(
+        &mut self,
+        slot: u32,
+        item: QueueItem,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        if subscriptions.wants_event(EventKind::QueueStep) {
+            let id = &clients[slot].id;
             let step = QueueStep::new(QueueStepKind::Dropped(DropReason::Expired), Some(&**id), None);
-            let group = self.sessions.outbox.group_of(id);
-            self.sessions.outbox.queue_fetch_task(group, FetchPurpose::Traced(Box::new(step)), item.into());
+            let group = self.group_of(id);
+            self.queue_fetch_task(group, FetchPurpose::Traced(Box::new(step)), item.into());
+        }
+    }
+}
+
+impl ShardSessions {
+    /// Reports a QoS 0 message that one of these groups is about to refuse. The outbox itself only counts such messages.
+    #[inline]
+    pub(crate) fn trace_qos0_refusal(
+        &self,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        if subscriptions.wants_event(EventKind::QueueStep) && message.qos == QoS::AtMostOnce {
+            self.outbox.trace_refusal_in(message, groups, subscriptions, fx);
         }
     }
 }

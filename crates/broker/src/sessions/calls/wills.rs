@@ -26,12 +26,12 @@ impl Shard {
             self.sessions.outbox.push_session_change(slot, SessionUpdate::Will(will));
         }
         self.sessions.session_log.invalidate_header(slot);
-        self.session_changed(slot, Changed::ConfirmedState);
+        self.sessions.session_changed(slot, Changed::ConfirmedState, &mut self.clients, &self.subscriptions);
     }
 
     /// The ACL has changed: sends or removes the copy of a will whose permission is different now.
     pub(crate) fn will_rules_changed(&mut self, slot: u32, now: Now) {
-        let (verdict, client) = (self.will_verdict(slot, now), &mut self.clients[slot]);
+        let (verdict, client) = (self.acl().will_verdict(slot, now), &mut self.clients[slot]);
         let (has_copy, is_replicated) = (has_will_copy_in_log(client), client.is_replicated());
         let Some(will) = &mut client.will else { return };
         // Ask the back ends if they have to decide for the first time, or if the new rules may lift their denial.
@@ -45,7 +45,7 @@ impl Shard {
         if (has_copy && self.sessions.outbox.wills.stamps.contains_key(&slot) == is_denied)
             || (is_replicated && std::mem::replace(&mut will.is_withdrawn, is_denied) != is_denied)
         {
-            self.session_changed(slot, Changed::WillVerdict);
+            self.sessions.session_changed(slot, Changed::WillVerdict, &mut self.clients, &self.subscriptions);
         }
     }
 }

@@ -2,26 +2,37 @@
 //! for it.
 
 use crate::clients::client::Client;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::handoff::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
-use crate::shard::Shard;
+use crate::sessions::handoff::registry::ClaimRegistry;
 use model::ownership::TakeoverRestriction;
+use model::settings::Settings;
 
-impl Shard {
+impl ClaimRegistry {
     /// Reports a session that replaces older sessions on unreachable peers, with its subscriptions.
     #[cold]
-    pub(in crate::sessions) fn report_client_move(&self, slot: u32, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if client.is_replicated() || !client.is_here() || !self.sessions.registry.has_unreachable_claim(&client.id) {
+    pub(in crate::sessions) fn report_client_move(
+        &self,
+        slot: u32,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        settings: &Settings,
+        fx: &mut impl Effects,
+    ) {
+        let client = &clients[slot];
+        if client.is_replicated() || !client.is_here() || !self.has_unreachable_claim(&client.id) {
             return;
         }
         let holder = ClientIdHash::from_client_id(&client.id);
-        self.report_persistent_session_move(client, holder.session_key(), client.info.discards_older, fx);
+        self.report_persistent_session_move(client, holder.session_key(), client.info.discards_older, settings, fx);
         for subscription in client.subscriptions() {
             self.report_persistent_session_move(
                 client,
-                holder.subscription_key(&self.subscriptions.filter_text(*subscription)),
+                holder.subscription_key(&subscriptions.filter_text(*subscription)),
                 false,
+                settings,
                 fx,
             );
         }
@@ -35,29 +46,49 @@ impl Shard {
         slot: u32,
         group: Option<&str>,
         filter: &str,
+        clients: &Directory,
+        settings: &Settings,
         fx: &mut impl Effects,
     ) {
-        if self.sessions.registry.has_unreachable_peer() {
-            let client = &self.clients[slot];
+        if self.has_unreachable_peer() {
+            let client = &clients[slot];
             let shared = group.map(|name| model::routing::groups::shared_key(name, filter));
             let key = ClientIdHash::from_client_id(&client.id).subscription_key(shared.as_deref().unwrap_or(filter));
-            self.report_persistent_session_move(client, key, false, fx);
+            self.report_persistent_session_move(client, key, false, settings, fx);
         }
     }
 
     /// Reports the end of a session that replaced older sessions on unreachable peers. The older sessions end when their
     /// nodes are back.
     #[cold]
-    pub(in crate::sessions) fn report_moved_session_end(&self, client: &Client, fx: &mut impl Effects) {
-        self.report_persistent_session_move(client, ClientIdHash::from_client_id(&client.id).session_key(), true, fx);
+    pub(in crate::sessions) fn report_moved_session_end(
+        &self,
+        client: &Client,
+        settings: &Settings,
+        fx: &mut impl Effects,
+    ) {
+        self.report_persistent_session_move(
+            client,
+            ClientIdHash::from_client_id(&client.id).session_key(),
+            true,
+            settings,
+            fx,
+        );
     }
 
-    fn report_persistent_session_move(&self, client: &Client, key: HolderKey, ends_older: bool, fx: &mut impl Effects) {
+    fn report_persistent_session_move(
+        &self,
+        client: &Client,
+        key: HolderKey,
+        ends_older: bool,
+        settings: &Settings,
+        fx: &mut impl Effects,
+    ) {
         // The older session may belong to another user, and then still needs its messages.
-        if client.takeover_restriction(self.settings.session_owner) != TakeoverRestriction::None {
+        if client.takeover_restriction(settings.session_owner) != TakeoverRestriction::None {
             return;
         }
-        for destination in self.sessions.registry.unreachable_older_claimants(&client.id, client.stamp) {
+        for destination in self.unreachable_older_claimants(&client.id, client.stamp) {
             let node_key = fx.interest().node_key(destination);
             fx.holders_changed(HolderChange::Moved(ClientMove { node_key, key, ends_older }));
         }

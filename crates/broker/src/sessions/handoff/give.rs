@@ -5,9 +5,14 @@ use std::sync::Arc;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
+use crate::routing::publication_marks::PublicationMarks;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
+use crate::sessions::claims::claim;
+use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
 use crate::sessions::step::SessionStep;
@@ -26,10 +31,12 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.defer_for_due_will(client, request, now, fx) {
+        if self.sessions.will_checks.defer_for_due_will(client, request, now, &self.settings, &self.permissions, fx) {
             return;
         }
-        let Some(slot) = self.clients.find(client) else { return self.refuse_session(client, request, fx) };
+        let Some(slot) = self.clients.find(client) else {
+            return self.sessions.outbox.refuse_session(client, request, fx);
+        };
         let known = &mut self.clients[slot];
         if known.stamp >= request.stamp {
             let id = Arc::clone(&known.id);
@@ -49,7 +56,14 @@ impl Shard {
             }
             if leaving.request == request.request {
                 // The link was interrupted, and the new node repeats its request.
-                return self.send_session_snapshot(slot, request, fx);
+                return self.sessions.dedup.send_session_snapshot(
+                    slot,
+                    request,
+                    &self.clients,
+                    &self.subscriptions,
+                    &self.publications,
+                    fx,
+                );
             }
             if matches!(leaving.step, LeavingStep::Settled { .. }) {
                 // The requesting node got the session in an earlier handoff, and the session has ended there.
@@ -78,9 +92,15 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         // After a network split, a session request may precede the client id claim, so reconcile the wills here too.
-        self.reconcile_wills(request.from, client, request.stamp, fx);
+        self.sessions.reconcile_wills(request.from, client, request.stamp, &mut self.clients, fx);
         if self.clients[slot].is_connected() {
-            self.stamp_will_end_before(slot, Some(request.stamp), fx);
+            self.sessions.registry.stamp_will_end_before(
+                slot,
+                Some(request.stamp),
+                &mut self.clients,
+                &self.subscriptions,
+                fx,
+            );
         }
         self.close_taken_over(
             slot,
@@ -88,13 +108,20 @@ impl Shard {
             now,
             fx,
         );
-        if self.defer_for_due_will(client, request, now, fx) {
+        if self.sessions.will_checks.defer_for_due_will(client, request, now, &self.settings, &self.permissions, fx) {
             return;
         }
         match self.clients.find(client) {
             Some(slot) if request.discard => {
                 self.discard_session(slot, now, fx);
-                if !self.defer_for_due_will(client, request, now, fx) {
+                if !self.sessions.will_checks.defer_for_due_will(
+                    client,
+                    request,
+                    now,
+                    &self.settings,
+                    &self.permissions,
+                    fx,
+                ) {
                     request.refuse(client, fx);
                 }
             }
@@ -112,23 +139,21 @@ impl Shard {
                 };
                 self.clients[slot].state = Transit::Leaving(leaving).into_state();
                 self.stats.session_takeovered += 1;
-                self.report_session(slot, SessionChange::TakenOver, fx);
+                self.clients.report_session(slot, SessionChange::TakenOver, &self.subscriptions, fx);
                 // A session in memory moves without waiting for the Raft log, so its will is not late.
                 self.sessions.outbox.releasing.get_mut(client).into_iter().for_each(|it| it.has_will = false);
-                self.send_session_snapshot(slot, request, fx);
+                self.sessions.dedup.send_session_snapshot(
+                    slot,
+                    request,
+                    &self.clients,
+                    &self.subscriptions,
+                    &self.publications,
+                    fx,
+                );
                 self.clients.arm_timer(slot);
             }
-            None => self.refuse_session(client, request, fx),
+            None => self.sessions.outbox.refuse_session(client, request, fx),
         }
-    }
-
-    fn send_session_snapshot(&self, slot: u32, request: SessionRequest, fx: &mut impl Effects) {
-        let id = &self.clients[slot].id;
-        fx.send_session(
-            request.from,
-            id,
-            self.snapshot_session(slot, fx.epoch()).encode_as_handoff(id, request.request),
-        );
     }
 
     /// Queues the request of a third node for a session whose handoff is still running here. That node gets the session
@@ -139,7 +164,7 @@ impl Shard {
         let outdated = match (client.state.transit_mut(), &mut client.arriving) {
             (Some(Transit::Fetching(fetching)), _) => {
                 let (outdated, waiting) = (request.store_if_newer(&mut fetching.next), fetching.waiting.take());
-                self.refuse_replaced(waiting, fx);
+                self.reporter().refuse_replaced(waiting, fx);
                 outdated
             }
             (Some(Transit::Adopting(adopting)), _) => request.store_if_newer(&mut adopting.asked),
@@ -182,7 +207,7 @@ impl Shard {
         let last = leaving.next.replace(WaitingConn { pending, since });
         fx.pause(conn);
         self.clients.bind_conn(conn, slot);
-        self.refuse_replaced(last, fx);
+        self.reporter().refuse_replaced(last, fx);
     }
 
     /// Cancels a handoff and keeps the session here, because the new node no longer wants the session, or is lost.
@@ -206,16 +231,16 @@ impl Shard {
         let left = leaving.kept.left_of(client.expiry, fx.steady_epoch());
         leaving.kept.ends_at = (client.expiry != NEVER).then(|| now.plus(left));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         if let Some(absence) = absence.filter(|_| !had_no_client) {
             self.mark_qos2_in_doubt(slot, absence, fx);
         }
         for queued in late {
             self.enqueue(slot, queued.clear_id_if_shared(), fx);
         }
-        self.expire_soon_if_superseded(slot, now);
+        self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients);
         self.clients.arm_timer(slot);
-        self.refuse_replaced(replaced, fx);
+        self.reporter().refuse_replaced(replaced, fx);
         if let Some(waiting) = waiting {
             self.connect_to_kept_session(slot, waiting, now, fx);
         }
@@ -224,12 +249,32 @@ impl Shard {
     /// Connects a client that has waited for a handoff of its session, after the handoff was cancelled.
     fn connect_to_kept_session(&mut self, slot: u32, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
         if self.sessions.registry.owner(&self.clients[slot].id).is_some_and(|(_, claimed)| claimed > waiting.since) {
-            return self.refuse_replaced(Some(waiting), fx);
+            return self.reporter().refuse_replaced(Some(waiting), fx);
         }
         let conn = waiting.pending.conn;
         self.clients.unbind_conn(conn);
         fx.resume(conn);
         self.connect_known(slot, waiting.pending, now, fx);
+    }
+}
+
+impl MigrationDedup {
+    fn send_session_snapshot(
+        &self,
+        slot: u32,
+        request: SessionRequest,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        publications: &PublicationMarks,
+        fx: &mut impl Effects,
+    ) {
+        let id = &clients[slot].id;
+        fx.send_session(
+            request.from,
+            id,
+            self.snapshot_session(slot, fx.epoch(), clients, subscriptions, publications)
+                .encode_as_handoff(id, request.request),
+        );
     }
 }
 
@@ -252,17 +297,17 @@ impl Shard {
         let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut() else { return };
         leaving.step = LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) };
         if let Some(waiting) = leaving.next.take() {
-            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+            self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
     }
 
     /// Step 6 of a handoff: sends the late messages to the new node, and removes the session.
     pub(in crate::sessions) fn finish_outgoing_handoff(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let client = self.remove_client(slot, fx);
+        let client = self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
         let Some(Transit::Leaving(leaving)) = client.state.into_transit() else { return };
         let LeavingSession { to, request, late, next, .. } = leaving;
         fx.send_handoff(to, &client.id, &HandoffMessage::Late(late.into()).encode(&client.id, request));
-        self.claim(&client.id, None, fx);
+        claim(&self.settings, &client.id, None, fx);
         if let Some(waiting) = next {
             self.connect_after_handoff(waiting, now, fx);
         }
@@ -285,7 +330,7 @@ impl Shard {
     pub(in crate::sessions) fn connect_after_handoff(&mut self, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
         let WaitingConn { pending, since } = &waiting;
         if self.sessions.registry.owner(&pending.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
-            return self.refuse_replaced(Some(waiting), fx);
+            return self.reporter().refuse_replaced(Some(waiting), fx);
         }
         self.clients.unbind_conn(pending.conn);
         fx.resume(pending.conn);

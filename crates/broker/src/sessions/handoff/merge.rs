@@ -12,9 +12,12 @@ use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
 use crate::clients::client::{State, unacknowledged_messages};
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, RouteSyncScope};
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
+use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::step::SessionStep;
@@ -52,24 +55,18 @@ impl Shard {
         if client.info.discards_older {
             for destination in older {
                 let message = HandoffMessage::AskAs { discard: true, stamp, claimant };
-                fx.send_handoff(destination, &client.id, &message.encode(&client.id, self.rng.next()));
+                fx.send_handoff(destination, &client.id, &message.encode(&client.id, self.rng.next_u64()));
             }
             return;
         }
         let Some(from) = older.next() else { return };
-        let request = self.rng.next();
+        let request = self.rng.next_u64();
         let message = HandoffMessage::AskAs { discard: false, stamp, claimant };
         fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
         let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
         client.arriving = Some(Box::new(arriving));
         self.sessions.dedup.track_publications(slot, []);
         self.clients.arm_timer(slot);
-    }
-
-    /// True if `request` is the pending session request of [`Shard::merge_next_older_session`].
-    pub(super) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
-        let arriving = self.clients[slot].arriving.as_ref();
-        arriving.is_some_and(|a| a.step == ArrivingStep::Asked && a.request == request)
     }
 
     /// Merges the messages of an older session into the current one.
@@ -93,7 +90,7 @@ impl Shard {
                 && !waiting.contains(&queued.publication)
         };
         arriving.held.retain(|queued| !has_got(queued));
-        self.session_changed(slot, Changed::State);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
         let inflight = InflightState::decode(&older.inflight).unwrap_or_default();
         let mut messages = self.sessions.dedup.take_in_doubt(slot);
         messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());
@@ -114,7 +111,8 @@ impl Shard {
         messages: Vec<QueuedMessage>,
         fx: &mut impl Effects,
     ) -> Vec<QueuedMessage> {
-        let (created_at, tags) = (self.clients[slot].info.created_at, self.group_tags(slot));
+        let (created_at, tags) =
+            (self.clients[slot].info.created_at, self.subscriptions.group_tags(slot, &self.clients));
         let mut owed = Vec::new();
         for queued in messages {
             let is_owed = if queued.group != 0 {
@@ -129,20 +127,13 @@ impl Shard {
             };
             if is_owed {
                 match self.withholding_reason(slot, &queued.message, queued.options().qos, SessionRights::Kept, fx) {
-                    Some(reason) => self.record_drop(Some(slot), &queued.message.view(), reason, fx),
+                    Some(reason) => self.reporter().record_drop(Some(slot), &queued.message.view(), reason, fx),
                     None => owed.push(queued),
                 }
             }
         }
         self.sessions.dedup.track_publications(slot, owed.iter().map(|queued| queued.publication));
         owed
-    }
-
-    /// True for a QoS 2 message that arrived while two sessions were merged, but was published before the newer session
-    /// began. The older session already supplies such a message. QoS 1 messages may be delivered twice.
-    pub(super) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
-        let view = queued.message.view();
-        queued.group == 0 && view.qos == QoS::ExactlyOnce && view.created.0 < self.clients[slot].info.created_at
     }
 
     /// Gives the late messages of groups that the client has left to other members, and returns the rest. A message with QoS 1
@@ -153,12 +144,12 @@ impl Shard {
         mut late: Vec<QueuedMessage>,
         fx: &mut impl Effects,
     ) -> Vec<QueuedMessage> {
-        let tags = self.group_tags(slot);
+        let tags = self.subscriptions.group_tags(slot, &self.clients);
         late.retain(|queued| {
             if queued.group == 0 || tags.contains(&queued.group) {
                 return true;
             }
-            let Some(group) = self.group_with_tag(queued.group, queued.message.view().topic, fx) else {
+            let Some(group) = self.subscriptions.group_with_tag(queued.group, queued.message.view().topic, fx) else {
                 return queued.options().qos > 0;
             };
             self.redispatch_to_group(&shared_key(&group.name, &group.filter), &queued.message, HOPS_MAX, fx);
@@ -167,9 +158,50 @@ impl Shard {
         late
     }
 
+    /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
+    /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
+    pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
+        let client = &mut self.clients[slot];
+        if let State::Disconnected(kept) = &mut client.state {
+            kept.inflight.mark_qos2_released();
+        }
+        let in_doubt = client.mailbox.take_qos2();
+        let publications: Vec<PublicationId> = client.mailbox.iter().map(|queued| queued.publication).collect();
+        if absence == AbsenceReason::OutOfReach {
+            self.sessions.dedup.track_all_publications(slot);
+            self.sessions.dedup.track_publications(slot, publications);
+            self.sessions.dedup.keep_in_doubt(slot, in_doubt);
+        } else {
+            self.reporter().record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
+        }
+    }
+}
+
+impl Directory {
+    /// True if `request` is the pending session request of [`Shard::merge_next_older_session`].
+    pub(super) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
+        let arriving = self[slot].arriving.as_ref();
+        arriving.is_some_and(|a| a.step == ArrivingStep::Asked && a.request == request)
+    }
+
+    /// True for a QoS 2 message that arrived while two sessions were merged, but was published before the newer session
+    /// began. The older session already supplies such a message. QoS 1 messages may be delivered twice.
+    pub(super) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
+        let view = queued.message.view();
+        queued.group == 0 && view.qos == QoS::ExactlyOnce && view.created.0 < self[slot].info.created_at
+    }
+}
+
+impl Subscriptions {
     /// Matches the messages that reached the old node during a handoff against the client's changed subscriptions.
-    pub(super) fn rematch_late_messages(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
-        let client = &self.clients[slot];
+    pub(super) fn rematch_late_messages(
+        &self,
+        slot: u32,
+        late: Vec<QueuedMessage>,
+        clients: &Directory,
+    ) -> Vec<QueuedMessage> {
+        let client = &clients[slot];
         let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
         for queued in late {
             let view = queued.message.view();
@@ -181,9 +213,8 @@ impl Shard {
             if !seen.insert(queued.publication) {
                 continue;
             }
-            let is_wanted = |s: &&Subscription| {
-                s.group().is_none() && topic::matches(self.subscriptions.index.filter(s.filter), view.topic)
-            };
+            let is_wanted =
+                |s: &&Subscription| s.group().is_none() && topic::matches(self.index.filter(s.filter), view.topic);
             for subscription in client.subscriptions().iter().filter(is_wanted) {
                 let mut options = subscription.options();
                 if options.no_local && linked::is_own_message(&view, &client.id) {
@@ -196,33 +227,16 @@ impl Shard {
         }
         messages
     }
+}
 
+impl MigrationDedup {
     /// Starts to record which messages a session receives, because an unreachable node may have another session of the
     /// client.
-    pub(in crate::sessions) fn track_received_messages(&mut self, slot: u32) {
-        let client = &self.clients[slot];
+    pub(in crate::sessions) fn track_received_messages(&mut self, slot: u32, clients: &Directory) {
+        let client = &clients[slot];
         if !client.is_replicated() && (client.expiry > 0 || !client.info.discards_older) {
-            self.sessions.dedup.track_all_publications(slot);
-            self.sessions.dedup.track_publications(slot, client.mailbox.iter().map(|queued| queued.publication));
-        }
-    }
-
-    /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
-    /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
-    pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
-        self.session_changed(slot, Changed::State);
-        let client = &mut self.clients[slot];
-        if let State::Disconnected(kept) = &mut client.state {
-            kept.inflight.mark_qos2_released();
-        }
-        let in_doubt = client.mailbox.take_qos2();
-        let publications: Vec<PublicationId> = client.mailbox.iter().map(|queued| queued.publication).collect();
-        if absence == AbsenceReason::OutOfReach {
-            self.sessions.dedup.track_all_publications(slot);
-            self.sessions.dedup.track_publications(slot, publications);
-            self.sessions.dedup.keep_in_doubt(slot, in_doubt);
-        } else {
-            self.record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
+            self.track_all_publications(slot);
+            self.track_publications(slot, client.mailbox.iter().map(|queued| queued.publication));
         }
     }
 }

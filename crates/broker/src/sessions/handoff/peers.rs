@@ -7,19 +7,22 @@ use mqtt::Now;
 
 use crate::clients::client::Client;
 use crate::effects::Effects;
+use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::owners::OwnerTable;
 use crate::sessions::handoff::registry::AbsenceReason;
+use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
 use model::ending::ConnectionEndCause;
 use model::routing::routes::Destination;
+use model::settings::Settings;
 use model::timing::shard::RELEASED_MS;
 
 impl Shard {
     /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
-    pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
+    pub fn handle_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
         let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
             self.stats.frames_bad += 1;
             return;
@@ -47,19 +50,19 @@ impl Shard {
                 self.receive_session(slot, from, request, session, now, fx);
             }
             (HandoffMessage::Storing, slot) => {
-                if let Some(slot) = slot.filter(|slot| self.is_leaving_for(*slot, from, request)) {
+                if let Some(slot) = slot.filter(|slot| self.clients.is_leaving_for(*slot, from, request)) {
                     self.await_new_node(slot, now, fx);
                 }
             }
-            (HandoffMessage::Settled, Some(slot)) if self.is_leaving_for(slot, from, request) => {
+            (HandoffMessage::Settled, Some(slot)) if self.clients.is_leaving_for(slot, from, request) => {
                 self.session_settled(slot, now, fx)
             }
             // This node has given up the handoff, so no late messages will follow.
             (HandoffMessage::Settled, _) => {
                 fx.send_handoff(from, client, &HandoffMessage::Give(None).encode(client, request))
             }
-            (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
-                self.restore_unsent_qos2(slot, unsent);
+            (HandoffMessage::Late(unsent), Some(slot)) if self.clients.is_leaving_for(slot, from, request) => {
+                self.sessions.restore_unsent_qos2(slot, unsent, &mut self.clients, &self.subscriptions);
             }
             (HandoffMessage::Late(messages), slot) => {
                 let is_expected = |slot: &u32| {
@@ -82,7 +85,7 @@ impl Shard {
             (HandoffMessage::WillAnswer { is_taken }, _) => {
                 self.sessions.held_wills.finish_transfer(client, from, is_taken)
             }
-            (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
+            (HandoffMessage::WillCancelled(stamp), _) => self.sessions.held_wills.cancel_held_will(client, stamp, fx),
             (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
                 // Skip a replicated session if its will was published only because this node seemed lost. The Raft log
                 // closes that connection itself, so that the client reconnects only once.
@@ -108,10 +111,10 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.sessions.registry.claim(peer, client, stamp);
-        self.cancel_held_will(client, stamp, fx);
-        self.reconcile_wills(peer, client, stamp, fx);
+        self.sessions.held_wills.cancel_held_will(client, stamp, fx);
+        self.sessions.reconcile_wills(peer, client, stamp, &mut self.clients, fx);
         self.resolve_claim_conflict(client, stamp, now, fx);
-        self.hurry_due_wills(client, stamp, now, fx);
+        self.sessions.will_checks.hurry_due_wills(client, stamp, now, &self.settings, &self.permissions, fx);
     }
 
     /// A peer has released a client id.
@@ -122,7 +125,7 @@ impl Shard {
             && released > Some(self.clients[slot].stamp)
             && self.sessions.registry.reconnected_to(client, self.clients[slot].stamp).is_none()
         {
-            self.restore_expiry(slot, now, fx);
+            self.clients.restore_expiry(slot, now, fx);
         }
         // The peer got the session in a handoff, but has released its client id. Wait briefly before taking the session
         // back: if it has ended there, a message that says so follows.
@@ -139,13 +142,13 @@ impl Shard {
     /// Repeats the unanswered requests to a peer that had wrongly counted this node as down, so that messages to it were
     /// lost. Duplicate requests do no harm.
     pub fn resend_requests_to_peer(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        self.hold_direct_messages(self.session_groups(), now);
+        self.sessions.outbox.hold_direct_messages(self.sessions.outbox.session_groups(), now, &mut self.clients);
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));
-        self.resend_owner_checks(peer, fx);
+        self.sessions.owner_checks.resend_owner_checks(peer, &self.settings, fx);
         if self.sessions.published_wills.assign_recent_to_split(fx.epoch()) {
             for (client, stamp) in self.sessions.registry.record_peer_return(peer, fx.next_stamp()) {
-                self.reconcile_wills(peer, &client, stamp, fx);
+                self.sessions.reconcile_wills(peer, &client, stamp, &mut self.clients, fx);
             }
         }
         for (_, client) in self.clients.iter() {
@@ -160,19 +163,9 @@ impl Shard {
                 request.forward_to(peer, &client.id, fx);
             }
             if let Some(arriving) = client.arriving.as_ref().filter(|a| a.from == peer) {
-                self.repeat_arrival_step(client, arriving, fx);
+                repeat_arrival_step(&self.settings, client, arriving, fx);
             }
         }
-    }
-
-    fn repeat_arrival_step(&self, client: &Client, arriving: &ArrivingSession, fx: &mut impl Effects) {
-        let claimant = &client.encode_claimant(self.settings.session_owner);
-        let message = match arriving.step {
-            ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
-            ArrivingStep::TakenIn => return,
-            ArrivingStep::Settled => HandoffMessage::Settled,
-        };
-        fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
     }
 
     /// Takes the owners of the sessions of a peer, just before [`Shard::handle_peer_down`].
@@ -188,10 +181,10 @@ impl Shard {
         }
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));
-        self.update_partition_state(now);
+        self.sessions.dedup.update_partition_state(now, &mut self.sessions.registry);
         for slot in self.clients.slots() {
             if absence == AbsenceReason::OutOfReach && self.clients.contains(slot) {
-                self.report_client_move(slot, fx);
+                self.sessions.registry.report_client_move(slot, &self.clients, &self.subscriptions, &self.settings, fx);
             }
             let Some(client) = self.clients.get_mut(slot) else { continue };
             // The peer will ask again if it still wants the session.
@@ -222,22 +215,26 @@ impl Shard {
     /// Handles a peer that is reachable again: its claims are valid again, and local sessions yield to its newer sessions.
     pub fn handle_peer_back(&mut self, peer: Destination, incarnation: u64, now: Now, fx: &mut impl Effects) {
         self.sessions.registry.starts.insert(peer, incarnation);
-        self.hold_direct_messages(self.groups_out_of_touch(now), now);
+        self.sessions.outbox.hold_direct_messages(
+            self.sessions.outbox.groups_out_of_touch(now),
+            now,
+            &mut self.clients,
+        );
         for (client, stamp) in self.sessions.registry.mark_reachable(peer, fx.next_stamp()) {
             if let Some((ended, claimant)) = self.sessions.registry.take_ended_since(&client, stamp) {
                 // The client's newest session has ended here, so the older session on the peer has to end too.
                 let message = HandoffMessage::AskAs { discard: true, stamp: ended, claimant: &claimant };
-                fx.send_handoff(peer, &client, &message.encode(&client, self.rng.next()));
+                fx.send_handoff(peer, &client, &message.encode(&client, self.rng.next_u64()));
             }
-            self.reconcile_wills(peer, &client, stamp, fx);
+            self.sessions.reconcile_wills(peer, &client, stamp, &mut self.clients, fx);
             self.resolve_claim_conflict(&client, stamp, now, fx);
         }
-        self.update_partition_state(now);
+        self.sessions.dedup.update_partition_state(now, &mut self.sessions.registry);
         self.serve_group_backlog(now, fx);
     }
 
     /// Tells the shard which stamps a peer makes: those with `writer` as their [`Stamp::node`].
-    pub fn identify_peer(&mut self, peer: Destination, writer: u64) {
+    pub fn handle_peer_identity(&mut self, peer: Destination, writer: u64) {
         self.sessions.registry.set_writer(peer, writer);
     }
 
@@ -255,7 +252,7 @@ impl Shard {
             if let Some(arriving) = client.arriving.as_ref().filter(|a| a.step == ArrivingStep::Asked && a.from != peer)
                 && self.sessions.registry.claim_of(peer, &client.id).is_some()
             {
-                self.repeat_arrival_step(client, arriving, fx);
+                repeat_arrival_step(&self.settings, client, arriving, fx);
             }
         }
     }
@@ -276,21 +273,33 @@ impl Shard {
         }
         self.close_taken_over(slot, ConnectionEndCause::TakenOver, now, fx);
         let Some(slot) = self.clients.find(client) else { return };
-        self.expire_soon_if_superseded(slot, now);
+        self.sessions.registry.expire_soon_if_superseded(slot, now, &mut self.clients);
         if let Some(Transit::Fetching(fetching)) = self.clients[slot].state.transit_mut() {
             let waiting = fetching.waiting.take();
-            self.refuse_replaced(waiting, fx);
+            self.reporter().refuse_replaced(waiting, fx);
         }
         self.clients.arm_timer(slot);
     }
+}
 
+impl MigrationDedup {
     /// Tells the duplicate detection for moved sessions whether any node is unreachable. Called when a peer's state changes.
-    fn update_partition_state(&mut self, now: Now) {
-        if self.sessions.registry.has_unreachable_peer() {
-            self.sessions.dedup.on_split_started();
+    fn update_partition_state(&mut self, now: Now, registry: &mut ClaimRegistry) {
+        if registry.has_unreachable_peer() {
+            self.on_split_started();
         } else {
-            self.sessions.dedup.on_split_healed(now);
-            self.sessions.registry.forget_ended();
+            self.on_split_healed(now);
+            registry.forget_ended();
         }
     }
+}
+
+fn repeat_arrival_step(settings: &Settings, client: &Client, arriving: &ArrivingSession, fx: &mut impl Effects) {
+    let claimant = &client.encode_claimant(settings.session_owner);
+    let message = match arriving.step {
+        ArrivingStep::Asked => HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant },
+        ArrivingStep::TakenIn => return,
+        ArrivingStep::Settled => HandoffMessage::Settled,
+    };
+    fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
 }

@@ -8,10 +8,13 @@ use std::sync::Arc;
 use mqtt::Now;
 
 use crate::clients::client::{Client, DisconnectedSession, State};
+use crate::clients::directory::Directory;
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
+use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::{HandoffMessage, SessionOffer};
 use crate::sessions::handoff::pushes::SessionMoveCounts;
+use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::handoff::registry::claim_for_pushed_session;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::transit::{FetchingSession, Transit};
@@ -48,7 +51,7 @@ impl Shard {
             && let Some(slot) = self.sessions.pushes.next_slot(self.clients.slot_end())
         {
             slots += 1;
-            if self.clients.get(slot).is_some_and(|client| self.is_movable(client)) {
+            if self.clients.get(slot).is_some_and(|client| self.sessions.registry.is_movable(client)) {
                 self.offer_session(slot, now, fx);
                 offers += 1;
             }
@@ -56,30 +59,9 @@ impl Shard {
         Some(ended)
     }
 
-    /// True if a session is in transit between this node and another one.
-    pub fn has_handoffs(&self) -> bool {
-        let is_moving =
-            |client: &Client| matches!(client.state.transit(), Some(Transit::Fetching(_) | Transit::Leaving(_)));
-        self.clients.iter().any(|(_, client)| client.arriving.is_some() || is_moving(client))
-    }
-
-    /// The number of persistent sessions that would end with the process.
-    pub fn sessions_in_memory(&self) -> usize {
-        self.clients
-            .iter()
-            .filter(|(_, client)| client.is_here() && client.is_kept_here() && !client.is_stored())
-            .count()
-    }
-
-    fn is_movable(&self, client: &Client) -> bool {
-        matches!(client.state, State::Disconnected(_))
-            && client.arriving.is_none()
-            && self.sessions.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < client.stamp)
-    }
-
     fn offer_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.keep_open_will(slot, now, fx);
-        let is_will_allowed = self.is_will_allowed(slot, now);
+        let is_will_allowed = self.acl().is_will_allowed(slot, now);
         let client = &self.clients[slot];
         let State::Disconnected(kept) = &client.state else { return };
         let (bytes, mut header) = (client.kept_bytes(), Vec::with_capacity(128));
@@ -93,8 +75,30 @@ impl Shard {
             header: &header,
             grant: &client.grant().map(Grant::encode).unwrap_or_default(),
         };
-        let to = self.sessions.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
+        let to = self.sessions.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next_u64(), now);
         HandoffMessage::Offer(offer).send(to, &client.id, fx);
+    }
+}
+
+impl Directory {
+    /// True if a session is in transit between this node and another one.
+    pub fn has_handoffs(&self) -> bool {
+        let is_moving =
+            |client: &Client| matches!(client.state.transit(), Some(Transit::Fetching(_) | Transit::Leaving(_)));
+        self.iter().any(|(_, client)| client.arriving.is_some() || is_moving(client))
+    }
+
+    /// The number of persistent sessions that would end with the process.
+    pub fn sessions_in_memory(&self) -> usize {
+        self.iter().filter(|(_, client)| client.is_here() && client.is_kept_here() && !client.is_stored()).count()
+    }
+}
+
+impl ClaimRegistry {
+    fn is_movable(&self, client: &Client) -> bool {
+        matches!(client.state, State::Disconnected(_))
+            && client.arriving.is_none()
+            && self.owner(&client.id).is_none_or(|(_, claimed)| claimed < client.stamp)
     }
 }
 
@@ -135,7 +139,7 @@ impl Shard {
         let stamp = claim_for_pushed_session(header.stamp);
         let fetching = FetchingSession {
             from,
-            request: self.rng.next(),
+            request: self.rng.next_u64(),
             stamp,
             discard: false,
             waiting: None,
@@ -144,7 +148,7 @@ impl Shard {
             asked: vec![(from, header.stamp)],
             offered: Some(DisconnectedSession { absent_since, ends_at, will_at, ..DisconnectedSession::default() }),
         };
-        self.claim(&client.id, Some(stamp), fx);
+        claim(&self.settings, &client.id, Some(stamp), fx);
         fetching.send_request(id, fx);
         // The expiry interval arrives with the session. Until then the session log must not count this slot as in use.
         (client.stamp, client.expiry, client.info.keepalive) = (stamp, 0, offer.keepalive);

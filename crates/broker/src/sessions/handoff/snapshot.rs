@@ -5,9 +5,13 @@ use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Now};
 
 use crate::clients::client::{DisconnectedSession, State};
+use crate::clients::directory::Directory;
 use crate::clients::will::{Will, WillPermission};
 use crate::effects::Effects;
+use crate::routing::publication_marks::PublicationMarks;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
+use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::MovingSession;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
@@ -16,45 +20,6 @@ use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Options;
 
 impl Shard {
-    /// Returns a snapshot of the session of a disconnected client.
-    pub(super) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
-        let client = &self.clients[slot];
-        let allowed_will =
-            client.will.as_ref().filter(|will| !will.lacks_consent() || will.permission == WillPermission::Provisional);
-        let mut session = MovingSession {
-            created_at: client.info.created_at,
-            expiry_secs: client.expiry,
-            messages: self
-                .sessions
-                .dedup
-                .in_doubt_messages(slot)
-                .iter()
-                .chain(client.mailbox.iter())
-                .cloned()
-                .collect(),
-            will: allowed_will.map(|will| (will.message.clone(), will.delay)),
-            replays: client.mailbox.replays().cloned().collect(),
-            marks: self.publications.recent_marks(now.0 / 1000),
-            received: self.sessions.dedup.received_publications(slot),
-            discards_older: client.info.discards_older,
-            ..MovingSession::default()
-        };
-        match (&client.state, client.state.transit()) {
-            (State::Disconnected(kept), _) => kept.inflight.encode(&mut session.inflight),
-            (_, Some(Transit::Leaving(leaving))) => leaving.kept.inflight.encode(&mut session.inflight),
-            _ => {}
-        }
-        for subscription in client.subscriptions() {
-            let text = self.subscriptions.filter_text(*subscription);
-            let is_exclusive =
-                subscription.group().is_none() && self.subscriptions.is_exclusive(slot, subscription.filter);
-            let text = if is_exclusive { exclusive_key(&text) } else { text };
-            session.subscriptions.push((text, subscription.options().pack()));
-        }
-        session.subscriptions.extend(self.subscriptions.markers(slot, client).map(|marker| (marker, 0)));
-        session
-    }
-
     /// Restores a session from a snapshot, in the disconnected state. Returns its inflight window.
     pub(in crate::sessions) fn restore_session_snapshot(
         &mut self,
@@ -72,8 +37,8 @@ impl Shard {
         client.state = State::Disconnected(Box::new(kept));
         client.store_if_due();
         self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client);
-        self.session_changed(slot, Changed::State);
-        self.announce_owner(slot, fx);
+        self.sessions.session_changed(slot, Changed::State, &mut self.clients, &self.subscriptions);
+        self.clients.announce_owner(slot, &self.settings, fx);
         self.sessions.dedup.begin_handoff(slot, session.marks);
         self.sessions.dedup.track_all_publications(slot);
         self.sessions.dedup.track_publications(slot, session.received);
@@ -101,7 +66,7 @@ impl Shard {
         }
         // Claim exclusive filters before the routes are announced: a node that knows a route must also know who holds its
         // filter.
-        self.reclaim_exclusive_filters(slot, exclusive, fx);
+        self.pending.reclaim_exclusive_filters(slot, exclusive, &self.clients, &mut self.subscriptions, fx);
         // Add the QoS 2 messages of an older local session that a lost node may already have delivered.
         let older = self.sessions.dedup.take_in_doubt(slot);
         let older = self.select_undelivered(slot, older, fx);
@@ -113,6 +78,46 @@ impl Shard {
             self.clients[slot].mailbox.replays_mut().extend(session.replays);
         }
         InflightState::decode(&session.inflight).unwrap_or_default()
+    }
+}
+
+impl MigrationDedup {
+    /// Returns a snapshot of the session of a disconnected client.
+    pub(super) fn snapshot_session(
+        &self,
+        slot: u32,
+        now: Epoch,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        publications: &PublicationMarks,
+    ) -> MovingSession {
+        let client = &clients[slot];
+        let allowed_will =
+            client.will.as_ref().filter(|will| !will.lacks_consent() || will.permission == WillPermission::Provisional);
+        let mut session = MovingSession {
+            created_at: client.info.created_at,
+            expiry_secs: client.expiry,
+            messages: self.in_doubt_messages(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
+            will: allowed_will.map(|will| (will.message.clone(), will.delay)),
+            replays: client.mailbox.replays().cloned().collect(),
+            marks: publications.recent_marks(now.0 / 1000),
+            received: self.received_publications(slot),
+            discards_older: client.info.discards_older,
+            ..MovingSession::default()
+        };
+        match (&client.state, client.state.transit()) {
+            (State::Disconnected(kept), _) => kept.inflight.encode(&mut session.inflight),
+            (_, Some(Transit::Leaving(leaving))) => leaving.kept.inflight.encode(&mut session.inflight),
+            _ => {}
+        }
+        for subscription in client.subscriptions() {
+            let text = subscriptions.filter_text(*subscription);
+            let is_exclusive = subscription.group().is_none() && subscriptions.is_exclusive(slot, subscription.filter);
+            let text = if is_exclusive { exclusive_key(&text) } else { text };
+            session.subscriptions.push((text, subscription.options().pack()));
+        }
+        session.subscriptions.extend(subscriptions.markers(slot, client).map(|marker| (marker, 0)));
+        session
     }
 }
 

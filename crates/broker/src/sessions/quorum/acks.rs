@@ -45,14 +45,14 @@ impl Shard {
         let (kind, id) = (ack.kind, ack.packet_id);
         let change = match kind {
             AckKind::Pubrec if !ack.reason.is_error() => {
-                self.cancel_resend_on_pubrec(slot, id);
+                self.sessions.outbox.cancel_resend_on_pubrec(slot, id);
                 SessionUpdate::Received(id)
             }
             AckKind::Pubrel => SessionUpdate::Released(id),
             _ => return self.apply_replicated_acks(slot, [*ack], now, fx),
         };
         self.sessions.outbox.push_session_change(slot, change);
-        self.answer_after_log(slot, AfterCommit::Ack { kind, id }, now, fx);
+        self.sessions.outbox.answer_after_log(slot, AfterCommit::Ack { kind, id }, now, &self.clients, fx);
     }
 
     pub(super) fn apply_replicated_acks<'a>(

@@ -3,7 +3,9 @@
 use mqtt::{Message, QoS};
 
 use crate::effects::{Effects, Ticket};
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use model::drops::DropReason;
 use replica::SessionGroups;
@@ -31,13 +33,6 @@ impl Shard {
         self.sessions.outbox.position_since(staged)
     }
 
-    /// True if a session on any node subscribes to this topic.
-    pub fn has_subscribers(&self, topic: &str, fx: &impl Effects) -> bool {
-        let mut targets = Targets::default();
-        self.subscriptions.look_up(&mut targets, topic, fx.interest());
-        !targets.is_empty()
-    }
-
     /// True if a message would be put into the store of delayed messages.
     pub fn would_delay(&self, message: &Message) -> bool {
         let message = message.view();
@@ -49,63 +44,83 @@ impl Shard {
         self.sessions.outbox.is_committed_for_all(position)
     }
 
+    /// True if a message is for replicated sessions, but a Raft log refuses it because a disk, memory or a queue is full.
+    pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
+        let (outbox, topic) = (&self.sessions.outbox, message.view().topic);
+        if self.settings.is_delayed(topic) {
+            return self.sessions.refuses_delayed(None, &message.view(), &self.clients, &self.settings);
+        }
+        let refuses = |groups| outbox.refusal_reason(groups, topic).is_some();
+        refuses(outbox.groups()) && refuses(self.sessions.outbox.groups_keeping(message, &self.subscriptions, fx))
+    }
+}
+
+impl Subscriptions {
+    /// True if a session on any node subscribes to this topic.
+    pub fn has_subscribers(&self, topic: &str, fx: &impl Effects) -> bool {
+        let mut targets = Targets::default();
+        self.look_up(&mut targets, topic, fx.interest());
+        !targets.is_empty()
+    }
+}
+
+impl RaftOutbox {
     /// False while too many requests wait for the Raft log. A subgroup without a leader holds up only its own messages: see
-    /// [`Shard::lacks_capacity_for`].
+    /// `lacks_capacity_for`.
     pub fn log_has_capacity(&self) -> bool {
-        let outbox = &self.sessions.outbox;
-        !outbox
+        !self
             .groups()
             .iter()
-            .any(|group| outbox[group].needs_backpressure() && (!group.is_subgroup() || outbox[group].is_ready()))
+            .any(|group| self[group].needs_backpressure() && (!group.is_subgroup() || self[group].is_ready()))
     }
 
     /// True if disk or memory is short, so that the replicated sessions refuse some messages.
     pub fn is_log_short_of_space(&self) -> bool {
-        self.sessions.outbox.is_short_of_space()
+        self.is_short_of_space()
     }
 
     /// True if the replicated sessions have to keep a message, but disk or memory do not allow that now.
-    pub fn lacks_capacity_for(&self, message: &Message, fx: &impl Effects) -> bool {
-        let (outbox, topic) = (&self.sessions.outbox, message.view().topic);
+    pub fn lacks_capacity_for_message(
+        &self,
+        message: &Message,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) -> bool {
+        let (outbox, topic) = (self, message.view().topic);
         let lacks = |groups| {
             outbox.lacks_capacity_for(groups, topic) || (outbox.is_divided() && outbox.needs_backpressure(groups))
         };
-        lacks(outbox.groups()) && lacks(self.groups_keeping(message, fx))
+        lacks(outbox.groups()) && lacks(self.groups_keeping(message, subscriptions, fx))
     }
 
     /// True if these messages together would go to more replicated queues than one of the Raft logs accepts now.
-    pub fn exceed_fan_out_limit(&self, messages: &[Message], fx: &impl Effects) -> bool {
-        self.sessions.outbox.groups().iter().any(|group| {
-            let outbox = &self.sessions.outbox[group];
+    pub fn exceed_fan_out_limit(&self, messages: &[Message], subscriptions: &Subscriptions, fx: &impl Effects) -> bool {
+        self.groups().iter().any(|group| {
+            let outbox = &self[group];
             let weight = |message: &Message| {
                 Some(outbox.fan_out_weight(message.view().topic))
-                    .filter(|weight| *weight > 0 && self.groups_keeping(message, fx).contains(group))
+                    .filter(|weight| *weight > 0 && self.groups_keeping(message, subscriptions, fx).contains(group))
             };
             !outbox.admits_weight(messages.iter().filter_map(weight).sum())
         })
     }
 
-    /// True if a message is for replicated sessions, but a Raft log refuses it because a disk, memory or a queue is full.
-    pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
-        let (outbox, topic) = (&self.sessions.outbox, message.view().topic);
-        if self.settings.is_delayed(topic) {
-            return self.refuses_delayed(None, &message.view());
-        }
-        let refuses = |groups| outbox.refusal_reason(groups, topic).is_some();
-        refuses(outbox.groups()) && refuses(self.groups_keeping(message, fx))
-    }
-
     /// True if the replicated sessions have to keep a message.
-    pub fn is_for_replicated_sessions(&self, message: &Message, fx: &impl Effects) -> bool {
-        !self.groups_keeping(message, fx).is_empty()
+    pub fn is_for_replicated_sessions(
+        &self,
+        message: &Message,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) -> bool {
+        !self.groups_keeping(message, subscriptions, fx).is_empty()
     }
 
     /// The session groups that may have to keep a message.
-    pub fn groups_keeping(&self, message: &Message, fx: &impl Effects) -> SessionGroups {
+    pub fn groups_keeping(&self, message: &Message, subscriptions: &Subscriptions, fx: &impl Effects) -> SessionGroups {
         let (mut targets, view) = (Targets::default(), message.view());
         if view.qos > QoS::AtMostOnce {
-            self.subscriptions.look_up(&mut targets, view.topic, fx.interest());
+            subscriptions.look_up(&mut targets, view.topic, fx.interest());
         }
-        self.sessions.outbox.resolve(targets.logs.any)
+        self.resolve(targets.logs.any)
     }
 }

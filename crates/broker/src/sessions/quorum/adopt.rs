@@ -10,8 +10,10 @@ use mqtt::session::InflightEntry;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::qos0::state::FlushWaiter;
 use crate::sessions::quorum::wait::AfterCommit;
@@ -39,13 +41,6 @@ impl Shard {
             .iter()
             .filter(|(_, c)| c.is_kept_here() && !matches!(c.state.transit(), Some(Transit::Attaching(_))));
         in_memory.count().max(usize::from(self.sessions.outbox.has_uncommitted_adoption()))
-    }
-
-    /// Returns the number of sessions that belong in the Raft log and are not committed there yet.
-    pub fn unadopted_count(&self) -> usize {
-        let outbox = &self.sessions.outbox;
-        let in_memory = self.clients.iter().filter(|(_, c)| outbox.should_replicate(c) && !c.is_replicated());
-        in_memory.count().max(usize::from(outbox.has_uncommitted_adoption()))
     }
 
     /// Starts the move into the Raft log (step 1) for the sessions in the next range of slots.
@@ -81,7 +76,8 @@ impl Shard {
             self.clients[slot].will = None;
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
         }
-        let (serial, subscriptions) = (self.clients.next_serial(), self.subscriptions_for_log(slot));
+        let (serial, subscriptions) =
+            (self.clients.next_serial(), self.clients.subscriptions_for_log(slot, &self.subscriptions));
         let client = &mut self.clients[slot];
         let State::Disconnected(kept) = &mut client.state else { return };
         let kept = std::mem::take(&mut **kept);
@@ -92,20 +88,7 @@ impl Shard {
         self.sessions
             .outbox
             .push_request(group, &Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
-        self.wait_for_log(group, slot, serial, AfterCommit::Adopt, now);
-    }
-
-    fn subscriptions_for_log(&self, slot: u32) -> Vec<Subscription> {
-        let client = &self.clients[slot];
-        let markers = self.subscriptions.markers(slot, client).map(Subscription::from_marker);
-        client.subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).chain(markers).collect()
-    }
-
-    fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {
-        match self.clients.get_mut(slot)?.state.transit_mut() {
-            Some(Transit::Adopting(adopting)) if adopting.serial == serial => Some(adopting),
-            _ => None,
-        }
+        self.sessions.outbox.wait_for_log(group, slot, serial, AfterCommit::Adopt, now, &self.clients);
     }
 
     /// The mailbox has all messages that have bypassed the Raft log.
@@ -117,12 +100,12 @@ impl Shard {
         }
         (adopting.done_at, adopting.late) = (None, Some(Default::default()));
         let waiter = FlushWaiter::Adoption { slot, serial: adopting.serial };
-        self.await_flush(group, vec![waiter], now);
+        self.sessions.outbox.await_flush(group, vec![waiter], now, &mut self.clients, &self.subscriptions);
     }
 
     pub(super) fn on_adoption_flushed(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
         let has_all_peers = !self.sessions.registry.has_unreachable_peer();
-        let Some(adopting) = self.adopting_state(slot, serial) else { return };
+        let Some(adopting) = self.clients.adopting_state(slot, serial) else { return };
         // A node that lags may not have sent its messages to the Raft log.
         let is_sure = has_all_peers && now < adopting.sure_until;
         adopting.late.take_if(|_| !is_sure).into_iter().flatten().for_each(|queued| self.enqueue(slot, queued, fx));
@@ -132,7 +115,8 @@ impl Shard {
     /// Completes the move of a session into the Raft log (step 2), by sending its will, its inflight window and its
     /// messages.
     fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let (will, subscriptions) = (self.will_for_log(slot, now, fx), self.subscriptions_for_log(slot));
+        let (will, subscriptions) =
+            (self.will_for_log(slot, now, fx), self.clients.subscriptions_for_log(slot, &self.subscriptions));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let Some(Transit::Adopting(adopting)) = client.state.transit() else { return };
         let group = self.sessions.outbox.group_of(&client.id);
@@ -159,10 +143,10 @@ impl Shard {
         let outbox = &mut self.sessions.outbox;
         let earlier = if outbox.has_uncommitted_adoption() { outbox.last_adoption } else { Default::default() };
         outbox.last_adoption = earlier.union(outbox.next_position(group.into()));
-        let client = self.remove_replicated_client(slot, now, fx);
+        let client = self.sessions.remove_replicated_client(slot, now, &mut self.clients, &mut self.subscriptions, fx);
         let Some(Transit::Adopting(adopting)) = client.state.into_transit() else { return };
         if let Some(request) = adopting.asked {
-            self.refuse_session(&client.id, request, fx);
+            self.sessions.outbox.refuse_session(&client.id, request, fx);
         }
         if let Some(waiting) = adopting.waiting {
             self.connect_after_handoff(waiting, now, fx);
@@ -172,7 +156,7 @@ impl Shard {
     /// Cancels the move of a session into the Raft log. The session stays in memory for now.
     pub(super) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
         let Some(AdoptingSession { kept, waiting, asked, late, .. }) =
-            self.adopting_state(slot, serial).map(std::mem::take)
+            self.clients.adopting_state(slot, serial).map(std::mem::take)
         else {
             return;
         };
@@ -183,10 +167,33 @@ impl Shard {
         self.sessions.outbox.push_request(self.sessions.outbox.group_of(&id), &Request::Unprepare(&id));
         self.sessions.outbox.has_unadopted = true;
         if let Some(waiting) = waiting {
-            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+            self.reporter().refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
         if let Some(request) = asked {
             self.session_requested(&id, request, now, fx);
+        }
+    }
+}
+
+impl RaftOutbox {
+    /// Returns the number of sessions that belong in the Raft log and are not committed there yet.
+    pub fn unadopted_count(&self, clients: &Directory) -> usize {
+        let in_memory = clients.iter().filter(|(_, c)| self.should_replicate(c) && !c.is_replicated());
+        in_memory.count().max(usize::from(self.has_uncommitted_adoption()))
+    }
+}
+
+impl Directory {
+    fn subscriptions_for_log(&self, slot: u32, subscriptions: &Subscriptions) -> Vec<Subscription> {
+        let client = &self[slot];
+        let markers = subscriptions.markers(slot, client).map(Subscription::from_marker);
+        client.subscriptions().iter().map(|own| subscriptions.subscription_for_log(slot, *own)).chain(markers).collect()
+    }
+
+    fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {
+        match self.get_mut(slot)?.state.transit_mut() {
+            Some(Transit::Adopting(adopting)) if adopting.serial == serial => Some(adopting),
+            _ => None,
         }
     }
 }

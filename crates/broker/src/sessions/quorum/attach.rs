@@ -10,14 +10,20 @@ use consensus::codec::{self, Raw};
 use mqtt::{Now, Reason};
 
 use crate::clients::client::Client;
+use crate::clients::directory::Directory;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, Pressure};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
+use crate::sessions::claims::claim;
 use crate::sessions::quorum::attachment::Attachment;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AttachingSession, SessionRequest, Transit};
 use crate::shard::Shard;
 use model::access::Grant;
 use model::info::ConnId;
+use model::settings::Settings;
 use replica::SessionGroup;
 use replica::request::{
     AttachRequest, ConnAddress, ConnectionFacts, GRANTED_MOUNT_MARK, QueueRules, Request, SessionParameters,
@@ -83,14 +89,6 @@ impl Client {
 }
 
 impl Shard {
-    /// True if a CONNECT must consult the Raft log. False for a clean session whose client id has no replicated session.
-    #[inline]
-    pub(in crate::sessions) fn needs_raft_log(&self, pending: &PendingConn, fx: &impl Effects) -> bool {
-        pending.expiry_secs() > 0
-            || fx.pressure() >= Pressure::Admission
-            || self.sessions.outbox.may_have_session_or_will(&pending.info.client_id)
-    }
-
     /// Makes a connection wait for its session from the Raft log. Its client is already in the directory, without a session.
     pub(in crate::sessions) fn request_replicated_session(
         &mut self,
@@ -128,24 +126,7 @@ impl Shard {
         {
             return self.send_attach_request(slot, now, fx);
         }
-        self.send_probe(slot, probe);
-    }
-
-    pub(super) fn send_probe(&mut self, slot: u32, probe: SessionProbe) {
-        let address = self.new_attach_address(slot);
-        self.sessions.outbox.push_probe(address, Arc::clone(&self.clients[slot].id), probe);
-    }
-
-    fn new_attach_address(&mut self, slot: u32) -> ConnAddress {
-        debug_assert!(
-            matches!(self.clients[slot].state.transit(), Some(Transit::Attaching(_))),
-            "the client awaits the answer"
-        );
-        let serial = self.clients.next_serial();
-        if let Some(Transit::Attaching(attaching)) = self.clients[slot].state.transit_mut() {
-            attaching.serial = serial;
-        }
-        ConnAddress { shard: self.subscriptions.destination.number(), slot, serial }
+        self.sessions.outbox.send_probe(slot, probe, &mut self.clients, &self.subscriptions);
     }
 
     pub(super) fn send_attach_request(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
@@ -160,7 +141,8 @@ impl Shard {
         if self.sessions.outbox.is_full(group.into()) {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
         }
-        let (address, will) = (self.new_attach_address(slot), self.will_for_log(slot, now, fx));
+        let (address, will) =
+            (self.clients.new_attach_address(slot, &self.subscriptions), self.will_for_log(slot, now, fx));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let (clean_start, creates) = (client.info.clean_start, self.sessions.outbox.should_replicate(client));
         self.sessions.outbox.push_request(
@@ -173,23 +155,15 @@ impl Shard {
                 will,
             }),
         );
-        self.wait_for_log(group, slot, address.serial, AfterCommit::Attach, now);
-    }
-
-    /// The state of the client in `slot`, if it waits for the Raft log's answer with this serial number.
-    pub(super) fn attaching_state(&mut self, slot: u32, serial: u64) -> Option<&mut AttachingSession> {
-        match self.clients.get_mut(slot)?.state.transit_mut() {
-            Some(Transit::Attaching(attaching)) if attaching.serial == serial => Some(attaching),
-            _ => None,
-        }
+        self.sessions.outbox.wait_for_log(group, slot, address.serial, AfterCommit::Attach, now, &self.clients);
     }
 
     /// Refuses the connection that waits for the Raft log, and forgets its client.
     pub(in crate::sessions) fn give_up_attaching(&mut self, slot: u32, reason: Reason, fx: &mut impl Effects) {
-        let mut client = self.remove_client(slot, fx);
-        self.claim(&client.id, None, fx);
+        let mut client = self.sessions.remove_client(slot, &mut self.clients, &mut self.subscriptions, fx);
+        claim(&self.settings, &client.id, None, fx);
         if let Some(waiting) = client.waiting_conn_mut().and_then(Option::take) {
-            self.refuse_waiting(waiting, reason, fx);
+            self.reporter().refuse_waiting(waiting, reason, fx);
         }
     }
 
@@ -201,54 +175,113 @@ impl Shard {
                 .outbox
                 .push_request(group, &Request::Session(handle, SessionUpdate::Detach { sent, expiry, will }));
         }
-        self.remove_replicated_client(slot, now, fx);
+        self.sessions.remove_replicated_client(slot, now, &mut self.clients, &mut self.subscriptions, fx);
+    }
+}
+
+impl RaftOutbox {
+    /// True if a CONNECT must consult the Raft log. False for a clean session whose client id has no replicated session.
+    #[inline]
+    pub(in crate::sessions) fn needs_raft_log(&self, pending: &PendingConn, fx: &impl Effects) -> bool {
+        pending.expiry_secs() > 0
+            || fx.pressure() >= Pressure::Admission
+            || self.may_have_session_or_will(&pending.info.client_id)
     }
 
-    /// Forgets a client whose session is in the Raft log. Its id stays claimed until the Raft log has all requests so far:
-    /// otherwise a CONNECT on another node could overtake its acknowledgements and its DISCONNECT.
-    pub(super) fn remove_replicated_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
-        let (id, serial) = (Arc::clone(&self.clients[slot].id), self.clients.next_serial());
-        let group = self.sessions.outbox.group_of(&id);
-        let release = self.sessions.outbox.releasing.entry(Arc::clone(&id)).or_default();
-        release.asks_log = true;
-        release.await_in(group, serial);
-        self.wait_for_log(group, slot, serial, AfterCommit::Release(id), now);
-        self.remove_client(slot, fx)
+    pub(super) fn send_probe(
+        &mut self,
+        slot: u32,
+        probe: SessionProbe,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        let address = clients.new_attach_address(slot, subscriptions);
+        self.push_probe(address, Arc::clone(&clients[slot].id), probe);
     }
 
     /// Answers another node's session request with "no session in memory", once the Raft log has committed this shard's
     /// requests for that session.
     pub(in crate::sessions) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         // Wait for the commit even during a Raft election, because the new connection has to wait for the election anyway.
-        let outbox = &self.sessions.outbox;
-        let may_commit = |group| outbox[group].is_ready() || outbox[group].quorum_timeout.reaches_quorum();
-        let expects_commit = outbox.paths.has_stand_in(client)
-            || outbox.releasing.get(client).is_some_and(|release| release.groups().any(may_commit));
-        match self.sessions.outbox.releasing.get_mut(client) {
+        let may_commit = |group| self[group].is_ready() || self[group].quorum_timeout.reaches_quorum();
+        let expects_commit = self.paths.has_stand_in(client)
+            || self.releasing.get(client).is_some_and(|release| release.groups().any(may_commit));
+        match self.releasing.get_mut(client) {
             Some(release) if expects_commit => release.requests.push(request),
             _ => request.refuse(client, fx),
         }
     }
 
-    pub(super) fn release_claim(&mut self, group: SessionGroup, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
-        let Some(release) = self.sessions.outbox.releasing.get_mut(id) else { return };
+    pub(super) fn release_claim(
+        &mut self,
+        group: SessionGroup,
+        id: &Arc<str>,
+        serial: u64,
+        clients: &Directory,
+        settings: &Settings,
+        fx: &mut impl Effects,
+    ) {
+        let Some(release) = self.releasing.get_mut(id) else { return };
         let is_free = release.end_wait(group, serial);
-        if self.sessions.outbox.paths.has_stand_in(id) {
+        if self.paths.has_stand_in(id) {
             return;
         }
         if is_free {
             release.requests.drain(..).for_each(|request| request.refuse(id, fx));
         }
-        if release.is_over() && self.sessions.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {
-            self.claim(id, None, fx);
+        if release.is_over() && self.releasing.remove(id).is_some() && clients.find(id).is_none() {
+            claim(settings, id, None, fx);
+        }
+    }
+}
+
+impl Directory {
+    fn new_attach_address(&mut self, slot: u32, subscriptions: &Subscriptions) -> ConnAddress {
+        debug_assert!(
+            matches!(self[slot].state.transit(), Some(Transit::Attaching(_))),
+            "the client awaits the answer"
+        );
+        let serial = self.next_serial();
+        if let Some(Transit::Attaching(attaching)) = self[slot].state.transit_mut() {
+            attaching.serial = serial;
+        }
+        ConnAddress { shard: subscriptions.destination.number(), slot, serial }
+    }
+
+    /// The state of the client in `slot`, if it waits for the Raft log's answer with this serial number.
+    pub(super) fn attaching_state(&mut self, slot: u32, serial: u64) -> Option<&mut AttachingSession> {
+        match self.get_mut(slot)?.state.transit_mut() {
+            Some(Transit::Attaching(attaching)) if attaching.serial == serial => Some(attaching),
+            _ => None,
         }
     }
 
     /// True if the Raft log stores the zone limits of the connection's session, or is about to get them.
     pub fn is_connection_replicated(&self, conn: ConnId) -> bool {
-        self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]).is_some_and(|client| {
+        self.slot_of_conn(conn).map(|slot| &self[slot]).is_some_and(|client| {
             client.is_replicated()
                 || (matches!(client.state.transit(), Some(Transit::Attaching(_))) && client.expiry > 0)
         })
+    }
+}
+
+impl ShardSessions {
+    /// Forgets a client whose session is in the Raft log. Its id stays claimed until the Raft log has all requests so far:
+    /// otherwise a CONNECT on another node could overtake its acknowledgements and its DISCONNECT.
+    pub(super) fn remove_replicated_client(
+        &mut self,
+        slot: u32,
+        now: Now,
+        clients: &mut Directory,
+        subscriptions: &mut Subscriptions,
+        fx: &mut impl Effects,
+    ) -> Client {
+        let (id, serial) = (Arc::clone(&clients[slot].id), clients.next_serial());
+        let group = self.outbox.group_of(&id);
+        let release = self.outbox.releasing.entry(Arc::clone(&id)).or_default();
+        release.asks_log = true;
+        release.await_in(group, serial);
+        self.outbox.wait_for_log(group, slot, serial, AfterCommit::Release(id), now, clients);
+        self.remove_client(slot, clients, subscriptions, fx)
     }
 }

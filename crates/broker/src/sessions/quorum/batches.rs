@@ -40,7 +40,7 @@ impl RaftOutbox {
         self.open_batch(group)
     }
 
-    pub fn push_request(&mut self, group: SessionGroup, request: &Request<'_>) {
+    pub(crate) fn push_request(&mut self, group: SessionGroup, request: &Request<'_>) {
         let Some(outbox) = self.open_batch_after_staged(group) else { return };
         // Acknowledgements are not urgent: if one is lost, its message is only delivered again.
         outbox.is_urgent |= !matches!(request, Request::Session(_, SessionUpdate::Taken(_)));
@@ -53,21 +53,21 @@ impl RaftOutbox {
         self.resolve(group.into()).iter().for_each(|heir| self.push_request(heir, request));
     }
 
-    pub fn push_extension(&mut self, group: SessionGroup, extension: &Extension<'_>) {
+    pub(crate) fn push_extension(&mut self, group: SessionGroup, extension: &Extension<'_>) {
         let Some(outbox) = self.open_batch_after_staged(group) else { return };
         outbox.is_urgent = true;
         extension.encode_into(&mut outbox.batch.requests);
     }
 
     /// Adds an extension request that may be delayed, to be batched with later requests.
-    pub fn push_lazy_extension(&mut self, group: SessionGroup, extension: &Extension<'_>) {
+    pub(crate) fn push_lazy_extension(&mut self, group: SessionGroup, extension: &Extension<'_>) {
         let Some(outbox) = self.open_batch_after_staged(group) else { return };
         extension.encode_into(&mut outbox.batch.requests);
     }
 
     /// Adds a request that appends a record to a sink buffer; it is never withdrawn. Each batch also creates the buffers
     /// that it uses, because it may be applied in another Raft history that lacks them.
-    pub fn append_record(&mut self, group: SessionGroup, buffer: &Buffer, message: &[u8]) {
+    pub(crate) fn append_record(&mut self, group: SessionGroup, buffer: &Buffer, message: &[u8]) {
         // Flush first, so that an earlier staged message is not mistaken for the message that waits for this record.
         let Some(outbox) = self.open_batch_after_staged(group) else { return };
         if !outbox.used_buffers.contains(&buffer.id) {
@@ -79,7 +79,7 @@ impl RaftOutbox {
     }
 
     /// Makes the requests so far leave for these groups without a batching delay.
-    pub fn mark_urgent(&mut self, groups: SessionGroups) {
+    pub(crate) fn mark_urgent(&mut self, groups: SessionGroups) {
         for group in self.resolve(groups).iter() {
             let outbox = &mut self[group];
             outbox.is_urgent |= !outbox.batch.requests.is_empty();
@@ -87,7 +87,7 @@ impl RaftOutbox {
     }
 
     /// Requests a change of a client's session, if that is replicated.
-    pub fn push_session_change(&mut self, slot: u32, change: SessionUpdate<'_>) {
+    pub(crate) fn push_session_change(&mut self, slot: u32, change: SessionUpdate<'_>) {
         if let Some(&mut Attachment { group, handle, backlog, is_member, .. }) = self.attachment_mut(slot) {
             // The change is urgent if further messages wait for the acknowledgements.
             self[group].is_urgent |= backlog.len > 0 || is_member;
@@ -105,7 +105,7 @@ impl RaftOutbox {
 
     /// Requests to queue a retained message for the connection with this serial number, as only the Raft log assigns packet
     /// identifiers.
-    pub fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
+    pub(crate) fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
         let Some(attachment) = self.attachment_mut(slot) else { return };
         let (group, since) = (attachment.group, attachment.received.max(attachment.backlog.end));
         if !std::mem::replace(&mut attachment.awaits_retained, true) {
@@ -138,13 +138,13 @@ impl RaftOutbox {
         }
     }
 
-    pub fn push_probe(&mut self, address: ConnAddress, id: Arc<str>, probe: SessionProbe) {
+    pub(crate) fn push_probe(&mut self, address: ConnAddress, id: Arc<str>, probe: SessionProbe) {
         let group = self.group_of(&id);
         self[group].batch.probes.push((address, id, probe));
     }
 
     /// Requests a read of messages from the journal. `slot` is the slot of the session that has the messages.
-    pub fn request_journal_read(
+    pub(crate) fn request_journal_read(
         &mut self,
         group: SessionGroup,
         reader: FetchRequester,
@@ -157,7 +157,7 @@ impl RaftOutbox {
     }
 
     #[inline]
-    pub fn push_wait(&mut self, group: SessionGroup, wait: CommitWait) {
+    pub(crate) fn push_wait(&mut self, group: SessionGroup, wait: CommitWait) {
         debug_assert!(self[group].waits.back().is_none_or(|last| last.batch <= wait.batch), "waits are in batch order");
         if let Some(outbox) = self.open_batch(group) {
             outbox.batch.has_routes |= wait.then.waits_for_all_nodes(group);
@@ -178,23 +178,23 @@ impl RaftOutbox {
 impl RaftOutbox {
     /// The lowest number that a batch which is being filled can get.
     #[inline]
-    pub fn next_batch(&self) -> u64 {
+    pub(crate) fn next_batch(&self) -> u64 {
         self.last + 1
     }
 
     /// True if a group has closed no batch since [`RaftOutbox::next_batch`] returned `batch`.
-    pub fn is_being_filled(&self, group: SessionGroup, batch: u64) -> bool {
+    pub(crate) fn is_being_filled(&self, group: SessionGroup, batch: u64) -> bool {
         batch > self[group].last
     }
 
     /// The position that covers all requests to these groups so far, and the requests that follow in this turn.
     #[inline]
-    pub fn next_position(&self, groups: SessionGroups) -> LogPosition {
+    pub(crate) fn next_position(&self, groups: SessionGroups) -> LogPosition {
         LogPosition { groups: self.resolve(groups), batch: self.next_batch() }
     }
 
     /// The position that covers all requests to these groups so far. During the division it also covers the undivided group.
-    pub fn latest_position(&self, groups: SessionGroups) -> LogPosition {
+    pub(crate) fn latest_position(&self, groups: SessionGroups) -> LogPosition {
         let groups = self.resolve(groups).union(SessionGroups::UNDIVIDED);
         let of_group = |group: SessionGroup| {
             let (outbox, is_staged) = (&self[group], self.staged.groups().contains(group));
@@ -206,7 +206,7 @@ impl RaftOutbox {
 
     /// True if all requests of the position are on a quorum of disks.
     #[inline]
-    pub fn is_committed(&self, position: LogPosition) -> bool {
+    pub(crate) fn is_committed(&self, position: LogPosition) -> bool {
         let is_pending = |group: SessionGroup| {
             let staged = self.staged.groups().contains(group).then(|| self.next_batch());
             self[group].uncommitted_since().or(staged).is_some_and(|since| since <= position.batch)
@@ -216,7 +216,7 @@ impl RaftOutbox {
 
     /// Like [`RaftOutbox::is_committed`], but also for the shared groups that this node did not know when it made the requests.
     /// Only then may the source of a message forget it.
-    pub fn is_committed_for_all(&self, position: LogPosition) -> bool {
+    pub(crate) fn is_committed_for_all(&self, position: LogPosition) -> bool {
         let has_missed = |group: SessionGroup| {
             let GroupOutbox { unrouted, second_commits, .. } = &self[group];
             let is_kept =
@@ -240,7 +240,7 @@ impl RaftOutbox {
 
     /// True if requests of the position were dropped, or their Raft log has ended without confirming them.
     #[inline]
-    pub fn is_lost(&self, LogPosition { groups, batch }: LogPosition) -> bool {
+    pub(crate) fn is_lost(&self, LogPosition { groups, batch }: LogPosition) -> bool {
         batch == LogPosition::DROPPED
             || self.void.iter().any(|(void, batches)| batches.contains(&batch) && groups.without(*void) != groups)
     }

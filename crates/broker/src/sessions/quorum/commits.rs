@@ -32,9 +32,11 @@ impl Shard {
         let CommitWait { slot, serial, .. } = wait;
         let conn = self.clients.conn_with_serial(slot, serial);
         match (wait.then, conn) {
-            (AfterCommit::Release(id), _) => self.release_claim(group, &id, serial, fx),
+            (AfterCommit::Release(id), _) => {
+                self.sessions.outbox.release_claim(group, &id, serial, &self.clients, &self.settings, fx)
+            }
             (AfterCommit::Attach, _) if self.sessions.outbox.unopened.contains_key(&serial) => {}
-            (AfterCommit::Attach, _) if !self.has_raft_log() => {
+            (AfterCommit::Attach, _) if !self.sessions.outbox.has_raft_log() => {
                 self.on_attach_answer(group, slot, serial, AttachAnswer::NoSession, now, fx)
             }
             // The answer to the attach request was lost in a Raft snapshot.
@@ -47,7 +49,7 @@ impl Shard {
                 return self.send_held_unsuback(slot, serial, id, &codes, now, fx);
             }
             (AfterCommit::DirectQos0, _) => {
-                self.on_direct_path_committed(slot, serial);
+                self.sessions.outbox.on_direct_path_committed(slot, serial);
                 self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Overlap { slot, serial }, now, fx)
             }
             (AfterCommit::HeldQos0(slots), _) => self.release_direct_messages(&slots, serial, fx),
@@ -62,7 +64,7 @@ impl Shard {
     fn send_held_unsuback(&mut self, slot: u32, serial: u64, id: u16, codes: &[u8], now: Now, fx: &mut impl Effects) {
         self.pending.remove_suback(serial);
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
-            self.answer_unsubscribe(slot, conn, id, codes, fx);
+            self.clients.answer_unsubscribe(slot, conn, id, codes, &mut self.stats, fx);
             self.send_queued(slot, fx);
             self.resume_after_ack(slot, conn, now, fx);
         }
@@ -90,9 +92,9 @@ impl Shard {
             AfterCommit::ReleaseApplied(id) => {
                 // A connection that has waited for the release is not open yet, and ignores the report.
                 if self.sessions.outbox.is_claimed_for_will(&id) {
-                    self.report_will_to_owner(&id, fx);
+                    self.sessions.registry.report_will_to_owner(&id, fx);
                 }
-                self.release_claim(group, &id, serial, fx)
+                self.sessions.outbox.release_claim(group, &id, serial, &self.clients, &self.settings, fx)
             }
             AfterCommit::LateWill(id) => {
                 self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::LateWill(id), now, fx)
@@ -123,7 +125,7 @@ impl Shard {
             return;
         }
         let (mut targets, mut deliveries) = (Targets::default(), Vec::new());
-        self.look_up_targets(&mut targets, kept.message.view().topic, fx);
+        self.targets.look_up_targets(&mut targets, kept.message.view().topic, &self.subscriptions, fx);
         kept.serve(&targets, &mut deliveries);
         self.deliver_missed(deliveries, fx);
         let Some((DeferredAck { slot, serial, ack, .. }, ticket)) = kept.answer else {
@@ -133,7 +135,14 @@ impl Shard {
         let conn = self.clients.conn_with_serial(slot, serial);
         for group in self.sessions.outbox.resolve(kept.repeated_in).iter().filter(|_| conn.is_some()) {
             let ticket = self.tickets.add_hold(Some(ticket));
-            self.wait_for_log(group, slot, serial, AfterCommit::Publish { ack, ticket }, now);
+            self.sessions.outbox.wait_for_log(
+                group,
+                slot,
+                serial,
+                AfterCommit::Publish { ack, ticket },
+                now,
+                &self.clients,
+            );
         }
         if let Some((slot, conn)) = self.end_ack_wait(ticket, Reason::Success, fx) {
             self.resume_after_ack(slot, conn, now, fx);
@@ -142,7 +151,7 @@ impl Shard {
 
     pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.start_sweep_if_due(now) {
-            for group in self.session_groups().union(SessionGroups::UNDIVIDED).iter() {
+            for group in self.sessions.outbox.session_groups().union(SessionGroups::UNDIVIDED).iter() {
                 self.end_expired_leases(group, now, fx);
                 let serials = self.sessions.outbox[group].overdue_serials(now);
                 if !serials.is_empty() {
@@ -150,8 +159,8 @@ impl Shard {
                     self.refuse_waits(overdue.into_iter().map(|wait| (group, wait)).collect(), now, fx);
                 }
             }
-            self.answer_pings(now, fx);
-            self.report_used_up_ids(now);
+            self.sessions.outbox.answer_pings(now, &mut self.clients, fx);
+            self.sessions.outbox.report_used_up_ids(now, &self.clients);
             self.send_will_copies(now, fx);
             self.sweep_path_changes(now, fx);
             self.start_next_adoptions(now, fx);
@@ -187,12 +196,22 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         match &then {
-            AfterCommit::Release(id) => return self.release_claim(group, id, serial, fx),
-            AfterCommit::ReleaseApplied(id) => {
-                self.await_late_will(group, id, now);
-                return self.release_claim(group, id, serial, fx);
+            AfterCommit::Release(id) => {
+                return self.sessions.outbox.release_claim(group, id, serial, &self.clients, &self.settings, fx);
             }
-            AfterCommit::LateWill(id) => return self.report_late_will(id, fx),
+            AfterCommit::ReleaseApplied(id) => {
+                self.sessions.published_wills.await_late_will(
+                    group,
+                    id,
+                    now,
+                    &mut self.clients,
+                    &mut self.sessions.outbox,
+                );
+                return self.sessions.outbox.release_claim(group, id, serial, &self.clients, &self.settings, fx);
+            }
+            AfterCommit::LateWill(id) => {
+                return self.sessions.published_wills.report_late_will(id, &self.sessions.registry, fx);
+            }
             &AfterCommit::Read(of_client) => {
                 self.sessions.outbox.resume(of_client, group, serial);
                 return self.resume_if_connected(slot, of_client, now, fx);
@@ -204,11 +223,11 @@ impl Shard {
                 if until <= now {
                     self.force_direct_path(slot, serial, fx);
                 }
-                return self.request_direct_path(slot, serial, now);
+                return self.sessions.outbox.request_direct_path(slot, serial, now);
             }
             AfterCommit::HeldQos0(slots) => return self.release_direct_messages(slots, serial, fx),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
-            AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
+            AfterCommit::Attach if self.clients.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
             }
             AfterCommit::Suback { .. } | AfterCommit::Unsuback { .. } => self.pending.remove_suback(serial),
@@ -224,8 +243,8 @@ impl Shard {
             _ => None,
         };
         if let Some(ack) = ack {
-            let client = self.clients.get(slot).filter(|client| client.serial == serial);
-            self.record_drops(client.map(|_| slot), ack.message_count(), DropReason::NoQuorum, fx);
+            let client = self.clients.get(slot).filter(|client| client.serial == serial).map(|_| slot);
+            self.reporter().record_drops(client, ack.message_count(), DropReason::NoQuorum, fx);
         } else {
             self.stats.durable_refused += 1;
         }
@@ -235,7 +254,7 @@ impl Shard {
         match ack {
             // Refuse by reason code, except QoS 2 in a replicated session: the client must resend the same packet id.
             Some(ack) if client.info.version.is_v5() && !(client.is_replicated() && ack.qos2_packet_id().is_some()) => {
-                self.refuse_publish(slot, conn, ack, fx);
+                self.clients.refuse_publish(slot, conn, ack, fx);
                 self.resume_after_ack(slot, conn, now, fx);
             }
             _ => self.disconnect_with_reason(slot, Reason::QuotaExceeded, ConnectionEndCause::NoQuorum, now, fx),

@@ -13,9 +13,12 @@ use super::feed::{FetchRequester, GroupReads};
 use super::order::WaitLimit;
 use super::outbox::RaftOutbox;
 use super::wait::{AfterCommit, CommitWait};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::transit::Transit;
 use crate::shard::Shard;
+use model::routing::groups::Rng;
 use replica::division::DivisionAck;
 use replica::notice::ReplicaMode;
 use replica::request::{Extension, SessionProbe};
@@ -25,65 +28,16 @@ use replica::{SessionGroup, SessionGroups, short_wait_ms};
 const VOID_MAX: usize = 4;
 
 impl Shard {
-    pub(super) fn on_dividing(&mut self, now: Now, fx: &mut impl Effects) {
-        if !self.sessions.outbox.is_divided() {
-            self.pause_unconfirmed_publishers(now, fx);
-        }
-        self.open_subgroups(now);
-        self.sessions.outbox.undivided.acknowledge(DivisionAck::Dividing);
-    }
-
-    /// Pauses the clients whose messages the undivided group has not confirmed. If it ends without them, the clients repeat them,
-    /// and no later message or record must have overtaken them.
-    fn pause_unconfirmed_publishers(&mut self, now: Now, fx: &mut impl Effects) {
-        let waits = self.sessions.outbox.undivided.waits.iter();
-        let publishes = waits.filter(|wait| matches!(wait.then, AfterCommit::Publish { .. }));
-        let publishers: BTreeSet<(u32, u64)> = publishes.map(|wait| (wait.slot, wait.serial)).collect();
-        for (slot, serial) in publishers {
-            if self.clients.conn_with_serial(slot, serial).is_some() {
-                // The pause lasts as long as a message may wait.
-                let setting = self.clients[slot].zone.session_quorum_wait;
-                let limit = WaitLimit { ms: short_wait_ms(setting), is_patient: setting.is_none() };
-                self.pause_reading(slot, SessionGroup::UNDIVIDED, limit, now, fx);
-            }
-        }
-    }
-
     pub(super) fn on_divided(&mut self, now: Now, fx: &mut impl Effects) {
         self.end_undivided(now, fx);
         self.sessions.outbox.undivided.acknowledge(DivisionAck::Divided);
-    }
-
-    fn open_subgroups(&mut self, now: Now) {
-        let outbox = &mut self.sessions.outbox;
-        if outbox.is_divided() {
-            return;
-        }
-        outbox.flush_staged();
-        outbox.close_batch(SessionGroup::UNDIVIDED);
-        let seed = self.rng.next();
-        outbox.subgroups = SessionGroups::SUBGROUPS
-            .iter()
-            .map(|subgroup| outbox.undivided.new_subgroup(subgroup, now, seed))
-            .collect();
-        (outbox.has_version_3, outbox.is_alone, outbox.switch_back.wanted) = (true, false, SessionGroups::NONE);
-        let unsent = std::mem::take(&mut outbox.undivided.unsent_wills);
-        for (slot, client) in self.clients.iter() {
-            let subgroup = outbox.group_of(&client.id);
-            if unsent.contains(&slot) {
-                outbox[subgroup].unsent_wills.insert(slot);
-            }
-            if let Some(attachment) = outbox.attachment_mut(slot) {
-                (attachment.group, attachment.is_slot_outdated) = (subgroup, true);
-            }
-        }
     }
 
     pub(super) fn end_undivided(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.has_undivided_ended {
             return;
         }
-        self.open_subgroups(now);
+        self.sessions.outbox.open_subgroups(now, &self.clients, &mut self.rng);
         while self.open_next_session(now, fx) {}
         let outbox = &mut self.sessions.outbox;
         let (mut void, unrouted) = outbox.take_waits(SessionGroup::UNDIVIDED);
@@ -101,8 +55,10 @@ impl Shard {
         }
         self.refuse_waits(void, now, fx);
         unrouted.into_iter().for_each(|wait| self.await_routes_of_subgroup(wait, now, fx));
-        self.repeat_probes();
-        SessionGroups::SUBGROUPS.iter().for_each(|subgroup| self.start_fetches(subgroup));
+        self.sessions.outbox.repeat_probes(&mut self.clients, &self.subscriptions);
+        SessionGroups::SUBGROUPS
+            .iter()
+            .for_each(|subgroup| self.sessions.outbox.start_fetches(subgroup, &self.clients));
     }
 
     /// Moves a wait for routes to the client's subgroup. The undivided group has committed the request, but has ended before all
@@ -114,21 +70,7 @@ impl Shard {
         };
         let subgroup = self.sessions.outbox.group_of(&client.id);
         self.sessions.outbox.push_extension(subgroup, &Extension::Barrier);
-        self.wait_for_log(subgroup, wait.slot, wait.serial, wait.then, now);
-    }
-
-    /// Repeats the look-ups of all waiting CONNECTs. A look-up has no timeout, and its group may have ended without an answer.
-    fn repeat_probes(&mut self) {
-        let is_attach = |wait: &&CommitWait| matches!(wait.then, AfterCommit::Attach);
-        let attaching: BTreeSet<u64> = self.sessions.outbox.all_waits().filter(is_attach).map(|it| it.serial).collect();
-        for slot in self.clients.slots() {
-            if let Some(Transit::Attaching(state)) = self.clients[slot].state.transit()
-                && !attaching.contains(&state.serial)
-                && !state.is_deferred
-            {
-                self.send_probe(slot, if state.awaits_rival { SessionProbe::Rival } else { state.probe });
-            }
-        }
+        self.sessions.outbox.wait_for_log(subgroup, wait.slot, wait.serial, wait.then, now, &self.clients);
     }
 
     /// Returns to an empty undivided group, as the node has left its cluster. All requests to the earlier groups are void.
@@ -155,7 +97,74 @@ impl Shard {
         outbox.switch_back.wanted = SessionGroups::NONE;
         outbox.full_buffers.clear();
         self.refuse_waits(void, now, fx);
-        self.repeat_probes();
+        self.sessions.outbox.repeat_probes(&mut self.clients, &self.subscriptions);
+    }
+}
+
+impl RaftOutbox {
+    pub(super) fn on_dividing(&mut self, now: Now, clients: &mut Directory, rng: &mut Rng, fx: &mut impl Effects) {
+        if !self.is_divided() {
+            self.pause_unconfirmed_publishers(now, clients, fx);
+        }
+        self.open_subgroups(now, clients, rng);
+        self.undivided.acknowledge(DivisionAck::Dividing);
+    }
+
+    /// Pauses the clients whose messages the undivided group has not confirmed. If it ends without them, the clients repeat them,
+    /// and no later message or record must have overtaken them.
+    fn pause_unconfirmed_publishers(&mut self, now: Now, clients: &mut Directory, fx: &mut impl Effects) {
+        let waits = self.undivided.waits.iter();
+        let publishes = waits.filter(|wait| matches!(wait.then, AfterCommit::Publish { .. }));
+        let publishers: BTreeSet<(u32, u64)> = publishes.map(|wait| (wait.slot, wait.serial)).collect();
+        for (slot, serial) in publishers {
+            if clients.conn_with_serial(slot, serial).is_some() {
+                // The pause lasts as long as a message may wait.
+                let setting = clients[slot].zone.session_quorum_wait;
+                let limit = WaitLimit { ms: short_wait_ms(setting), is_patient: setting.is_none() };
+                self.pause_reading(slot, SessionGroup::UNDIVIDED, limit, now, clients, fx);
+            }
+        }
+    }
+
+    fn open_subgroups(&mut self, now: Now, clients: &Directory, rng: &mut Rng) {
+        if self.is_divided() {
+            return;
+        }
+        self.flush_staged();
+        self.close_batch(SessionGroup::UNDIVIDED);
+        let seed = rng.next_u64();
+        self.subgroups =
+            SessionGroups::SUBGROUPS.iter().map(|subgroup| self.undivided.new_subgroup(subgroup, now, seed)).collect();
+        (self.has_version_3, self.is_alone, self.switch_back.wanted) = (true, false, SessionGroups::NONE);
+        let unsent = std::mem::take(&mut self.undivided.unsent_wills);
+        for (slot, client) in clients.iter() {
+            let subgroup = self.group_of(&client.id);
+            if unsent.contains(&slot) {
+                self[subgroup].unsent_wills.insert(slot);
+            }
+            if let Some(attachment) = self.attachment_mut(slot) {
+                (attachment.group, attachment.is_slot_outdated) = (subgroup, true);
+            }
+        }
+    }
+
+    /// Repeats the look-ups of all waiting CONNECTs. A look-up has no timeout, and its group may have ended without an answer.
+    fn repeat_probes(&mut self, clients: &mut Directory, subscriptions: &Subscriptions) {
+        let is_attach = |wait: &&CommitWait| matches!(wait.then, AfterCommit::Attach);
+        let attaching: BTreeSet<u64> = self.all_waits().filter(is_attach).map(|it| it.serial).collect();
+        for slot in clients.slots() {
+            if let Some(Transit::Attaching(state)) = clients[slot].state.transit()
+                && !attaching.contains(&state.serial)
+                && !state.is_deferred
+            {
+                self.send_probe(
+                    slot,
+                    if state.awaits_rival { SessionProbe::Rival } else { state.probe },
+                    clients,
+                    subscriptions,
+                );
+            }
+        }
     }
 }
 

@@ -24,13 +24,13 @@ const SUBGROUPS_BYTES_MAX: usize = 64 << 20;
 impl RaftOutbox {
     /// True if any of these groups holds so much that its publishers have to wait.
     #[inline]
-    pub fn needs_backpressure(&self, groups: SessionGroups) -> bool {
+    pub(crate) fn needs_backpressure(&self, groups: SessionGroups) -> bool {
         self.resolve(groups).iter().any(|group| self[group].needs_backpressure())
     }
 
     /// True if any of these groups has no space for the staged message.
     #[inline]
-    pub fn is_full(&self, groups: SessionGroups) -> bool {
+    pub(crate) fn is_full(&self, groups: SessionGroups) -> bool {
         self.resolve(groups).iter().any(|group| self.is_group_full(group))
     }
 
@@ -42,7 +42,7 @@ impl RaftOutbox {
     }
 
     /// Returns the reason why one of these groups now refuses messages to this topic, if one does.
-    pub fn refusal_reason(&self, groups: SessionGroups, topic: &str) -> Option<DropReason> {
+    pub(crate) fn refusal_reason(&self, groups: SessionGroups, topic: &str) -> Option<DropReason> {
         self.resolve(groups).iter().find_map(|group| self.refusal_in(group, topic))
     }
 
@@ -59,7 +59,7 @@ impl RaftOutbox {
 
     /// True if the publishers of a group have to wait until the disks have taken the uncommitted requests.
     #[inline]
-    pub fn exceeds_disk_share(&self, group: SessionGroup) -> bool {
+    pub(crate) fn exceeds_disk_share(&self, group: SessionGroup) -> bool {
         self[group].disk_share.as_ref().is_some_and(|share| self.bytes_for_disk(group) > share.many)
     }
 
@@ -70,26 +70,26 @@ impl RaftOutbox {
     }
 
     /// True if disk or memory of one of these groups do not allow a message to this topic now.
-    pub fn lacks_capacity_for(&self, groups: SessionGroups, topic: &str) -> bool {
+    pub(crate) fn lacks_capacity_for(&self, groups: SessionGroups, topic: &str) -> bool {
         self.resolve(groups)
             .iter()
             .any(|group| self[group].lacks_capacity_for(topic) || self.lacks_disk_for(group, topic))
     }
 
     /// Number of further messages to this topic that all these groups accept before publishers get back-pressure.
-    pub fn capacity_for_topic(&self, groups: SessionGroups, topic: &str) -> usize {
+    pub(crate) fn capacity_for_topic(&self, groups: SessionGroups, topic: &str) -> usize {
         let of_group = |group| self[group].capacity_for(self[group].fan_out_weight(topic));
         self.resolve(groups).iter().map(of_group).min().unwrap_or(usize::MAX)
     }
 
     /// True if disk or memory is short in any group.
-    pub fn is_short_of_space(&self) -> bool {
+    pub(crate) fn is_short_of_space(&self) -> bool {
         self.groups().iter().any(|group| self[group].scarcity.is_active())
     }
 
     /// Returns the reason why one of its groups now refuses the staged message, if one does.
     #[inline]
-    pub fn refusal_of_staged(&self) -> Option<DropReason> {
+    pub(crate) fn refusal_of_staged(&self) -> Option<DropReason> {
         self.staged.groups().iter().find_map(|group| self.refusal_of_staged_in(group))
     }
 
@@ -98,7 +98,7 @@ impl RaftOutbox {
         self[group].may_refuse().then(|| self.refusal_in(group, self.staged.message()?.topic))?
     }
 
-    pub fn admits_weight_of_staged(&self) -> bool {
+    pub(crate) fn admits_weight_of_staged(&self) -> bool {
         self.staged.groups().iter().all(|group| self[group].admits_weight(self.weight_of_staged(group)))
     }
 
@@ -112,32 +112,32 @@ impl RaftOutbox {
 /// Staging.
 impl RaftOutbox {
     #[inline]
-    pub fn staged(&self) -> &StagedMessage {
+    pub(crate) fn staged(&self) -> &StagedMessage {
         &self.staged
     }
 
     /// Stages a message for these groups. No publisher waits for its commit, unless [`RaftOutbox::publish`] follows.
     #[cold]
-    pub fn stage_frame(&mut self, groups: SessionGroups, frame: [&[u8]; 2]) {
+    pub(crate) fn stage_frame(&mut self, groups: SessionGroups, frame: [&[u8]; 2]) {
         self.flush_staged();
         self.stage_variant(groups, frame);
     }
 
     /// Stages a frame that consists of `head` and a large message, without copying the payload.
-    pub fn stage_shared(&mut self, groups: SessionGroups, head: &[u8], message: &Message) {
+    pub(crate) fn stage_shared(&mut self, groups: SessionGroups, head: &[u8], message: &Message) {
         self.flush_staged();
         self.stage_shared_variant(groups, head, message);
     }
 
     /// Gives these groups another frame of the staged message.
     #[inline]
-    pub fn stage_variant(&mut self, groups: SessionGroups, frame: [&[u8]; 2]) {
+    pub(crate) fn stage_variant(&mut self, groups: SessionGroups, frame: [&[u8]; 2]) {
         if let Some(groups) = self.prepare_staging(groups) {
             self.staged.add_frame(groups, frame);
         }
     }
 
-    pub fn stage_shared_variant(&mut self, groups: SessionGroups, head: &[u8], message: &Message) {
+    pub(crate) fn stage_shared_variant(&mut self, groups: SessionGroups, head: &[u8], message: &Message) {
         if let Some(groups) = self.prepare_staging(groups) {
             self.staged.add_shared_frame(groups, head, message);
         }
@@ -154,26 +154,26 @@ impl RaftOutbox {
         Some(groups)
     }
 
-    pub fn discard_staged(&mut self) {
+    pub(crate) fn discard_staged(&mut self) {
         self.staged.clear();
     }
 
     /// Makes the answer of the current PUBLISH wait for this group too.
     #[inline]
-    pub fn count_awaited(&mut self, group: SessionGroup) {
+    pub(crate) fn count_awaited(&mut self, group: SessionGroup) {
         self.staged_count += 1;
         self[group].awaited_at = self.staged_count;
     }
 
     /// The groups that have got a message or a record after the mark, including those of the staged message.
     #[inline]
-    pub fn groups_since(&self, mark: u64) -> SessionGroups {
+    pub(crate) fn groups_since(&self, mark: u64) -> SessionGroups {
         let staged = if self.staged.number > mark { self.staged.groups() } else { SessionGroups::NONE };
         staged.union(self.groups().iter().filter(|group| self[*group].awaited_at > mark).collect())
     }
 
     /// The position with all messages after the mark; `None` if no message went to the Raft log.
-    pub fn position_since(&mut self, mark: u64) -> Option<LogPosition> {
+    pub(crate) fn position_since(&mut self, mark: u64) -> Option<LogPosition> {
         // The caller must learn now whether a group has no space for the last message.
         self.flush_staged();
         let position = self.next_position(self.groups_since(mark));
@@ -186,7 +186,7 @@ impl RaftOutbox {
 impl RaftOutbox {
     /// Adds the staged message to the batches of its groups. Returns false, and adds it to none, if a group that the PUBLISH
     /// has used is full.
-    pub fn publish(&mut self, by: Publisher, mark: u64) -> bool {
+    pub(crate) fn publish(&mut self, by: Publisher, mark: u64) -> bool {
         let has_capacity = self.dropped_at <= mark && !self.is_full(self.groups_since(mark));
         if has_capacity {
             self.saturated = self.write_staged(self.staged.groups(), by);
@@ -197,7 +197,7 @@ impl RaftOutbox {
 
     /// Like [`RaftOutbox::publish`], but only `group` gets a request, which `write` encodes. That group relays the message
     /// to the others. The request is also made if no message is staged.
-    pub fn publish_in(
+    pub(crate) fn publish_in(
         &mut self,
         group: SessionGroup,
         mark: u64,
@@ -222,7 +222,7 @@ impl RaftOutbox {
 
     /// Adds `count` messages whose frames share `head` and differ in their ends. Returns false, and adds none, if one of the
     /// groups is full.
-    pub fn publish_all<'a>(
+    pub(crate) fn publish_all<'a>(
         &mut self,
         groups: SessionGroups,
         by: Publisher,
@@ -255,7 +255,7 @@ impl RaftOutbox {
 
     /// Adds the staged message, for which no publisher waits, to the batches of those of its groups that take it.
     #[inline]
-    pub fn flush_staged(&mut self) {
+    pub(crate) fn flush_staged(&mut self) {
         if !self.staged.groups().is_empty() {
             self.publish_unawaited();
         }
@@ -318,7 +318,7 @@ impl RaftOutbox {
     /// Applies back-pressure to the publisher of the last message, in each group that has no capacity for another such message.
     /// Returns the groups among them that have a lagging voter.
     #[inline]
-    pub fn slow_down(&mut self, serial: u64) -> SessionGroups {
+    pub(crate) fn slow_down(&mut self, serial: u64) -> SessionGroups {
         let mut lagging = SessionGroups::NONE;
         for group in std::mem::take(&mut self.saturated).iter() {
             self.slow_down_in(serial, group);
@@ -337,17 +337,17 @@ impl RaftOutbox {
     }
 
     #[inline]
-    pub fn is_slowed(&self, serial: u64) -> bool {
+    pub(crate) fn is_slowed(&self, serial: u64) -> bool {
         let first = || self.slowed.range((serial, SessionGroup::UNDIVIDED)..).next();
         !self.slowed.is_empty() && first().is_some_and(|((of, _), _)| *of == serial)
     }
 
     /// Keeps a connection under back-pressure until the wait with this number ends. It replaces an earlier wait in the group.
-    pub fn pause(&mut self, serial: u64, group: SessionGroup, wait: u64) {
+    pub(crate) fn pause(&mut self, serial: u64, group: SessionGroup, wait: u64) {
         self.slowed.insert((serial, group), SlowedUntil::EndOfWait(wait));
     }
 
-    pub fn resume(&mut self, serial: u64, group: SessionGroup, wait: u64) {
+    pub(crate) fn resume(&mut self, serial: u64, group: SessionGroup, wait: u64) {
         if self.slowed.get(&(serial, group)) == Some(&SlowedUntil::EndOfWait(wait)) {
             self.slowed.remove(&(serial, group));
         }

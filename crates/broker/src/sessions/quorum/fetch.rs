@@ -4,6 +4,7 @@
 use mqtt::session::InflightEntry;
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::EventKind;
@@ -70,28 +71,6 @@ impl Shard {
         self.sessions.outbox.schedule_mailbox_refill(slot);
     }
 
-    pub(super) fn update_backlog(&mut self, slot: u32, serial: u64, backlog: BacklogSummary) {
-        if let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial) {
-            attachment.backlog = backlog;
-            let group = attachment.group;
-            if backlog.has_qos0 {
-                self.sessions.outbox.delay_direct_messages_until(slot, backlog.end);
-            }
-            self.sessions.outbox.schedule_mailbox_refill(slot);
-            self.sessions.outbox.mark_urgent(group.into());
-        } else if let Some(unopened) = self.sessions.outbox.unopened.get_mut(&serial) {
-            unopened.attached.backlog = backlog;
-        }
-    }
-
-    /// Records that inflight messages have got new queue positions before `end`. They must not count as unsent, or be sent
-    /// again.
-    pub(super) fn record_inflight_moved(&mut self, slot: u32, serial: u64, end: u64) {
-        if let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial) {
-            (attachment.received, attachment.sent) = (attachment.received.max(end), attachment.sent.max(end));
-        }
-    }
-
     /// Refills the mailboxes of the connections that have got new messages, with one disk read for each connection.
     pub(super) fn feed_touched_mailboxes(&mut self, fx: &mut impl Effects) {
         std::mem::take(&mut self.sessions.outbox.touched).into_iter().for_each(|slot| self.feed_mailbox(slot, fx));
@@ -123,7 +102,7 @@ impl Shard {
             }
             if !feed.is_fetching
                 && feed.unread.front().and_then(Delivery::missing_blob).is_some()
-                && self.may_fetch_more(slot, fx)
+                && self.sessions.outbox.may_fetch_more(slot, &self.clients, fx)
             {
                 feed.is_fetching = true;
                 let source = self.sessions.outbox.source_of(group);
@@ -137,7 +116,7 @@ impl Shard {
         }
         let (unread, holds_qos0) = feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
         if backlog.len > 0 && backlog.end > HORIZON && unread == 0 {
-            self.watch_for_used_up_ids(slot, serial, fed);
+            self.sessions.outbox.watch_for_used_up_ids(slot, serial, fed, &self.clients);
         }
         let mailbox = &mut self.clients[slot].mailbox;
         mailbox.set_raft_log_backlog(unread + backlog.len as usize, holds_qos0);
@@ -147,7 +126,7 @@ impl Shard {
             let passed = Extension::Passed(attachment.handle, fed);
             self.sessions.outbox.push_extension(group, &passed);
         }
-        self.start_fetches(group);
+        self.sessions.outbox.start_fetches(group, &self.clients);
     }
 
     /// Delivers the direct messages that have waited for the queue position `next`.
@@ -186,13 +165,13 @@ impl Shard {
         // A delivery that may have begun is completed [MQTT-3.3.2-5].
         let has_begun = item.position < feed.tried_until || (is_repeated && item.qos() == 2);
         if item.expires_at() <= fx.epoch().0 && !has_begun {
-            self.record_drops(Some(slot), 1, DropReason::Expired, fx);
-            if self.wants_event(EventKind::DroppedOnDisk) {
+            self.reporter().record_drops(Some(slot), 1, DropReason::Expired, fx);
+            if self.subscriptions.wants_event(EventKind::DroppedOnDisk) {
                 let task = FetchPurpose::Dropped(OwnedProfile::from_client(&self.clients[slot]), DropReason::Expired);
                 let group = self.sessions.outbox.group_of(&self.clients[slot].id);
                 self.sessions.outbox.queue_fetch_task(group, task, item.into());
             }
-            self.trace_expired_item(slot, item);
+            self.sessions.outbox.trace_expired_item(slot, item, &self.clients, &self.subscriptions);
             self.sessions.outbox.mark_item_skipped(slot, &item);
             return feed.unread.pop_front().is_some();
         }
@@ -221,7 +200,7 @@ impl Shard {
             self.resend_inflight(slot, next, fx);
         } else {
             // The Raft log has already applied the queue limits, so the mailbox may exceed its own limit.
-            self.raise_mailbox_limit(slot);
+            self.clients.raise_mailbox_limit(slot);
             self.enqueue_from_raft_log(slot, next, fx);
         }
         true
@@ -241,7 +220,7 @@ impl Shard {
                 return self.sessions.outbox.mark_item_skipped(slot, &item);
             }
             // The client may have got the message, so it gets the PUBREL that frees the packet identifier.
-            self.record_drop(Some(slot), &denied.view(), reason, fx);
+            self.reporter().record_drop(Some(slot), &denied.view(), reason, fx);
         }
         let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
         let entry = InflightEntry::new(
@@ -251,8 +230,8 @@ impl Shard {
         );
         if options.qos == 0 || !session.retransmit(entry, fx.epoch(), fx.out(*conn)) {
             self.sessions.outbox.mark_item_skipped(slot, &item);
-        } else if self.wants_event(EventKind::Delivered) {
-            self.report_resent(slot, 1, fx);
+        } else if self.subscriptions.wants_event(EventKind::Delivered) {
+            self.clients.report_resent(slot, 1, fx);
         }
     }
 
@@ -273,7 +252,7 @@ impl Shard {
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         if self.clients[slot].zone.checks_deliveries()
-            && self.denies_delivery(
+            && self.acl().denies_delivery(
                 slot,
                 queued.message.view().topic,
                 queued.options().qos,
@@ -304,11 +283,11 @@ impl Shard {
             return false;
         }
         let reason = self.withholding_reason(slot, &queued.message, queued.options().qos, rights, fx);
-        reason.inspect(|reason| self.record_drop(Some(slot), &message, *reason, fx)).is_some()
+        reason.inspect(|reason| self.reporter().record_drop(Some(slot), &message, *reason, fx)).is_some()
     }
 
     pub(super) fn enqueue_held_message(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        self.raise_mailbox_limit(slot);
+        self.clients.raise_mailbox_limit(slot);
         self.send_or_enqueue(slot, queued, fx);
     }
 
@@ -329,13 +308,48 @@ impl Shard {
                 }
                 self.feed_touched_mailboxes(fx);
             }
-            _ => self.record_drop(Some(slot), &queued.message.view(), DropReason::SlowReader, fx),
+            _ => self.reporter().record_drop(Some(slot), &queued.message.view(), DropReason::SlowReader, fx),
+        }
+    }
+
+    /// Sends a message from the Raft log at once if nothing is queued before it, and queues it otherwise.
+    fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let State::Connected { conn, session } = &client.state else { return };
+        if client.mailbox.is_empty() && session.has_inflight_capacity() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
+            return self.send_message(slot, &queued, fx);
+        }
+        self.enqueue(slot, queued, fx);
+        self.send_from_mailbox(slot, fx);
+    }
+}
+
+impl RaftOutbox {
+    pub(super) fn update_backlog(&mut self, slot: u32, serial: u64, backlog: BacklogSummary) {
+        if let Some(attachment) = self.attachment_mut(slot).filter(|a| a.serial == serial) {
+            attachment.backlog = backlog;
+            let group = attachment.group;
+            if backlog.has_qos0 {
+                self.delay_direct_messages_until(slot, backlog.end);
+            }
+            self.schedule_mailbox_refill(slot);
+            self.mark_urgent(group.into());
+        } else if let Some(unopened) = self.unopened.get_mut(&serial) {
+            unopened.attached.backlog = backlog;
+        }
+    }
+
+    /// Records that inflight messages have got new queue positions before `end`. They must not count as unsent, or be sent
+    /// again.
+    pub(super) fn record_inflight_moved(&mut self, slot: u32, serial: u64, end: u64) {
+        if let Some(attachment) = self.attachment_mut(slot).filter(|a| a.serial == serial) {
+            (attachment.received, attachment.sent) = (attachment.received.max(end), attachment.sent.max(end));
         }
     }
 
     /// Handles a PUBREC. If it is for a message that an earlier connection has sent, that message must not be sent again.
     pub(super) fn cancel_resend_on_pubrec(&mut self, slot: u32, id: u16) {
-        let Some(DeliveryFeed { unread, repeats_until, .. }) = self.sessions.outbox.delivery_feed_mut(slot) else {
+        let Some(DeliveryFeed { unread, repeats_until, .. }) = self.delivery_feed_mut(slot) else {
             return;
         };
         let position = position_of(id, unread.front().map_or(0, |first| first.item.position));
@@ -349,19 +363,19 @@ impl Shard {
 
     /// True if more messages may be read from disk for a client. While memory is short, it must first acknowledge all
     /// messages.
-    fn may_fetch_more(&self, slot: u32, fx: &impl Effects) -> bool {
-        let client = &self.clients[slot];
+    fn may_fetch_more(&self, slot: u32, clients: &Directory, fx: &impl Effects) -> bool {
+        let client = &clients[slot];
         match &client.state {
             State::Connected { session, .. } if fx.pressure() > Pressure::None => {
                 session.inflight_count() == 0 && client.mailbox.is_empty()
             }
-            _ => client.mailbox.bytes() < self.fetch_budget_bytes(slot),
+            _ => client.mailbox.bytes() < self.fetch_budget_bytes(slot, clients),
         }
     }
 
-    fn fetch_budget_bytes(&self, slot: u32) -> usize {
-        let is_ranked = self.clients.get(slot).is_some_and(|client| !client.zone.mqueue_priorities.is_empty());
-        let fetches = &self.sessions.outbox.fetches;
+    fn fetch_budget_bytes(&self, slot: u32, clients: &Directory) -> usize {
+        let is_ranked = clients.get(slot).is_some_and(|client| !client.zone.mqueue_priorities.is_empty());
+        let fetches = &self.fetches;
         if is_ranked {
             (RANKED_BYTES / fetches.feeds.max(1)).max(fetches.read_ahead_per_connection())
         } else {
@@ -370,17 +384,17 @@ impl Shard {
     }
 
     /// Starts the reads from a group that its limit allows.
-    pub(super) fn start_fetches(&mut self, group: SessionGroup) {
-        let group = self.sessions.outbox.source_of(group);
-        while let Some(reader) = self.sessions.outbox[group].reads.next_waiting_requester(group) {
+    pub(super) fn start_fetches(&mut self, group: SessionGroup, clients: &Directory) {
+        let group = self.source_of(group);
+        while let Some(reader) = self[group].reads.next_waiting_requester(group) {
             let (hint, blobs) = match reader {
                 FetchRequester::ReadTasks => {
-                    let tasks = self.sessions.outbox[group].reads.tasks.iter();
+                    let tasks = self[group].reads.tasks.iter();
                     (None, first_missing_blobs(tasks.map(|(_, next)| next), MAILBOX_BYTES))
                 }
                 FetchRequester::Connection { slot, serial } => {
-                    let share = self.fetch_budget_bytes(slot);
-                    let Some(own) = self.sessions.outbox.attachment_mut(slot).filter(|own| own.serial == serial) else {
+                    let share = self.fetch_budget_bytes(slot, clients);
+                    let Some(own) = self.attachment_mut(slot).filter(|own| own.serial == serial) else {
                         continue;
                     };
                     let hint = (!own.is_slot_outdated).then_some(own.handle.slot);
@@ -388,19 +402,8 @@ impl Shard {
                 }
                 FetchRequester::Relay(_) => continue,
             };
-            self.sessions.outbox.request_journal_read(group, reader, hint, blobs);
+            self.request_journal_read(group, reader, hint, blobs);
         }
-    }
-
-    /// Sends a message from the Raft log at once if nothing is queued before it, and queues it otherwise.
-    fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let State::Connected { conn, session } = &client.state else { return };
-        if client.mailbox.is_empty() && session.has_inflight_capacity() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
-            return self.send_message(slot, &queued, fx);
-        }
-        self.enqueue(slot, queued, fx);
-        self.send_from_mailbox(slot, fx);
     }
 }
 

@@ -46,25 +46,25 @@ struct UncommittedBatch {
 }
 
 #[derive(Default)]
-pub(crate) struct GroupOutbox {
+pub struct GroupOutbox {
     group: SessionGroup,
-    pub mode: ReplicaMode,
-    pub quorum_timeout: QuorumWaitPolicy,
+    pub(crate) mode: ReplicaMode,
+    pub(crate) quorum_timeout: QuorumWaitPolicy,
     /// The time at which the replica's mode last changed, or at which this shard last missed updates from the replica.
-    pub disturbed_at: Now,
+    pub(crate) disturbed_at: Now,
     /// The time at which a subgroup first had a leader. Changes of the mode up to then do not set `disturbed_at`.
-    pub opened_at: Now,
+    pub(crate) opened_at: Now,
     /// The beginning and the end of the last time without a leader.
-    pub outage: (Now, Option<Now>),
+    pub(crate) outage: (Now, Option<Now>),
     /// Bloom filters of the client ids that have a replicated session, and of those that have a will copy.
-    pub ids: Option<[IdFilter; 2]>,
+    pub(crate) ids: Option<[IdFilter; 2]>,
     /// The number of the last batch that asked for messages from a shared group's work queue.
-    pub last_yield: u64,
+    pub(crate) last_yield: u64,
     pub(super) knowledge: RouteKnowledge,
-    pub scarcity: ShortageRefusal,
-    pub weights: Option<Arc<FilterSums>>,
-    pub allowance: WeightLimits,
-    pub disk_share: Option<DiskShare>,
+    pub(crate) scarcity: ShortageRefusal,
+    pub(crate) weights: Option<Arc<FilterSums>>,
+    pub(crate) allowance: WeightLimits,
+    pub(crate) disk_share: Option<DiskShare>,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
     /// True until the first notices of a subgroup. Meanwhile the outbox uses the last state of the undivided group.
@@ -73,7 +73,7 @@ pub(crate) struct GroupOutbox {
     pub(super) wants_wills: bool,
     /// The slots of the clients whose wills have yet to be copied to the group.
     pub(super) unsent_wills: BTreeSet<u32>,
-    pub reads: GroupReads,
+    pub(crate) reads: GroupReads,
     pub(super) batch: RequestBatch,
     /// See [`UncommittedBatch::opened_in`]; `None` while the current batch has no request.
     pub(super) opened_in: Option<u64>,
@@ -95,7 +95,7 @@ pub(crate) struct GroupOutbox {
     weight: u64,
     batch_weight: u64,
     /// The batch for which a broadcast waits that fits only alone. Other broadcasts wait too, or its turn might never come.
-    pub reserved_until: Option<u64>,
+    pub(crate) reserved_until: Option<u64>,
     pub(super) has_lagging_voter: bool,
     /// While a voter lags, the weight that has been committed since all nodes last applied a batch.
     pub(super) unapplied_weight: u64,
@@ -143,12 +143,12 @@ impl GroupOutbox {
         }
     }
 
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.mode == ReplicaMode::Ready
     }
 
     #[inline]
-    pub fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         self.knowledge == RouteKnowledge::Unavailable
     }
 
@@ -187,22 +187,22 @@ impl GroupOutbox {
     }
 
     #[inline]
-    pub fn fan_out_weight(&self, topic: &str) -> u64 {
+    pub(crate) fn fan_out_weight(&self, topic: &str) -> u64 {
         self.weights.as_ref().map_or(0, |weights| weights.sum_for_topic(topic))
     }
 
-    pub fn admits_weight(&self, weight: u64) -> bool {
+    pub(crate) fn admits_weight(&self, weight: u64) -> bool {
         self.allowance.admits(weight, self.weight)
     }
 
     /// True if a message to this topic does not fit now, or has to let another broadcast go first.
-    pub fn delays_broadcast(&self, topic: &str) -> bool {
+    pub(crate) fn delays_broadcast(&self, topic: &str) -> bool {
         let weight = self.fan_out_weight(topic);
         weight > 0 && !self.is_unavailable() && (self.reserved_until.is_some() || !self.admits_weight(weight))
     }
 
     /// Number of further messages with this fan-out weight that are accepted before publishers get back-pressure.
-    pub fn capacity_for(&self, weight: u64) -> usize {
+    pub(crate) fn capacity_for(&self, weight: u64) -> usize {
         let free = self.allowance.many.saturating_sub(self.weight + self.unapplied_weight);
         free.checked_div(weight).map_or(usize::MAX, |count| count as usize)
     }
@@ -216,7 +216,7 @@ impl GroupOutbox {
     }
 
     /// True if disk, memory or missing routes do not allow a message to this topic now.
-    pub fn lacks_capacity_for(&self, topic: &str) -> bool {
+    pub(crate) fn lacks_capacity_for(&self, topic: &str) -> bool {
         self.is_unavailable() || self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
     }
 
@@ -231,7 +231,7 @@ impl GroupOutbox {
     }
 
     /// Returns the reason why the group now refuses messages to this topic, if it does.
-    pub fn refusal_reason(&self, topic: &str) -> Option<DropReason> {
+    pub(crate) fn refusal_reason(&self, topic: &str) -> Option<DropReason> {
         if self.is_unavailable() {
             return Some(DropReason::NoQuorum);
         }
@@ -241,7 +241,7 @@ impl GroupOutbox {
     }
 
     #[inline]
-    pub fn needs_backpressure(&self) -> bool {
+    pub(crate) fn needs_backpressure(&self) -> bool {
         self.held_bytes() > if self.group.is_subgroup() { SUBGROUP_BYTES_MANY } else { BYTES_MANY }
     }
 

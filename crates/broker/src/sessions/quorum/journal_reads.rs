@@ -30,7 +30,7 @@ impl Shard {
             return self.run_read_task(group, task, next, fx);
         }
         self.sessions.outbox.queue_fetch_task(group, task, next);
-        self.start_fetches(group);
+        self.sessions.outbox.start_fetches(group, &self.clients);
     }
 
     pub(super) fn handle_fetch_result(
@@ -45,10 +45,12 @@ impl Shard {
             match reader {
                 FetchRequester::Connection { slot, serial } => self.fill_delivery_feed(slot, serial, read, fx),
                 FetchRequester::ReadTasks => self.run_loaded_read_tasks(group, &BTreeMap::from_iter(read), fx),
-                FetchRequester::Relay(number) => self.on_relay_read(group, number, &BTreeMap::from_iter(read)),
+                FetchRequester::Relay(number) => {
+                    self.sessions.relays.on_relay_read(group, number, &BTreeMap::from_iter(read))
+                }
             }
         }
-        self.start_fetches(group);
+        self.sessions.outbox.start_fetches(group, &self.clients);
     }
 
     fn fill_delivery_feed(&mut self, slot: u32, serial: u64, read: Vec<(u64, Option<Message>)>, fx: &mut impl Effects) {
@@ -67,7 +69,7 @@ impl Shard {
             next.message.is_some()
         });
         lost.iter().for_each(|item| self.sessions.outbox.mark_item_skipped(slot, item));
-        self.record_drops(Some(slot), lost.len(), DropReason::Damaged, fx);
+        self.reporter().record_drops(Some(slot), lost.len(), DropReason::Damaged, fx);
         self.feed_mailbox(slot, fx);
     }
 

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use mqtt::{Now, Properties, Reason};
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
 use crate::observers::event::{Event, Profile, SubscribeDetails};
 use crate::observers::profile::OwnedProfile;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use model::drops::DropReason;
 use model::ending::ConnectionEndCause;
+use model::routing::groups::Rng;
 use model::routing::subscription::Options;
 use replica::notice::{AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent};
 use replica::queues::queue::packet_id;
@@ -19,7 +22,7 @@ use replica::request::{self, ConnAddress, SessionUpdate};
 use replica::{Notices, SessionGroup, SessionGroups};
 
 impl Shard {
-    pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
+    pub fn handle_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
         let group = notices.group();
         if group.is_subgroup() {
             self.end_undivided(now, fx);
@@ -27,7 +30,7 @@ impl Shard {
         }
         for notice in notices.list {
             match notice {
-                Notice::Dividing => self.on_dividing(now, fx),
+                Notice::Dividing => self.sessions.outbox.on_dividing(now, &mut self.clients, &mut self.rng, fx),
                 Notice::Divided => self.on_divided(now, fx),
                 Notice::Undivided => self.on_undivided(now, fx),
                 _ if self.sessions.outbox.has_undivided_ended && !group.is_subgroup() => {}
@@ -35,7 +38,7 @@ impl Shard {
             }
         }
         self.feed_touched_mailboxes(fx);
-        self.answer_pings(now, fx);
+        self.sessions.outbox.answer_pings(now, &mut self.clients, fx);
         self.advance_relays(now, fx);
         self.sessions.outbox.end_second_commits();
         self.sessions.outbox.remove_ended_will_copies(false);
@@ -71,7 +74,7 @@ impl Shard {
             }
             Notice::Answer(to, answer) => self.on_attach_answer(group, to.slot, to.serial, answer, now, fx),
             Notice::Owner(serial, facts) => self.receive_owner_from_replica(serial, &facts, now, fx),
-            Notice::Inherits(to) => self.raise_mailbox_limit(to.slot),
+            Notice::Inherits(to) => self.clients.raise_mailbox_limit(to.slot),
             Notice::Deliver(to, item) => self.deliver_from_raft_log(to.slot, to.serial, item, fx),
             Notice::Displaced(to, cause) => self.close_displaced(to, cause, now, fx),
             Notice::ReplayedWill(will) => self.retain_replayed_will(&will, fx),
@@ -90,18 +93,22 @@ impl Shard {
                     fx.retained_by_peer(&message, stamp);
                 }
             }
-            Notice::QueuedWill(to, client, end) => self.record_queued_will(to, client, end),
+            Notice::QueuedWill(to, client, end) => {
+                self.sessions.outbox.record_queued_will(to, client, end, &mut self.clients)
+            }
             Notice::Event(client, event) => report_replicated_event(OwnedProfile::from(*client).view(), &event, fx),
-            Notice::Backlog(to, backlog) => self.update_backlog(to.slot, to.serial, backlog),
-            Notice::Moved(to, end) => self.record_inflight_moved(to.slot, to.serial, end),
+            Notice::Backlog(to, backlog) => self.sessions.outbox.update_backlog(to.slot, to.serial, backlog),
+            Notice::Moved(to, end) => self.sessions.outbox.record_inflight_moved(to.slot, to.serial, end),
             Notice::Fetched(number, contents) => self.handle_fetch_result(group, number, contents, fx),
-            Notice::Expired(count) => self.record_drops(None, count as usize, DropReason::Expired, fx),
-            Notice::Denied(count) => self.record_drops(None, count as usize, DropReason::DeliveryNotAuthorized, fx),
+            Notice::Expired(count) => self.reporter().record_drops(None, count as usize, DropReason::Expired, fx),
+            Notice::Denied(count) => {
+                self.reporter().record_drops(None, count as usize, DropReason::DeliveryNotAuthorized, fx)
+            }
             Notice::Count(CountedSessionEvent::TakenOver) => self.stats.session_takeovered += 1,
             Notice::Count(CountedSessionEvent::Discarded) => self.stats.session_discarded += 1,
             Notice::Count(CountedSessionEvent::Terminated) => self.stats.session_terminated += 1,
             Notice::ReadTask(task) => self.run_or_queue_read_task(group, task.0.convert(), task.1, fx),
-            Notice::RenewWills => self.schedule_all_will_copies(group),
+            Notice::RenewWills => self.sessions.outbox.schedule_all_will_copies(group, &self.clients),
             Notice::WillPublished(id, stamp) => {
                 let is_copy = |slot: &u32| self.sessions.outbox.wills.stamps.get(slot) == Some(&stamp);
                 if let Some(slot) = self.clients.find(&id).filter(is_copy) {
@@ -109,54 +116,22 @@ impl Shard {
                 }
             }
             // During the division, the undivided group takes no more requests for its work queues.
-            Notice::Offer { .. } if !self.session_groups().contains(group) => {}
+            Notice::Offer { .. } if !self.sessions.outbox.session_groups().contains(group) => {}
             Notice::Offer { key, is_in_charge } => self.on_work_offered(group, &key, is_in_charge, now, fx),
-            Notice::Relay(notice) => self.on_relay_notice(group, *notice, fx),
+            Notice::Relay(notice) => {
+                self.sessions.on_relay_notice(group, *notice, &mut self.clients, &self.subscriptions, fx)
+            }
             Notice::RelaysDrained(number) => {
-                self.confirm_relayed_flush(number);
+                self.sessions.outbox.confirm_relayed_flush(number, &self.subscriptions);
                 self.on_relays_drained(number, now, fx)
             }
-            Notice::DirectQos0(to, end) => self.open_direct_path(to.slot, to.serial, end),
-            Notice::Flush { index, shards } => self.confirm_flush(group, index, shards),
+            Notice::DirectQos0(to, end) => self.sessions.outbox.open_direct_path(to.slot, to.serial, end),
+            Notice::Flush { index, shards } => {
+                self.sessions.outbox.confirm_flush(group, index, shards, &mut self.clients, &self.subscriptions)
+            }
             Notice::Flushed(round @ OF_RUNNING_NODES.., _) => self.on_paths_flushed(group, round, now, fx),
             Notice::Flushed(round, queued) => self.on_group_flushed(group, round, queued, now, fx),
-            state => self.record_group_state(group, state, now, fx),
-        }
-    }
-
-    #[inline(never)]
-    fn record_group_state(&mut self, group: SessionGroup, notice: Notice, now: Now, fx: &mut impl Effects) {
-        let outbox = &mut self.sessions.outbox;
-        match notice {
-            Notice::Mode(mode) => {
-                outbox[group].set_mode(mode, now);
-                if outbox.wills.started == Default::default() {
-                    (outbox.wills.started, outbox[group].outage.0) = (fx.next_stamp(), now);
-                }
-            }
-            Notice::History { has_version_3, is_alone } if !outbox.is_divided() => {
-                if outbox.is_alone && !is_alone {
-                    outbox.wills.reunited_serial = self.clients.next_serial();
-                }
-                (outbox.has_version_3, outbox.is_alone) = (has_version_3, is_alone)
-            }
-            // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
-            Notice::Outlook(outlook) => {
-                let groups = outbox.resolve(group.into()).union(group.into());
-                groups.iter().for_each(|group| outbox[group].quorum_timeout.set_outlook(outlook, now));
-            }
-            Notice::Scarcity(scarcity) => outbox[group].scarcity = scarcity,
-            Notice::Weights(weights) => outbox[group].weights = weights,
-            Notice::Allowance(allowance) => outbox[group].allowance = allowance,
-            Notice::DiskShare(share) => outbox[group].disk_share = share,
-            Notice::LaggingVoter(lags) => outbox[group].set_lagging_voter(lags),
-            Notice::Refusing(filter, refuses) => outbox[group].set_filter_refused(filter, refuses, self.rng.next()),
-            Notice::FullBuffers(ids) => outbox.full_buffers = ids,
-            Notice::Ids(ids) => outbox[group].ids = ids,
-            Notice::Knowledge(knowledge) => outbox[group].knowledge = knowledge,
-            Notice::Unwanted(true) if outbox.groups().contains(group) => outbox.switch_back.wanted.insert(group),
-            Notice::Unwanted(_) => outbox.switch_back.wanted.remove(group),
-            other => debug_assert!(matches!(other, Notice::History { .. }), "no arm takes {other:?}"),
+            state => self.sessions.outbox.record_group_state(group, state, now, &mut self.clients, &mut self.rng, fx),
         }
     }
 
@@ -165,7 +140,7 @@ impl Shard {
         if self.sessions.outbox.attachment_mut(to.slot).is_some_and(|own| own.serial == to.serial) {
             let reason =
                 if cause == ConnectionEndCause::NoQuorum { Reason::ServerBusy } else { Reason::SessionTakenOver };
-            self.leave_will_to_log(to.slot, now, fx);
+            self.acl().leave_will_to_log(to.slot, now, fx);
             self.disconnect_with_reason(to.slot, reason, cause, now, fx);
         }
     }
@@ -190,7 +165,7 @@ impl Shard {
                 let detach = SessionUpdate::Detach { sent: u64::MAX, expiry, will: None };
                 self.sessions.outbox.push_to_heirs(group, &request::Request::Session(handle, detach));
                 // The detach has removed the will, so a second attach can safely replace the first one.
-                if self.attaching_state(slot, serial).is_some_and(|attaching| attaching.waiting.is_some()) {
+                if self.clients.attaching_state(slot, serial).is_some_and(|attaching| attaching.waiting.is_some()) {
                     self.send_attach_request(slot, now, fx);
                 }
                 continue;
@@ -201,7 +176,7 @@ impl Shard {
             for item in items.into_iter().filter(|item| item.position >= received) {
                 match &self.clients[slot].state {
                     State::Connected { session, .. } if session.inflight_entry(packet_id(item.position)).is_some() => {
-                        self.record_inflight_moved(slot, serial, item.position + 1)
+                        self.sessions.outbox.record_inflight_moved(slot, serial, item.position + 1)
                     }
                     _ => self.deliver_from_raft_log(slot, serial, item.into(), fx),
                 }
@@ -219,6 +194,51 @@ impl Shard {
     #[cfg(test)]
     pub(crate) fn set_replica_mode(&mut self, mode: replica::notice::ReplicaMode) {
         self.sessions.outbox.undivided.mode = mode;
+    }
+}
+
+impl RaftOutbox {
+    #[inline(never)]
+    fn record_group_state(
+        &mut self,
+        group: SessionGroup,
+        notice: Notice,
+        now: Now,
+        clients: &mut Directory,
+        rng: &mut Rng,
+        fx: &mut impl Effects,
+    ) {
+        match notice {
+            Notice::Mode(mode) => {
+                self[group].set_mode(mode, now);
+                if self.wills.started == Default::default() {
+                    (self.wills.started, self[group].outage.0) = (fx.next_stamp(), now);
+                }
+            }
+            Notice::History { has_version_3, is_alone } if !self.is_divided() => {
+                if self.is_alone && !is_alone {
+                    self.wills.reunited_serial = clients.next_serial();
+                }
+                (self.has_version_3, self.is_alone) = (has_version_3, is_alone)
+            }
+            // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
+            Notice::Outlook(outlook) => {
+                let groups = self.resolve(group.into()).union(group.into());
+                groups.iter().for_each(|group| self[group].quorum_timeout.set_outlook(outlook, now));
+            }
+            Notice::Scarcity(scarcity) => self[group].scarcity = scarcity,
+            Notice::Weights(weights) => self[group].weights = weights,
+            Notice::Allowance(allowance) => self[group].allowance = allowance,
+            Notice::DiskShare(share) => self[group].disk_share = share,
+            Notice::LaggingVoter(lags) => self[group].set_lagging_voter(lags),
+            Notice::Refusing(filter, refuses) => self[group].set_filter_refused(filter, refuses, rng.next_u64()),
+            Notice::FullBuffers(ids) => self.full_buffers = ids,
+            Notice::Ids(ids) => self[group].ids = ids,
+            Notice::Knowledge(knowledge) => self[group].knowledge = knowledge,
+            Notice::Unwanted(true) if self.groups().contains(group) => self.switch_back.wanted.insert(group),
+            Notice::Unwanted(_) => self.switch_back.wanted.remove(group),
+            other => debug_assert!(matches!(other, Notice::History { .. }), "no arm takes {other:?}"),
+        }
     }
 }
 

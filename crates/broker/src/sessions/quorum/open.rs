@@ -3,11 +3,16 @@
 use mqtt::session::InflightState;
 use mqtt::{Epoch, Now, Reason};
 
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::ANY_CLIENT;
+use crate::clients::pending::PendingAnswers;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
@@ -15,17 +20,13 @@ use model::access::SessionRights;
 use model::assignment::{is_marker, parse_marker};
 use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Options;
+use model::settings::Settings;
 use model::timing::shard::ATTACH_RETRY_MS;
 use replica::SessionGroup;
 use replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
 use replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
 
 impl Shard {
-    /// True if connections wait for [`Shard::open_next_session`].
-    pub fn has_unopened_sessions(&self) -> bool {
-        !self.sessions.outbox.unopened.is_empty()
-    }
-
     /// Gives one connection the session that the Raft log has attached for it. Returns false if no connection waits. One
     /// disk sync may commit thousands of CONNECTs, so the driver decides how many of them it opens in one turn.
     pub fn open_next_session(&mut self, now: Now, fx: &mut impl Effects) -> bool {
@@ -67,12 +68,12 @@ impl Shard {
             let is_fresh = |it: &mut AttachingSession| {
                 it.waiting.is_some() && !it.awaits_rival && now.since(it.since) < ATTACH_RETRY_MS
             };
-            return match self.attaching_state(slot, serial).is_some_and(is_fresh) {
+            return match self.clients.attaching_state(slot, serial).is_some_and(is_fresh) {
                 true => self.send_attach_request(slot, now, fx),
                 false => self.judge_waiting_connect(slot, serial, rival_at, now, fx),
             };
         }
-        let mut attaching = self.attaching_state(slot, serial);
+        let mut attaching = self.clients.attaching_state(slot, serial);
         if let (AttachAnswer::NoSession, Some(AttachingSession { probe: SessionProbe::Queue, .. })) =
             (&answer, &attaching)
         {
@@ -96,7 +97,7 @@ impl Shard {
         let is_present = match answer {
             AttachAnswer::Attached(attached) => self.open_attached(slot, serial, &pending, (group, *attached), now, fx),
             AttachAnswer::NoSession | AttachAnswer::AskAgain { .. } | AttachAnswer::Foreign => {
-                self.open_connection(slot, &pending, None, now, fx);
+                self.clients.open_connection(slot, &pending, None, now, fx);
                 false
             }
         };
@@ -114,33 +115,17 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(attaching) = self.attaching_state(slot, serial) else { return };
+        let Some(attaching) = self.clients.attaching_state(slot, serial) else { return };
         let (since, waits) = (attaching.since, attaching.waiting.is_some());
         let has_asked = std::mem::take(&mut attaching.awaits_rival);
-        if waits && self.is_still_newest(slot, since, rival_at, now) {
+        if waits && self.sessions.is_still_newest(slot, since, rival_at, now, &self.clients, &self.settings) {
             self.send_attach_request(slot, now, fx);
         } else if waits && rival_at.is_none() && !has_asked {
-            self.attaching_state(slot, serial).into_iter().for_each(|it| it.awaits_rival = true);
-            self.send_probe(slot, SessionProbe::Rival);
+            self.clients.attaching_state(slot, serial).into_iter().for_each(|it| it.awaits_rival = true);
+            self.sessions.outbox.send_probe(slot, SessionProbe::Rival, &mut self.clients, &self.subscriptions);
         } else {
             self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
         }
-    }
-
-    /// True if a waiting CONNECT is still the newest of its client id. That is certain if all nodes have been reachable since it
-    /// arrived, as a newer claim would have ended it. It is also certain if this node runs alone. Otherwise the CONNECT must be
-    /// later than `rival_at`, the time of the CONNECT that has got the session meanwhile.
-    fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
-        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
-        let outbox = &self.sessions.outbox[group];
-        let may_wait = self.may_wait_for_groups(group.into(), self.clients[slot].zone.session_quorum_wait, since, now);
-        // `disturbed_at` misses a network split that ended before the subgroup had its first leader, so ask the registry.
-        let had_split =
-            outbox.opened_at >= since && self.sessions.registry.has_reunited_since(self.clients[slot].stamp);
-        let is_steady = outbox.is_ready() && outbox.disturbed_at < since && !had_split;
-        let is_in_touch = is_steady && self.settings.registry && !self.sessions.registry.has_unreachable_peer();
-        let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
-        may_wait && (is_in_touch || outbox.quorum_timeout.is_alone() || is_later)
     }
 
     /// Opens the session that the Raft log has attached. Returns true if the session existed before.
@@ -168,9 +153,9 @@ impl Shard {
             ..
         } = attached;
         let inflight = InflightState::from_parts(Default::default(), awaiting_rel);
-        self.open_connection(slot, pending, Some(inflight), now, fx);
+        self.clients.open_connection(slot, pending, Some(inflight), now, fx);
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
-        let checked_until = match is_present && self.needs_resume_check(slot) {
+        let checked_until = match is_present && self.clients.needs_resume_check(slot, &self.settings) {
             // The waiting messages of a shared group enter the queue later, at any position.
             true if subscriptions.iter().any(|it| split_shared_filter(&it.filter).is_some()) => u64::MAX,
             true => backlog.end,
@@ -222,9 +207,16 @@ impl Shard {
             client.mailbox.record_replicated_will(ANY_CLIENT, sent..backlog.end);
             client.mailbox.set_raft_log_backlog(backlog.len as usize, false);
         }
-        let is_announced = self.restore_logged_subscriptions(slot, &subscriptions, fx);
+        let is_announced = self.sessions.outbox.restore_logged_subscriptions(
+            slot,
+            &subscriptions,
+            &mut self.clients,
+            &mut self.subscriptions,
+            &mut self.pending,
+            fx,
+        );
         if logs_qos0 {
-            self.begin_overlap(slot, backlog.end);
+            self.sessions.outbox.begin_overlap(slot, backlog.end, &mut self.clients);
             self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Overlap { slot, serial }, now, fx);
         }
         if is_announced {
@@ -233,33 +225,70 @@ impl Shard {
         }
         is_present
     }
+}
+
+impl RaftOutbox {
+    /// True if connections wait for [`Shard::open_next_session`].
+    pub fn has_unopened_sessions(&self) -> bool {
+        !self.unopened.is_empty()
+    }
 
     /// Gives a client its subscriptions from the Raft log. Returns true if a route was announced.
     fn restore_logged_subscriptions(
         &mut self,
         slot: u32,
         subscriptions: &[Subscription],
+        clients: &mut Directory,
+        index: &mut Subscriptions,
+        answers: &mut PendingAnswers,
         fx: &mut impl Effects,
     ) -> bool {
-        let client = &mut self.clients[slot];
+        let client = &mut clients[slot];
         let mut is_announced = false;
         for s in subscriptions.iter().filter(|s| !is_marker(&s.filter)) {
             let (group, filter) =
                 split_shared_filter(&s.filter).map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
-            is_announced |=
-                self.subscriptions.add(slot, client, group, filter, Options::unpack(s.options), fx).is_announced;
+            is_announced |= index.add(slot, client, group, filter, Options::unpack(s.options), fx).is_announced;
         }
         for marker in subscriptions.iter().map(|s| &*s.filter).filter(|text| is_marker(text)) {
             let is_own = parse_marker(marker).is_some_and(|(login, _)| login == client.login_digest());
-            if !(is_own && self.subscriptions.restore_marker(slot, client, marker)) {
-                self.sessions.outbox.push_session_change(slot, SessionUpdate::Unsubscribe(marker));
+            if !(is_own && index.restore_marker(slot, client, marker)) {
+                self.push_session_change(slot, SessionUpdate::Unsubscribe(marker));
             }
         }
-        self.reclaim_exclusive_filters(
+        answers.reclaim_exclusive_filters(
             slot,
             subscriptions.iter().filter(|s| s.is_exclusive).map(|s| s.filter.clone()).collect(),
+            clients,
+            index,
             fx,
         );
         is_announced
+    }
+}
+
+impl ShardSessions {
+    /// True if a waiting CONNECT is still the newest of its client id. That is certain if all nodes have been reachable since it
+    /// arrived, as a newer claim would have ended it. It is also certain if this node runs alone. Otherwise the CONNECT must be
+    /// later than `rival_at`, the time of the CONNECT that has got the session meanwhile.
+    fn is_still_newest(
+        &self,
+        slot: u32,
+        since: Now,
+        rival_at: Option<Epoch>,
+        now: Now,
+        clients: &Directory,
+        settings: &Settings,
+    ) -> bool {
+        let group = self.outbox.group_of(&clients[slot].id);
+        let outbox = &self.outbox[group];
+        let may_wait =
+            self.outbox.may_wait_for_groups(group.into(), clients[slot].zone.session_quorum_wait, since, now);
+        // `disturbed_at` misses a network split that ended before the subgroup had its first leader, so ask the registry.
+        let had_split = outbox.opened_at >= since && self.registry.has_reunited_since(clients[slot].stamp);
+        let is_steady = outbox.is_ready() && outbox.disturbed_at < since && !had_split;
+        let is_in_touch = is_steady && settings.registry && !self.registry.has_unreachable_peer();
+        let is_later = rival_at.is_some_and(|rival| rival.0 < clients[slot].info.connected_at);
+        may_wait && (is_in_touch || outbox.quorum_timeout.is_alone() || is_later)
     }
 }

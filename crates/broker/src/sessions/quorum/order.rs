@@ -5,7 +5,9 @@ use std::sync::Arc;
 use mqtt::{MessageRef, Now, QoS};
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::sessions::handoff::published_wills::PublishedWills;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
 use crate::shard::Shard;
@@ -53,7 +55,7 @@ impl Shard {
         };
         let others: SessionGroups = targets.without(own).iter().filter(|group| may_commit(*group)).collect();
         if others.is_empty() || !own.iter().all(may_commit) {
-            self.pause_until_applied_in(slot, own, now, fx);
+            self.sessions.outbox.pause_until_applied_in(slot, own, now, &mut self.clients, fx);
         } else if let Some(wait) = self.pause_until_relayed(slot, others, None, others.union(own), now, fx) {
             wait.will = Some((since, others));
         }
@@ -69,17 +71,26 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(held) = self.sessions.relays.held.take() else {
-            return self.pause_until_applied_in(slot, groups, now, fx);
+            return self.sessions.outbox.pause_until_applied_in(slot, groups, now, &mut self.clients, fx);
         };
         let barriers = if held.ends_ordering { groups } else { SessionGroups::NONE };
         self.pause_until_relayed(slot, held.behind, Some(held), barriers, now, fx);
     }
+}
 
+impl RaftOutbox {
     /// Stops reading from a client until all nodes have applied the requests to these groups that were made so far.
-    pub(super) fn pause_until_applied_in(&mut self, slot: u32, groups: SessionGroups, now: Now, fx: &mut impl Effects) {
-        for group in self.sessions.outbox.resolve(groups).iter() {
-            if self.sessions.outbox[group].is_ready() {
-                self.pause_reading(slot, group, WaitLimit::LAG, now, fx);
+    pub(super) fn pause_until_applied_in(
+        &mut self,
+        slot: u32,
+        groups: SessionGroups,
+        now: Now,
+        clients: &mut Directory,
+        fx: &mut impl Effects,
+    ) {
+        for group in self.resolve(groups).iter() {
+            if self[group].is_ready() {
+                self.pause_reading(slot, group, WaitLimit::LAG, now, clients, fx);
             }
         }
     }
@@ -91,13 +102,14 @@ impl Shard {
         group: SessionGroup,
         limit: WaitLimit,
         now: Now,
+        clients: &mut Directory,
         fx: &mut impl Effects,
     ) {
-        let client = &self.clients[slot];
+        let client = &clients[slot];
         let (&State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
         fx.pause(conn);
-        let wait = self.run_when_applied_by_all(group, slot, AfterCommit::Read(serial), limit, now);
-        self.sessions.outbox.pause(serial, group, wait);
+        let wait = self.run_when_applied_by_all(group, slot, AfterCommit::Read(serial), limit, now, clients);
+        self.pause(serial, group, wait);
     }
 
     /// Keeps a client id claimed until all nodes have applied its will from the Raft logs of these groups. A CONNECT on another
@@ -107,25 +119,21 @@ impl Shard {
         id: Arc<str>,
         groups: SessionGroups,
         now: Now,
+        clients: &mut Directory,
     ) -> &mut PendingClaimRelease {
         for group in groups.iter() {
             let then = AfterCommit::ReleaseApplied(Arc::clone(&id));
-            let serial =
-                self.run_when_applied_by_all(group, 0, then, WaitLimit { is_patient: true, ..WaitLimit::LAG }, now);
-            self.sessions.outbox.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
+            let serial = self.run_when_applied_by_all(
+                group,
+                0,
+                then,
+                WaitLimit { is_patient: true, ..WaitLimit::LAG },
+                now,
+                clients,
+            );
+            self.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
         }
-        self.sessions.outbox.releasing.entry(id).or_default()
-    }
-
-    /// To be called when a claim ends before a group has applied the client's will. That may then come behind the next announcement, so
-    /// the client is told when it has come (ADR 0149).
-    pub(super) fn await_late_will(&mut self, group: SessionGroup, id: &Arc<str>, now: Now) {
-        if self.sessions.outbox.is_claimed_for_will(id) && self.has_raft_log() {
-            // One report is enough.
-            self.sessions.published_wills.take(id);
-            let endless = WaitLimit { ms: u32::MAX.into(), is_patient: false };
-            self.run_when_applied_by_all(group, 0, AfterCommit::LateWill(Arc::clone(id)), endless, now);
-        }
+        self.releasing.entry(id).or_default()
     }
 
     /// Runs `then` when all nodes have applied this shard's requests to a group so far. The wait gets its own serial number,
@@ -137,8 +145,9 @@ impl Shard {
         then: AfterCommit,
         WaitLimit { ms, is_patient }: WaitLimit,
         now: Now,
+        clients: &mut Directory,
     ) -> u64 {
-        let (serial, until, outbox) = (self.clients.next_serial(), now.plus(ms), &mut self.sessions.outbox);
+        let (serial, until, outbox) = (clients.next_serial(), now.plus(ms), &mut *self);
         outbox.push_extension(group, &Extension::Barrier);
         let batch = outbox.next_batch();
         outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
@@ -146,11 +155,29 @@ impl Shard {
     }
 
     /// Records that the queue of a replicated session contains the will of `client` before the position `end`.
-    pub(super) fn record_queued_will(&mut self, to: ConnAddress, client: u64, end: u64) {
-        if let Some(own) =
-            self.sessions.outbox.attachment_mut(to.slot).filter(|own| own.serial == to.serial && own.sent < end)
-        {
-            self.clients[to.slot].mailbox.record_replicated_will(client, own.sent..end);
+    pub(super) fn record_queued_will(&mut self, to: ConnAddress, client: u64, end: u64, clients: &mut Directory) {
+        if let Some(own) = self.attachment_mut(to.slot).filter(|own| own.serial == to.serial && own.sent < end) {
+            clients[to.slot].mailbox.record_replicated_will(client, own.sent..end);
+        }
+    }
+}
+
+impl PublishedWills {
+    /// To be called when a claim ends before a group has applied the client's will. That may then come behind the next announcement, so
+    /// the client is told when it has come (ADR 0149).
+    pub(super) fn await_late_will(
+        &mut self,
+        group: SessionGroup,
+        id: &Arc<str>,
+        now: Now,
+        clients: &mut Directory,
+        outbox: &mut RaftOutbox,
+    ) {
+        if outbox.is_claimed_for_will(id) && outbox.has_raft_log() {
+            // One report is enough.
+            self.take(id);
+            let endless = WaitLimit { ms: u32::MAX.into(), is_patient: false };
+            outbox.run_when_applied_by_all(group, 0, AfterCommit::LateWill(Arc::clone(id)), endless, now, clients);
         }
     }
 }

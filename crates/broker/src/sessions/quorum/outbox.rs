@@ -61,7 +61,7 @@ pub(super) enum SlowedUntil {
 
 /// The outboxes of a shard, indexed by [`SessionGroup`]. Before a division, every index gives the undivided group.
 #[derive(Default)]
-pub(crate) struct RaftOutbox {
+pub struct RaftOutbox {
     pub(super) undivided: GroupOutbox,
     /// Empty until the division begins.
     pub(super) subgroups: Vec<GroupOutbox>,
@@ -71,11 +71,11 @@ pub(crate) struct RaftOutbox {
     pub(super) void: Vec<(SessionGroups, Range<u64>)>,
     /// The number of the last closed batch of any group.
     pub(super) last: u64,
-    pub has_version_3: bool,
-    pub is_alone: bool,
+    pub(crate) has_version_3: bool,
+    pub(crate) is_alone: bool,
     pub(super) staged: StagedMessage,
     /// Number of messages and records that have been staged or awaited so far.
-    pub staged_count: u64,
+    pub(crate) staged_count: u64,
     /// The value of `staged_count` when a QoS 1 or 2 message was last dropped because its group was full. A PUBLISH with an
     /// earlier mark has lost a message.
     pub(super) dropped_at: u64,
@@ -84,35 +84,35 @@ pub(crate) struct RaftOutbox {
     /// Connections under back-pressure, by serial number and group.
     pub(super) slowed: BTreeMap<(u64, SessionGroup), SlowedUntil>,
     pub(in crate::sessions) missed: MissedGroups,
-    pub full_buffers: BTreeSet<Arc<str>>,
-    pub fetches: MessageFetches,
-    pub wills: WillCopies,
+    pub(crate) full_buffers: BTreeSet<Arc<str>>,
+    pub(crate) fetches: MessageFetches,
+    pub(crate) wills: WillCopies,
     /// Slots of the clients whose mailbox must be refilled from their [`DeliveryFeed`].
-    pub touched: Vec<u32>,
+    pub(crate) touched: Vec<u32>,
     /// The connections whose packet identifiers are used up, by client slot.
     pub(super) blocked: BTreeMap<u32, super::feed::BlockedConnection>,
     /// The replicated sessions of connected clients, by client slot.
     attachments: Slots<Attachment, 64>,
     /// Sessions that are attached but not opened yet, by the serial number of the [`ConnAddress`].
-    pub unopened: BTreeMap<u64, UnopenedSession>,
-    pub releasing: BTreeMap<Arc<str>, PendingClaimRelease>,
+    pub(crate) unopened: BTreeMap<u64, UnopenedSession>,
+    pub(crate) releasing: BTreeMap<Arc<str>, PendingClaimRelease>,
     /// The PINGREQ packets of gateway clients that wait for an answer, by the serial number of the connection.
-    pub pings: BTreeMap<u64, DeferredPings>,
+    pub(crate) pings: BTreeMap<u64, DeferredPings>,
     /// The next client slot to check for an in-memory session that belongs in the Raft log. If `has_unadopted` is set,
     /// another pass through all slots must follow.
-    pub adopting_from: Option<u32>,
-    pub has_unadopted: bool,
+    pub(crate) adopting_from: Option<u32>,
+    pub(crate) has_unadopted: bool,
     /// The persistent sessions of all zones belong in the Raft log.
-    pub adopts_all: bool,
+    pub(crate) adopts_all: bool,
     /// The requests that have moved sessions into the Raft log.
-    pub last_adoption: LogPosition,
-    pub switch_back: SwitchBack,
+    pub(crate) last_adoption: LogPosition,
+    pub(crate) switch_back: SwitchBack,
     pub(super) paths: PathChanges,
     sweep_at: Now,
     /// Number of messages that were dropped for lack of capacity, and for which no publisher waits.
-    pub dropped: u64,
+    pub(crate) dropped: u64,
     /// All messages that were dropped for lack of capacity, by reason and client.
-    pub drops: Drops,
+    pub(crate) drops: Drops,
 }
 
 impl Index<SessionGroup> for RaftOutbox {
@@ -141,24 +141,24 @@ impl RaftOutbox {
 
     /// The groups that take requests.
     #[inline]
-    pub fn groups(&self) -> SessionGroups {
+    pub(crate) fn groups(&self) -> SessionGroups {
         SessionGroups::all(self.is_divided())
     }
 
     #[inline]
-    pub fn group_of(&self, id: &str) -> SessionGroup {
+    pub(crate) fn group_of(&self, id: &str) -> SessionGroup {
         self.group_of_key(id.as_bytes())
     }
 
     #[inline]
-    pub fn group_of_key(&self, key: &[u8]) -> SessionGroup {
+    pub(crate) fn group_of_key(&self, key: &[u8]) -> SessionGroup {
         SessionGroup::for_key(key, self.is_divided())
     }
 
     /// Returns `groups`, or all current groups if one of them takes no requests. Routes may still name the undivided group after
     /// a division, or subgroups after a wipe.
     #[inline]
-    pub fn resolve(&self, groups: SessionGroups) -> SessionGroups {
+    pub(crate) fn resolve(&self, groups: SessionGroups) -> SessionGroups {
         if groups.without(self.groups()).is_empty() { groups } else { self.groups() }
     }
 
@@ -178,7 +178,7 @@ impl RaftOutbox {
     }
 
     /// The waits of all groups for their commits.
-    pub fn all_waits(&self) -> impl Iterator<Item = &CommitWait> + Clone {
+    pub(crate) fn all_waits(&self) -> impl Iterator<Item = &CommitWait> + Clone {
         self.undivided.waits.iter().chain(self.subgroups.iter().flat_map(|subgroup| &subgroup.waits))
     }
 
@@ -189,7 +189,7 @@ impl RaftOutbox {
 
     /// True if all these groups have a leader.
     #[inline]
-    pub fn is_ready(&self, groups: SessionGroups) -> bool {
+    pub(crate) fn is_ready(&self, groups: SessionGroups) -> bool {
         self.resolve(groups).iter().all(|group| self[group].is_ready())
     }
 
@@ -202,13 +202,13 @@ impl RaftOutbox {
 /// Sessions.
 impl RaftOutbox {
     /// True if the session of a client belongs in the Raft log.
-    pub fn should_replicate(&self, client: &Client) -> bool {
+    pub(crate) fn should_replicate(&self, client: &Client) -> bool {
         client.expiry > 0 && (self.adopts_all || client.zone.session_durability == SessionDurability::Quorum)
     }
 
     /// False if a client id surely has no replicated session, and no copy of a will.
     #[inline]
-    pub fn may_have_session_or_will(&self, id: &str) -> bool {
+    pub(crate) fn may_have_session_or_will(&self, id: &str) -> bool {
         let may_contain = |[sessions, wills]: &[IdFilter; 2]| {
             let hash = sessions.hash(id);
             sessions.may_contain(hash) || wills.may_contain(hash)
@@ -218,19 +218,19 @@ impl RaftOutbox {
     }
 
     /// True if an uncommitted batch hands the session or the will of a client over to the Raft log.
-    pub fn has_pending_release(&self, id: &str) -> bool {
+    pub(crate) fn has_pending_release(&self, id: &str) -> bool {
         self.releasing.get(id).is_some_and(|release| release.asks_log)
     }
 
     /// True if replicated sessions may move back into memory, on this node or on others.
     #[inline]
-    pub fn is_switching_back(&self) -> bool {
+    pub(crate) fn is_switching_back(&self) -> bool {
         !self.switch_back.wanted.is_empty()
     }
 
     /// The time of the next step in moving replicated sessions back into memory.
     #[inline]
-    pub fn switch_back_at(&self) -> Option<Now> {
+    pub(crate) fn switch_back_at(&self) -> Option<Now> {
         let SwitchBack { wanted, step, due_at, .. } = self.switch_back;
         let begins = wanted == self.groups() && !self.adopts_all && !self.attachments.is_empty();
         (begins || step != SwitchBackStep::Idle).then_some(due_at).filter(|at| at.0 < u64::MAX)
@@ -238,20 +238,20 @@ impl RaftOutbox {
 
     /// True while sessions that move back into memory need the messages that come directly from the publishers' shards.
     #[inline]
-    pub fn needs_direct_messages(&self) -> bool {
+    pub(crate) fn needs_direct_messages(&self) -> bool {
         self.switch_back.step >= SwitchBackStep::Flushing
     }
 
-    pub fn attachment_mut(&mut self, slot: u32) -> Option<&mut Attachment> {
+    pub(crate) fn attachment_mut(&mut self, slot: u32) -> Option<&mut Attachment> {
         self.attachments.get_mut(slot as usize)
     }
 
-    pub fn attachment(&self, slot: u32) -> Option<&Attachment> {
+    pub(crate) fn attachment(&self, slot: u32) -> Option<&Attachment> {
         self.attachments.get(slot as usize)
     }
 
     /// Sets or removes the replicated session of a client. Returns the previous value.
-    pub fn set_attachment(&mut self, slot: u32, attachment: Option<Attachment>) -> Option<Attachment> {
+    pub(crate) fn set_attachment(&mut self, slot: u32, attachment: Option<Attachment>) -> Option<Attachment> {
         let former = match attachment {
             Some(attachment) => self.attachments.replace(slot as usize, attachment),
             None => self.attachments.try_remove(slot as usize),
@@ -259,11 +259,11 @@ impl RaftOutbox {
         former.inspect(|former| former.feed.iter().for_each(|_| self.fetches.end_feed()))
     }
 
-    pub fn delivery_feed_mut(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
+    pub(crate) fn delivery_feed_mut(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
         self.attachment_mut(slot)?.feed.as_deref_mut()
     }
 
-    pub fn ensure_delivery_feed(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
+    pub(crate) fn ensure_delivery_feed(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
         let feed = &mut self.attachments.get_mut(slot as usize)?.feed;
         self.fetches.feeds += usize::from(feed.is_none());
         Some(feed.get_or_insert_default())
@@ -271,7 +271,7 @@ impl RaftOutbox {
 
     /// True if a message of QoS 0 for a client has to wait for earlier ones, or for a will of its publisher.
     #[cold]
-    pub fn must_delay_qos0(&mut self, slot: u32, mailbox: &Mailbox, message: &MessageRef<'_>) -> bool {
+    pub(crate) fn must_delay_qos0(&mut self, slot: u32, mailbox: &Mailbox, message: &MessageRef<'_>) -> bool {
         let client = client_hash(message.publisher);
         let Some(&mut Attachment { sent, .. }) = self.attachment_mut(slot) else {
             return mailbox.has_qos0() || mailbox.has_will_of(client);
@@ -284,14 +284,14 @@ impl RaftOutbox {
     }
 
     /// Delays messages that bypass the Raft log until the mailbox has all messages of the Raft log before position `end`.
-    pub fn delay_direct_messages_until(&mut self, slot: u32, end: u64) {
+    pub(crate) fn delay_direct_messages_until(&mut self, slot: u32, end: u64) {
         if let Some(feed) = self.ensure_delivery_feed(slot) {
             feed.late_until = feed.late_until.max(end);
             self.schedule_mailbox_refill(slot);
         }
     }
 
-    pub fn schedule_mailbox_refill(&mut self, slot: u32) {
+    pub(crate) fn schedule_mailbox_refill(&mut self, slot: u32) {
         if self.touched.last() != Some(&slot) {
             self.touched.push(slot);
         }
@@ -301,7 +301,7 @@ impl RaftOutbox {
 /// Timers.
 impl RaftOutbox {
     /// Returns true at most once in `SWEEP_MS`, when the periodic check of deadlines is due.
-    pub fn start_sweep_if_due(&mut self, now: Now) -> bool {
+    pub(crate) fn start_sweep_if_due(&mut self, now: Now) -> bool {
         let is_due = self.sweep_at <= now;
         if is_due {
             self.sweep_at = now.plus(SWEEP_MS);
@@ -311,7 +311,7 @@ impl RaftOutbox {
 
     /// The time at which the shard has to check deadlines, or its driver has to take a batch.
     #[inline]
-    pub fn wake_at(&self) -> Option<Now> {
+    pub(crate) fn wake_at(&self) -> Option<Now> {
         if !self.staged.groups().is_empty() {
             return Some(Now(0));
         }
@@ -327,7 +327,7 @@ impl RaftOutbox {
     }
 
     /// Frees the memory that is left over from a peak.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.touched.shrink();
         self.undivided.shrink();
         self.subgroups.iter_mut().for_each(GroupOutbox::shrink);

@@ -4,10 +4,12 @@ use mqtt::session::{AckTicket, Burst, Session};
 use mqtt::{MessageRef, Now, Reason};
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::tickets::DeferredAck;
 use crate::effects::{Effects, Ticket};
 use crate::sessions::allowance::SPARED_MAX;
 use crate::sessions::quorum::attachment::Attachment;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_order::encode_publish_once;
 use crate::shard::Shard;
 use model::drops::DropReason;
@@ -44,8 +46,8 @@ impl Shard {
         let relayed = source.map(|source| (source, outbox.staged().groups().without(source.into())));
         let relayed = relayed.filter(|(_, targets)| !targets.is_empty());
         let refusal = outbox.refusal_of_staged().or_else(|| match relayed {
-            Some((source, targets)) => self.relay_refusal(source, targets, now),
-            None => ack.qos2_packet_id().and_then(|_| self.refusal_of_partial_commit(now)),
+            Some((source, targets)) => self.sessions.outbox.relay_refusal(source, targets, now),
+            None => ack.qos2_packet_id().and_then(|_| self.sessions.outbox.refusal_of_partial_commit(now)),
         });
         let (client, outbox) = (&mut self.clients[slot], &mut self.sessions.outbox);
         let State::Connected { session, .. } = &mut client.state else { return false };
@@ -60,12 +62,16 @@ impl Shard {
                 None => outbox.publish(by, staged),
             };
         if !is_taken {
-            self.trace_refusal_of_staged(refusal.unwrap_or(DropReason::NoCapacity), fx);
+            self.sessions.outbox.trace_refusal_of_staged(
+                refusal.unwrap_or(DropReason::NoCapacity),
+                &self.subscriptions,
+                fx,
+            );
             self.sessions.outbox.discard_staged();
             self.sessions.outbox.missed.forget_since(staged);
             self.sessions.relays.held = None;
-            self.record_drops(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
-            self.refuse_publish(slot, conn, ack, fx);
+            self.reporter().record_drops(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
+            self.clients.refuse_publish(slot, conn, ack, fx);
             return true;
         }
         session.defer_ack(ack);
@@ -86,11 +92,18 @@ impl Shard {
             held.answer = Some((publisher_for_log(client), ack, *ticket.insert(self.tickets.add_hold(ticket))));
         }
         if self.sessions.outbox.is_divided() {
-            self.await_relayed_records(slot, &mut ticket, now);
+            self.sessions.await_relayed_records(
+                slot,
+                &mut ticket,
+                now,
+                &mut self.clients,
+                &self.subscriptions,
+                &mut self.tickets,
+            );
         }
         self.answer_publish_after_log(slot, groups, ack, reason, ticket, now, fx);
         if !lagging.is_empty() {
-            self.pause_until_applied_in(slot, lagging, now, fx);
+            self.sessions.outbox.pause_until_applied_in(slot, lagging, now, &mut self.clients, fx);
         }
         if let Some(source) = source {
             let of_follow_ups = std::mem::take(&mut self.sessions.relays.follow_up_targets);
@@ -98,18 +111,6 @@ impl Shard {
             self.slow_down_for_relays(slot, source, targets, now, fx);
         }
         true
-    }
-
-    /// The reason why [`Shard::log_publish`] would refuse a message of a replicated session for the plain subscribers in `groups`.
-    pub(in crate::sessions) fn certain_refusal(
-        &mut self,
-        slot: u32,
-        groups: SessionGroups,
-        topic: &str,
-    ) -> Option<DropReason> {
-        let reason = self.sessions.outbox.refusal_reason(groups, topic)?;
-        let State::Connected { session, .. } = &self.clients[slot].state else { return None };
-        (!has_shortage_allowance(session, self.sessions.outbox.attachment_mut(slot)?)).then_some(reason)
     }
 
     /// Sends a burst of QoS 1 messages to the Raft log, and delays their PUBACKs. `ack` and `first` belong to the first
@@ -141,14 +142,29 @@ impl Shard {
         );
         first.encode_head(head);
         if !self.sessions.outbox.publish_all(groups, by, first.topic, ack.message_count(), head, burst.payloads()) {
-            self.record_drops(Some(slot), ack.message_count(), DropReason::NoCapacity, fx);
-            return self.refuse_publish(slot, conn, ack, fx);
+            self.reporter().record_drops(Some(slot), ack.message_count(), DropReason::NoCapacity, fx);
+            return self.clients.refuse_publish(slot, conn, ack, fx);
         }
         let lagging = self.sessions.outbox.slow_down(client.serial);
         self.answer_publish_after_log(slot, groups, ack, Reason::Success, None, now, fx);
         if !lagging.is_empty() {
-            self.pause_until_applied_in(slot, lagging, now, fx);
+            self.sessions.outbox.pause_until_applied_in(slot, lagging, now, &mut self.clients, fx);
         }
+    }
+}
+
+impl RaftOutbox {
+    /// The reason why [`Shard::log_publish`] would refuse a message of a replicated session for the plain subscribers in `groups`.
+    pub(in crate::sessions) fn certain_refusal(
+        &mut self,
+        slot: u32,
+        groups: SessionGroups,
+        topic: &str,
+        clients: &Directory,
+    ) -> Option<DropReason> {
+        let reason = self.refusal_reason(groups, topic)?;
+        let State::Connected { session, .. } = &clients[slot].state else { return None };
+        (!has_shortage_allowance(session, self.attachment_mut(slot)?)).then_some(reason)
     }
 }
 

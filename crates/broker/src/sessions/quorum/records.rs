@@ -15,45 +15,6 @@ use replica::relays::formats::RelayLimit;
 use replica::{SessionGroup, SessionGroups, short_wait_ms};
 
 impl Shard {
-    /// False if [`Shard::backpressure`] returns `None` for every sink buffer.
-    pub fn has_backpressure(&self) -> bool {
-        let outbox = &self.sessions.outbox;
-        !outbox.full_buffers.is_empty()
-            || outbox
-                .groups()
-                .iter()
-                .any(|group| outbox[group].scarcity.is_active() || log_backpressure(outbox, group).is_some())
-    }
-
-    /// The reason why a message with a record for this buffer has to wait: for this order key, or with `None` for some key.
-    pub fn backpressure(&self, buffer: &Buffer, key: Option<u64>) -> Option<DropReason> {
-        let outbox = &self.sessions.outbox;
-        let groups = key.map_or(outbox.groups(), |key| Buffer::group_for(key, outbox.is_divided()).into());
-        let of_group = |group| {
-            log_backpressure(outbox, group)
-                .or(outbox[group].scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
-        };
-        outbox
-            .full_buffers
-            .contains(&buffer.id)
-            .then_some(DropReason::BufferFull)
-            .or_else(|| groups.iter().find_map(of_group))
-    }
-
-    /// True if a PUBLISH that has met back-pressure at `since` may keep waiting. `setting` is `session_quorum_wait`.
-    pub fn may_wait_for_buffer(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
-        let outbox = &self.sessions.outbox;
-        let late: SessionGroups =
-            outbox.groups().iter().filter(|group| log_backpressure(outbox, *group).is_some()).collect();
-        let is_short = now.since(since) < short_wait_ms(setting);
-        match late.is_empty() {
-            true => is_short,
-            // The message may wait for a full buffer, while a group that it does not need has no quorum.
-            false if outbox.is_divided() && is_short && !outbox.full_buffers.is_empty() => true,
-            false => self.may_wait_for_groups(late, setting, since, now),
-        }
-    }
-
     /// All records so far with these order keys are in the Raft log once this position
     /// [is committed](Shard::is_batch_committed). `subgroups` are the groups of the keys in a divided cluster.
     pub fn latest_record_batch(&self, subgroups: SessionGroups) -> LogPosition {
@@ -63,7 +24,11 @@ impl Shard {
     /// Queues records for the Raft log, and returns [their position](Shard::latest_record_batch). `None` if a buffer has
     /// back-pressure.
     pub fn log_all_records(&mut self, records: &mut Records) -> Option<LogPosition> {
-        if records.list().iter().any(|record| self.backpressure(&record.buffer, Some(record.key)).is_some()) {
+        if records
+            .list()
+            .iter()
+            .any(|record| self.sessions.outbox.backpressure(&record.buffer, Some(record.key)).is_some())
+        {
             return None;
         }
         let subgroups = records.list().iter().map(|record| Buffer::group_for(record.key, true)).collect();
@@ -121,7 +86,14 @@ impl Shard {
                 None => DropReason::NoCapacity,
                 Some(message) => {
                     match relayed {
-                        Some((slot, target)) => self.relay_record(slot, target, buffer, message),
+                        Some((slot, target)) => self.sessions.relays.relay_record(
+                            slot,
+                            target,
+                            buffer,
+                            message,
+                            &self.subscriptions,
+                            &mut self.sessions.outbox,
+                        ),
                         None => outbox.append_record(group, buffer, message),
                     }
                     if is_of_message {
@@ -135,6 +107,43 @@ impl Shard {
             }
             buffer.dropped.fetch_add(u64::from(!is_refusable), Ordering::Relaxed);
         });
+    }
+}
+
+impl RaftOutbox {
+    /// False if `RaftOutbox::backpressure` returns `None` for every sink buffer.
+    pub fn has_backpressure(&self) -> bool {
+        !self.full_buffers.is_empty()
+            || self
+                .groups()
+                .iter()
+                .any(|group| self[group].scarcity.is_active() || log_backpressure(self, group).is_some())
+    }
+
+    /// The reason why a message with a record for this buffer has to wait: for this order key, or with `None` for some key.
+    pub fn backpressure(&self, buffer: &Buffer, key: Option<u64>) -> Option<DropReason> {
+        let groups = key.map_or(self.groups(), |key| Buffer::group_for(key, self.is_divided()).into());
+        let of_group = |group| {
+            log_backpressure(self, group)
+                .or(self[group].scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
+        };
+        self.full_buffers
+            .contains(&buffer.id)
+            .then_some(DropReason::BufferFull)
+            .or_else(|| groups.iter().find_map(of_group))
+    }
+
+    /// True if a PUBLISH that has met back-pressure at `since` may keep waiting. `setting` is `session_quorum_wait`.
+    pub fn may_wait_for_buffer(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
+        let late: SessionGroups =
+            self.groups().iter().filter(|group| log_backpressure(self, *group).is_some()).collect();
+        let is_short = now.since(since) < short_wait_ms(setting);
+        match late.is_empty() {
+            true => is_short,
+            // The message may wait for a full buffer, while a group that it does not need has no quorum.
+            false if self.is_divided() && is_short && !self.full_buffers.is_empty() => true,
+            false => self.may_wait_for_groups(late, setting, since, now),
+        }
     }
 }
 

@@ -7,8 +7,15 @@ use mqtt::{MessageRef, Now, QoS};
 use super::relay_state::{HeldMessage, RelayWait};
 use super::staged_message::StagedMessage;
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
+use crate::clients::tickets::Tickets;
 use crate::effects::{Effects, Ticket};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::shard::Shard;
+use crate::shard::events::PublishSource;
 use model::drops::DropReason;
 use model::routing::frame;
 use model::routing::groups::shared_key;
@@ -21,150 +28,6 @@ use replica::request::{Extension, Publisher, Request};
 use replica::{SessionGroup, SessionGroups};
 
 impl Shard {
-    /// Tracks a client's message for the groups of a divided cluster. Returns true if it has QoS 0 and goes through the Raft
-    /// logs to stay in order, and the targets of earlier relayed messages for which it has to wait.
-    #[inline(never)]
-    pub(in crate::sessions) fn track_divided_message(
-        &mut self,
-        slot: u32,
-        message: &MessageRef<'_>,
-        groups: SessionGroups,
-        trail: &mut RecentPublishes,
-    ) -> (bool, SessionGroups) {
-        let outbox = &mut self.sessions.outbox;
-        let (groups, own) = (outbox.resolve(groups), outbox.attachment_mut(slot).map(|own| own.group));
-        let relayed = if trail.may_have_topic(message.topic) { trail.relayed } else { SessionGroups::NONE };
-        let is_ordered = outbox.needs_log_ordering(message, groups, trail);
-        if let Some(source) = own.filter(|_| message.qos == QoS::ExactlyOnce) {
-            trail.relayed = trail.relayed.union(groups.without(source.into()));
-            self.fence_relays(source, groups, trail.direct_batch);
-            return (false, SessionGroups::NONE);
-        }
-        trail.direct_batch = outbox.next_batch();
-        let waits = (is_ordered || message.qos > QoS::AtMostOnce) && relayed.without(groups) != relayed;
-        (is_ordered, if waits && own.is_some() { relayed } else { SessionGroups::NONE })
-    }
-
-    /// Keeps the will of a replicated session behind its client's messages that other groups have not committed yet.
-    pub(in crate::sessions) fn fence_will(&mut self, slot: u32) {
-        let trail = self.clients[slot].publisher.as_ref().map(|publisher| &publisher.routes.trail);
-        let direct = trail.filter(|trail| trail.direct_batch > 0).map(|trail| (trail.groups, trail.direct_batch));
-        if let Some((groups, batch)) = direct
-            && let Some(source) = self.sessions.outbox.attachment_mut(slot).map(|own| own.group)
-        {
-            self.fence_relays(source, groups, batch);
-        }
-    }
-
-    /// Sends a record through the group of its publisher to the group of its order key.
-    pub(super) fn relay_record(&mut self, slot: u32, target: SessionGroup, buffer: &Buffer, record: &[u8]) {
-        let Ok(record) = mqtt::message::decode(record) else { return };
-        let Some(source) = self.begin_relaying(slot, target.into()) else { return };
-        let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
-        self.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
-    }
-
-    /// Makes a connection relay all its later records and follow-ups, behind those that went directly. The acknowledgement waits
-    /// for the `awaited` targets. Returns the group of the connection.
-    fn begin_relaying(&mut self, slot: u32, awaited: SessionGroups) -> Option<SessionGroup> {
-        let own = self.sessions.outbox.attachment_mut(slot)?;
-        let (source, all) = (own.group, own.record_targets.unwrap_or_default().union(awaited));
-        if own.record_targets.replace(all).is_none() {
-            let LogPosition { groups, batch } = self.sessions.outbox.latest_position(SessionGroups::SUBGROUPS);
-            self.fence_relays(source, groups, batch);
-        }
-        Some(source)
-    }
-
-    /// Relays the follow-up that was staged after the mark through the publisher's group. The PUBLISH, which has `qos`, fails if
-    /// a subscriber's queue or a relay queue refuses the follow-up.
-    pub(in crate::sessions) fn relay_follow_up(&mut self, slot: u32, qos: QoS, mark: u64) {
-        let (serial, outbox) = (self.clients[slot].serial, &mut self.sessions.outbox);
-        let Some((source, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) else { return };
-        let (staged, by) = (outbox.staged(), Publisher::Once(serial, handle, NO_PACKET_ID));
-        let targets = staged.groups().without(source.into());
-        if staged.number <= mark || targets.is_empty() || staged.message().is_none_or(|it| it.qos == QoS::AtMostOnce) {
-            return;
-        }
-        let is_full = |target| {
-            outbox[source].refusal_reason(RelayLimit::Full.filter(target)).is_some()
-                || outbox[source].scarcity.refuses_buffer(queue_id(target))
-        };
-        if let Some(reason) =
-            outbox.refusal_of_staged().or(targets.iter().any(is_full).then_some(DropReason::NoCapacity))
-        {
-            // Send the follow-up directly only if the PUBLISH cannot be refused. A crash could lose it and keep the packet
-            // identifier, and the repeated PUBLISH would then run no rule.
-            if qos > QoS::AtMostOnce {
-                outbox.discard_staged();
-                outbox.missed.forget_since(mark);
-                self.source.recording.failure = Some(reason);
-            }
-            return;
-        }
-        // The fences precede the follow-up, and must not flush it.
-        let staged = std::mem::take(&mut outbox.staged);
-        self.begin_relaying(slot, if qos == QoS::AtLeastOnce { targets } else { SessionGroups::NONE });
-        self.sessions.outbox.staged = staged;
-        let is_taken =
-            self.sessions.outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all));
-        if is_taken && qos == QoS::ExactlyOnce {
-            self.sessions.relays.follow_up_targets = self.sessions.relays.follow_up_targets.union(targets);
-        }
-    }
-
-    /// Delays an acknowledgement until the relayed records of its message have arrived, so that no later record of another
-    /// publisher overtakes them.
-    pub(super) fn await_relayed_records(&mut self, slot: u32, ticket: &mut Option<Ticket>, now: Now) {
-        let Some(own) = self.sessions.outbox.attachment_mut(slot) else { return };
-        let Some(targets) = own.record_targets.as_mut().map(std::mem::take).filter(|it| !it.is_empty()) else { return };
-        let (source, serial, until) = (own.group, self.clients[slot].serial, now.plus(LAG_MS));
-        *ticket = Some(self.tickets.add_hold(*ticket));
-        let (barriers, ticket) = (SessionGroups::NONE, *ticket);
-        self.await_relays(targets, RelayWait { slot, serial, source, until, will: None, held: None, barriers, ticket });
-    }
-
-    /// Makes the next items from `source` wait until each target has committed a batch of this shard.
-    fn fence_relays(&mut self, source: SessionGroup, targets: SessionGroups, batch: u64) {
-        let shard = self.subscriptions.destination.number();
-        for target in targets.without(source.into()).iter().filter(|target| target.is_subgroup() && batch > 0) {
-            let outbox = &self.sessions.outbox;
-            let is_open = !outbox.is_committed(LogPosition { groups: target.into(), batch });
-            if is_open && outbox[target].is_ready() && self.sessions.relays.fences.insert((target, batch, source)) {
-                self.push_relay_request(source, RelayRequest::Fence { target, shard, batch });
-            }
-        }
-    }
-
-    pub(super) fn lift_fences(&mut self) {
-        let (outbox, shard) = (&self.sessions.outbox, self.subscriptions.destination.number());
-        let is_over = |&(target, batch, _): &(SessionGroup, u64, _)| {
-            let position = LogPosition { groups: target.into(), batch };
-            outbox.is_committed(position) || outbox.is_lost(position)
-        };
-        for (target, batch, source) in self.sessions.relays.fences.extract_if(.., is_over).collect::<Vec<_>>() {
-            self.push_relay_request(source, RelayRequest::Lift { target, shard, batch });
-        }
-    }
-
-    /// The reason why `source` does not take a message for the relay queues to these targets.
-    pub(super) fn relay_refusal(&self, source: SessionGroup, targets: SessionGroups, now: Now) -> Option<DropReason> {
-        let outbox = &self.sessions.outbox;
-        targets.iter().find_map(|target| match outbox[source].refusal_reason(RelayLimit::Full.filter(target)) {
-            _ if !outbox[target].quorum_timeout.may_wait_longer(now, now) => Some(DropReason::NoQuorum),
-            Some(_) => Some(DropReason::NoCapacity),
-            None => outbox[source].scarcity.refuses_buffer(queue_id(target)).then_some(DropReason::NoCapacity),
-        })
-    }
-
-    /// Refuses a staged QoS 2 message that is not relayed, if only some of its groups could commit it. Such groups would get
-    /// the message again with each attempt of its publisher.
-    pub(super) fn refusal_of_partial_commit(&self, now: Now) -> Option<DropReason> {
-        let (outbox, groups) = (&self.sessions.outbox, self.sessions.outbox.staged().groups().iter());
-        let lacks_quorum = |group| !outbox[group].quorum_timeout.may_wait_longer(now, now);
-        (groups.clone().nth(1).is_some() && groups.clone().any(lacks_quorum)).then_some(DropReason::NoQuorum)
-    }
-
     /// Stops reading from a publisher for a while if one of its relay queues is long.
     pub(super) fn slow_down_for_relays(
         &mut self,
@@ -181,22 +44,6 @@ impl Shard {
         if !long.is_empty() {
             self.pause_until_relayed(slot, long, None, SessionGroups::NONE, now, fx);
         }
-    }
-
-    /// Holds back the staged message until the groups `behind` have its publisher's relayed messages. The wait begins at the end
-    /// of the PUBLISH, in `pause_after_publish`.
-    pub(in crate::sessions) fn hold_staged_message(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
-        let outbox = &mut self.sessions.outbox;
-        let staged = outbox.staged();
-        if staged.groups().is_empty() || outbox.refusal_of_staged().is_some() {
-            return;
-        }
-        let payload = staged.large_payload().unwrap_or_default();
-        let frames = staged.frames().map(|(groups, frame)| (groups, [frame, payload].concat())).collect();
-        outbox.discard_staged();
-        let ends_ordering = std::mem::replace(&mut trail.has_ended, true);
-        trail.relayed = SessionGroups::NONE;
-        self.sessions.relays.held = Some(Box::new(HeldMessage { frames, behind, ends_ordering, answer: None }));
     }
 
     /// Stops reading from a client for two waits. First `targets` apply the items that the client's group has queued for them.
@@ -217,21 +64,242 @@ impl Shard {
         }
         let until = now.plus(LAG_MS);
         let wait = RelayWait { slot, serial, source, until, will: None, held, barriers, ticket: None };
-        let number = self.await_relays(targets, wait);
+        let number = self.sessions.await_relays(targets, wait, &mut self.clients, &self.subscriptions);
         self.sessions.outbox.pause(serial, source, number);
         self.sessions.relays.waits.get_mut(&number)
     }
+}
+
+impl ShardRelays {
+    /// Tracks a client's message for the groups of a divided cluster. Returns true if it has QoS 0 and goes through the Raft
+    /// logs to stay in order, and the targets of earlier relayed messages for which it has to wait.
+    #[inline(never)]
+    pub(in crate::sessions) fn track_divided_message(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        trail: &mut RecentPublishes,
+        subscriptions: &Subscriptions,
+        outbox: &mut RaftOutbox,
+    ) -> (bool, SessionGroups) {
+        let (groups, own) = (outbox.resolve(groups), outbox.attachment_mut(slot).map(|own| own.group));
+        let relayed = if trail.may_have_topic(message.topic) { trail.relayed } else { SessionGroups::NONE };
+        let is_ordered = outbox.needs_log_ordering(message, groups, trail);
+        if let Some(source) = own.filter(|_| message.qos == QoS::ExactlyOnce) {
+            trail.relayed = trail.relayed.union(groups.without(source.into()));
+            self.fence_relays(source, groups, trail.direct_batch, subscriptions, outbox);
+            return (false, SessionGroups::NONE);
+        }
+        trail.direct_batch = outbox.next_batch();
+        let waits = (is_ordered || message.qos > QoS::AtMostOnce) && relayed.without(groups) != relayed;
+        (is_ordered, if waits && own.is_some() { relayed } else { SessionGroups::NONE })
+    }
+
+    /// Sends a record through the group of its publisher to the group of its order key.
+    pub(super) fn relay_record(
+        &mut self,
+        slot: u32,
+        target: SessionGroup,
+        buffer: &Buffer,
+        record: &[u8],
+        subscriptions: &Subscriptions,
+        outbox: &mut RaftOutbox,
+    ) {
+        let Ok(record) = mqtt::message::decode(record) else { return };
+        let Some(source) = self.begin_relaying(slot, target.into(), subscriptions, outbox) else { return };
+        let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
+        outbox.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
+    }
+
+    /// Makes a connection relay all its later records and follow-ups, behind those that went directly. The acknowledgement waits
+    /// for the `awaited` targets. Returns the group of the connection.
+    fn begin_relaying(
+        &mut self,
+        slot: u32,
+        awaited: SessionGroups,
+        subscriptions: &Subscriptions,
+        outbox: &mut RaftOutbox,
+    ) -> Option<SessionGroup> {
+        let own = outbox.attachment_mut(slot)?;
+        let (source, all) = (own.group, own.record_targets.unwrap_or_default().union(awaited));
+        if own.record_targets.replace(all).is_none() {
+            let LogPosition { groups, batch } = outbox.latest_position(SessionGroups::SUBGROUPS);
+            self.fence_relays(source, groups, batch, subscriptions, outbox);
+        }
+        Some(source)
+    }
+
+    /// Makes the next items from `source` wait until each target has committed a batch of this shard.
+    fn fence_relays(
+        &mut self,
+        source: SessionGroup,
+        targets: SessionGroups,
+        batch: u64,
+        subscriptions: &Subscriptions,
+        outbox: &mut RaftOutbox,
+    ) {
+        let shard = subscriptions.destination.number();
+        for target in targets.without(source.into()).iter().filter(|target| target.is_subgroup() && batch > 0) {
+            let is_open = !outbox.is_committed(LogPosition { groups: target.into(), batch });
+            if is_open && outbox[target].is_ready() && self.fences.insert((target, batch, source)) {
+                outbox.push_relay_request(source, RelayRequest::Fence { target, shard, batch });
+            }
+        }
+    }
+
+    pub(super) fn lift_fences(&mut self, subscriptions: &Subscriptions, outbox: &mut RaftOutbox) {
+        let (outbox, shard) = (outbox, subscriptions.destination.number());
+        let is_over = |&(target, batch, _): &(SessionGroup, u64, _)| {
+            let position = LogPosition { groups: target.into(), batch };
+            outbox.is_committed(position) || outbox.is_lost(position)
+        };
+        for (target, batch, source) in self.fences.extract_if(.., is_over).collect::<Vec<_>>() {
+            outbox.push_relay_request(source, RelayRequest::Lift { target, shard, batch });
+        }
+    }
+
+    /// Holds back the staged message until the groups `behind` have its publisher's relayed messages. The wait begins at the end
+    /// of the PUBLISH, in `pause_after_publish`.
+    pub(in crate::sessions) fn hold_staged_message(
+        &mut self,
+        behind: SessionGroups,
+        trail: &mut RecentPublishes,
+        outbox: &mut RaftOutbox,
+    ) {
+        let staged = outbox.staged();
+        if staged.groups().is_empty() || outbox.refusal_of_staged().is_some() {
+            return;
+        }
+        let payload = staged.large_payload().unwrap_or_default();
+        let frames = staged.frames().map(|(groups, frame)| (groups, [frame, payload].concat())).collect();
+        outbox.discard_staged();
+        let ends_ordering = std::mem::replace(&mut trail.has_ended, true);
+        trail.relayed = SessionGroups::NONE;
+        self.held = Some(Box::new(HeldMessage { frames, behind, ends_ordering, answer: None }));
+    }
+}
+
+impl ShardSessions {
+    /// Keeps the will of a replicated session behind its client's messages that other groups have not committed yet.
+    pub(in crate::sessions) fn fence_will(&mut self, slot: u32, clients: &Directory, subscriptions: &Subscriptions) {
+        let trail = clients[slot].publisher.as_ref().map(|publisher| &publisher.routes.trail);
+        let direct = trail.filter(|trail| trail.direct_batch > 0).map(|trail| (trail.groups, trail.direct_batch));
+        if let Some((groups, batch)) = direct
+            && let Some(source) = self.outbox.attachment_mut(slot).map(|own| own.group)
+        {
+            self.relays.fence_relays(source, groups, batch, subscriptions, &mut self.outbox);
+        }
+    }
+
+    /// Relays the follow-up that was staged after the mark through the publisher's group. The PUBLISH, which has `qos`, fails if
+    /// a subscriber's queue or a relay queue refuses the follow-up.
+    pub(in crate::sessions) fn relay_follow_up(
+        &mut self,
+        slot: u32,
+        qos: QoS,
+        mark: u64,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        origin: &mut PublishSource,
+    ) {
+        let (serial, outbox) = (clients[slot].serial, &mut self.outbox);
+        let Some((source, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) else { return };
+        let (staged, by) = (outbox.staged(), Publisher::Once(serial, handle, NO_PACKET_ID));
+        let targets = staged.groups().without(source.into());
+        if staged.number <= mark || targets.is_empty() || staged.message().is_none_or(|it| it.qos == QoS::AtMostOnce) {
+            return;
+        }
+        let is_full = |target| {
+            outbox[source].refusal_reason(RelayLimit::Full.filter(target)).is_some()
+                || outbox[source].scarcity.refuses_buffer(queue_id(target))
+        };
+        if let Some(reason) =
+            outbox.refusal_of_staged().or(targets.iter().any(is_full).then_some(DropReason::NoCapacity))
+        {
+            // Send the follow-up directly only if the PUBLISH cannot be refused. A crash could lose it and keep the packet
+            // identifier, and the repeated PUBLISH would then run no rule.
+            if qos > QoS::AtMostOnce {
+                outbox.discard_staged();
+                outbox.missed.forget_since(mark);
+                origin.recording.failure = Some(reason);
+            }
+            return;
+        }
+        // The fences precede the follow-up, and must not flush it.
+        let staged = std::mem::take(&mut outbox.staged);
+        self.relays.begin_relaying(
+            slot,
+            if qos == QoS::AtLeastOnce { targets } else { SessionGroups::NONE },
+            subscriptions,
+            &mut self.outbox,
+        );
+        self.outbox.staged = staged;
+        let is_taken = self.outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all));
+        if is_taken && qos == QoS::ExactlyOnce {
+            self.relays.follow_up_targets = self.relays.follow_up_targets.union(targets);
+        }
+    }
+
+    /// Delays an acknowledgement until the relayed records of its message have arrived, so that no later record of another
+    /// publisher overtakes them.
+    pub(super) fn await_relayed_records(
+        &mut self,
+        slot: u32,
+        ticket: &mut Option<Ticket>,
+        now: Now,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+        tickets: &mut Tickets,
+    ) {
+        let Some(own) = self.outbox.attachment_mut(slot) else { return };
+        let Some(targets) = own.record_targets.as_mut().map(std::mem::take).filter(|it| !it.is_empty()) else { return };
+        let (source, serial, until) = (own.group, clients[slot].serial, now.plus(LAG_MS));
+        *ticket = Some(tickets.add_hold(*ticket));
+        let (barriers, ticket) = (SessionGroups::NONE, *ticket);
+        self.await_relays(
+            targets,
+            RelayWait { slot, serial, source, until, will: None, held: None, barriers, ticket },
+            clients,
+            subscriptions,
+        );
+    }
 
     /// Returns the number of the wait.
-    fn await_relays(&mut self, targets: SessionGroups, wait: RelayWait) -> u64 {
-        let (shard, number) = (self.subscriptions.destination.number(), self.clients.next_serial());
-        self.push_relay_request(wait.source, RelayRequest::Await { targets, shard, number });
-        self.sessions.relays.waits.insert(number, wait);
+    fn await_relays(
+        &mut self,
+        targets: SessionGroups,
+        wait: RelayWait,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) -> u64 {
+        let (shard, number) = (subscriptions.destination.number(), clients.next_serial());
+        self.outbox.push_relay_request(wait.source, RelayRequest::Await { targets, shard, number });
+        self.relays.waits.insert(number, wait);
         number
+    }
+}
+
+impl RaftOutbox {
+    /// The reason why `source` does not take a message for the relay queues to these targets.
+    pub(super) fn relay_refusal(&self, source: SessionGroup, targets: SessionGroups, now: Now) -> Option<DropReason> {
+        targets.iter().find_map(|target| match self[source].refusal_reason(RelayLimit::Full.filter(target)) {
+            _ if !self[target].quorum_timeout.may_wait_longer(now, now) => Some(DropReason::NoQuorum),
+            Some(_) => Some(DropReason::NoCapacity),
+            None => self[source].scarcity.refuses_buffer(queue_id(target)).then_some(DropReason::NoCapacity),
+        })
+    }
+
+    /// Refuses a staged QoS 2 message that is not relayed, if only some of its groups could commit it. Such groups would get
+    /// the message again with each attempt of its publisher.
+    pub(super) fn refusal_of_partial_commit(&self, now: Now) -> Option<DropReason> {
+        let (outbox, groups) = (self, self.staged().groups().iter());
+        let lacks_quorum = |group| !outbox[group].quorum_timeout.may_wait_longer(now, now);
+        (groups.clone().nth(1).is_some() && groups.clone().any(lacks_quorum)).then_some(DropReason::NoQuorum)
     }
 
     pub(super) fn push_relay_request(&mut self, group: SessionGroup, request: RelayRequest<'_>) {
-        self.sessions.outbox.push_extension(group, &Extension::Relay(request));
+        self.push_extension(group, &Extension::Relay(request));
     }
 }
 

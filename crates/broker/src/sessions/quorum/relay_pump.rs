@@ -9,8 +9,13 @@ use mqtt::{Message, Now};
 
 use super::feed::{FetchRequester, fill_in_message};
 use super::relay_state::{RelayTransfer, TransferStep};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::shard::Shard;
 use model::drops::DropReason;
 use model::routing::frame::HOPS_MAX;
@@ -26,40 +31,11 @@ use replica::{SessionGroup, SessionGroups};
 const ATTEMPTS_MAX: u32 = 6;
 
 impl Shard {
-    pub(super) fn on_relay_notice(&mut self, source: SessionGroup, notice: RelayNotice, fx: &mut impl Effects) {
-        match notice {
-            RelayNotice::Offer(offer) => match self.sessions.relays.transfers.get_mut(&(source, offer.target)) {
-                Some(transfer) => transfer.next = Some(offer),
-                None => self.begin_transfer(source, offer),
-            },
-            RelayNotice::LastMemberLeft { key, id, options } => {
-                let is_elsewhere =
-                    |group: GroupTargets| group.candidates.iter().any(|c| c.destination != Destination::log(source));
-                if !self.subscriptions.group_targets_by_key(&key, fx.interest()).is_some_and(is_elsewhere) {
-                    self.push_relay_request(source, RelayRequest::Keep { key: &key, id: &id, options });
-                }
-            }
-        }
-    }
-
-    pub(super) fn on_relay_read(&mut self, source: SessionGroup, number: u64, read: &BTreeMap<u64, Option<Message>>) {
-        let transfers = &mut self.sessions.relays.transfers;
-        let is_it = |key: &(SessionGroup, _), it: &mut RelayTransfer| {
-            key.0 == source && matches!(it.step, TransferStep::Reading(own, _) if own == number)
-        };
-        let Some((key, mut transfer)) = transfers.extract_if(.., is_it).next() else { return };
-        if let TransferStep::Reading(_, mut offer) = transfer.step {
-            offer.items.iter_mut().for_each(|next| _ = fill_in_message(next, read));
-            transfer.step = TransferStep::Loaded(offer);
-            transfers.insert(key, transfer);
-        }
-    }
-
     /// Continues the relays whose read or commit has finished, and ends the waits that have timed out.
     #[inline]
     pub(in crate::sessions) fn advance_relays(&mut self, now: Now, fx: &mut impl Effects) {
         if !self.sessions.relays.is_idle() {
-            self.lift_fences();
+            self.sessions.relays.lift_fences(&self.subscriptions, &mut self.sessions.outbox);
             self.advance_transfers(fx);
             self.end_relay_waits(now, now, fx);
         }
@@ -70,20 +46,6 @@ impl Shard {
         let relays = &mut self.sessions.relays;
         (relays.transfers, relays.fences, relays.offered_work) = Default::default();
         self.end_relay_waits(Now(u64::MAX), now, fx);
-    }
-
-    fn begin_transfer(&mut self, source: SessionGroup, offer: RelayOffer) {
-        let Some(head) = head_of(&offer) else { return };
-        let (target, mut blobs) = (offer.target, Vec::from_iter(offer.items.iter().filter_map(Delivery::missing_blob)));
-        blobs.dedup_by_key(|blob| blob.address);
-        let step = if blobs.is_empty() {
-            TransferStep::Loaded(offer)
-        } else {
-            let number = self.clients.next_serial();
-            self.sessions.outbox.request_journal_read(source, FetchRequester::Relay(number), Some(offer.slot), blobs);
-            TransferStep::Reading(number, offer)
-        };
-        self.sessions.relays.transfers.insert((source, target), RelayTransfer { step, head, next: None });
     }
 
     fn advance_transfers(&mut self, fx: &mut impl Effects) {
@@ -100,7 +62,9 @@ impl Shard {
             let next = match step {
                 Some(TransferStep::Proposed { position, end }) if self.sessions.outbox.is_committed(position) => {
                     if target != source {
-                        self.push_relay_request(source, RelayRequest::Remove { target, history: head.0, end });
+                        self.sessions
+                            .outbox
+                            .push_relay_request(source, RelayRequest::Remove { target, history: head.0, end });
                     }
                     next.filter(|next| head_of(next) != Some(head))
                 }
@@ -111,7 +75,7 @@ impl Shard {
                 None => next,
             };
             if let Some(offer) = next {
-                self.begin_transfer(source, offer);
+                self.sessions.relays.begin_transfer(source, offer, &mut self.clients, &mut self.sessions.outbox);
                 due.push(key);
             }
         }
@@ -135,12 +99,12 @@ impl Shard {
                 None => {
                     self.record_group_drops("", 1, DropReason::Damaged, fx);
                     if target == source {
-                        self.assign_first_item(source, first, Vec::new());
+                        self.sessions.outbox.assign_first_item(source, first, Vec::new());
                         has_proposed = true;
                     }
                 }
                 Some(message) if target == source => {
-                    self.look_up_targets(&mut targets, message.view().topic, fx);
+                    self.targets.look_up_targets(&mut targets, message.view().topic, &self.subscriptions, fx);
                     if !self.assign_shared_message(source, first, &targets, (offer, unknown), fx) {
                         break;
                     }
@@ -152,7 +116,7 @@ impl Shard {
                         .iter()
                         .any(|it| !matches!(RelayRecipients::from_item(&it.item), RelayRecipients::Subscribers { .. }))
                     {
-                        self.look_up_targets(&mut targets, topic, fx);
+                        self.targets.look_up_targets(&mut targets, topic, &self.subscriptions, fx);
                     }
                     let own = &self.sessions.outbox[target];
                     // The last routes of a group that is out of reach may lack new subscribers.
@@ -165,7 +129,9 @@ impl Shard {
                             break;
                         }
                         let (history, message) = (history_of(&first.item), Raw(message.as_bytes()));
-                        self.push_relay_request(target, RelayRequest::Deliver { source, history, items, message });
+                        self.sessions
+                            .outbox
+                            .push_relay_request(target, RelayRequest::Deliver { source, history, items, message });
                         has_proposed = true;
                     }
                 }
@@ -192,15 +158,17 @@ impl Shard {
         let picks = match RelayRecipients::from_item(&next.item) {
             RelayRecipients::Member { tag, pick, .. } => {
                 let group = targets.groups.iter().find(|group| group_tag(&key_of(group)) == tag);
-                let token = if let MemberSelector::Sticky(token) = pick { token } else { self.rng.next() };
-                match group.map(|group| (self.choose_session_group(group, token), key_of(group))) {
+                let token = if let MemberSelector::Sticky(token) = pick { token } else { self.rng.next_u64() };
+                match group.map(|group| (self.sessions.outbox.choose_session_group(group, token), key_of(group))) {
                     Some((Some(target), key)) => vec![(target, key)],
                     _ if waits => return false,
                     None if !unknown.is_empty() => {
                         let other = unknown.without(source.into()).iter().next();
                         let Some(target) = other.filter(|_| offer.has_version_4) else { return false };
                         let (history, position) = (history_of(&next.item), next.item.position);
-                        self.push_relay_request(source, RelayRequest::ReturnOrRelay { history, position, target });
+                        self.sessions
+                            .outbox
+                            .push_relay_request(source, RelayRequest::ReturnOrRelay { history, position, target });
                         return true;
                     }
                     Some((None, key)) => {
@@ -209,22 +177,84 @@ impl Shard {
                     }
                     None => {
                         let (history, position) = (history_of(&next.item), next.item.position);
-                        self.push_relay_request(source, RelayRequest::Return { history, position });
+                        self.sessions.outbox.push_relay_request(source, RelayRequest::Return { history, position });
                         return true;
                     }
                 }
             }
             _ if waits => return false,
             _ => {
-                let token = self.rng.next();
-                let pick = |group| Some((self.choose_session_group(group, token)?, key_of(group)));
+                let token = self.rng.next_u64();
+                let pick = |group| Some((self.sessions.outbox.choose_session_group(group, token)?, key_of(group)));
                 targets.groups.iter().filter_map(pick).collect()
             }
         };
-        self.assign_first_item(source, next, picks);
+        self.sessions.outbox.assign_first_item(source, next, picks);
         true
     }
+}
 
+impl ShardSessions {
+    pub(super) fn on_relay_notice(
+        &mut self,
+        source: SessionGroup,
+        notice: RelayNotice,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        match notice {
+            RelayNotice::Offer(offer) => match self.relays.transfers.get_mut(&(source, offer.target)) {
+                Some(transfer) => transfer.next = Some(offer),
+                None => self.relays.begin_transfer(source, offer, clients, &mut self.outbox),
+            },
+            RelayNotice::LastMemberLeft { key, id, options } => {
+                let is_elsewhere =
+                    |group: GroupTargets| group.candidates.iter().any(|c| c.destination != Destination::log(source));
+                if !subscriptions.group_targets_by_key(&key, fx.interest()).is_some_and(is_elsewhere) {
+                    self.outbox.push_relay_request(source, RelayRequest::Keep { key: &key, id: &id, options });
+                }
+            }
+        }
+    }
+}
+
+impl ShardRelays {
+    pub(super) fn on_relay_read(&mut self, source: SessionGroup, number: u64, read: &BTreeMap<u64, Option<Message>>) {
+        let transfers = &mut self.transfers;
+        let is_it = |key: &(SessionGroup, _), it: &mut RelayTransfer| {
+            key.0 == source && matches!(it.step, TransferStep::Reading(own, _) if own == number)
+        };
+        let Some((key, mut transfer)) = transfers.extract_if(.., is_it).next() else { return };
+        if let TransferStep::Reading(_, mut offer) = transfer.step {
+            offer.items.iter_mut().for_each(|next| _ = fill_in_message(next, read));
+            transfer.step = TransferStep::Loaded(offer);
+            transfers.insert(key, transfer);
+        }
+    }
+
+    fn begin_transfer(
+        &mut self,
+        source: SessionGroup,
+        offer: RelayOffer,
+        clients: &mut Directory,
+        outbox: &mut RaftOutbox,
+    ) {
+        let Some(head) = head_of(&offer) else { return };
+        let (target, mut blobs) = (offer.target, Vec::from_iter(offer.items.iter().filter_map(Delivery::missing_blob)));
+        blobs.dedup_by_key(|blob| blob.address);
+        let step = if blobs.is_empty() {
+            TransferStep::Loaded(offer)
+        } else {
+            let number = clients.next_serial();
+            outbox.request_journal_read(source, FetchRequester::Relay(number), Some(offer.slot), blobs);
+            TransferStep::Reading(number, offer)
+        };
+        self.transfers.insert((source, target), RelayTransfer { step, head, next: None });
+    }
+}
+
+impl RaftOutbox {
     fn assign_first_item(&mut self, source: SessionGroup, next: &Delivery, picks: Vec<(SessionGroup, String)>) {
         let (history, position) = (history_of(&next.item), next.item.position);
         self.push_relay_request(source, RelayRequest::Assign { history, position, picks });
@@ -235,7 +265,7 @@ impl Shard {
     pub(super) fn choose_session_group(&self, group: &GroupTargets, token: u64) -> Option<SessionGroup> {
         let subgroups = group.candidates.iter().filter_map(|candidate| {
             let subgroup = candidate.destination.session_group().filter(|subgroup| subgroup.is_subgroup())?;
-            Some(((self.sessions.outbox[subgroup].is_ready(), candidate.count.online > 0), subgroup))
+            Some(((self[subgroup].is_ready(), candidate.count.online > 0), subgroup))
         });
         let best = subgroups.clone().map(|(rank, _)| rank).max()?;
         let mut equals = subgroups.filter(|(rank, _)| *rank == best).map(|(_, subgroup)| subgroup);

@@ -7,8 +7,11 @@ use mqtt::session::AckTicket;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::effects::{Effects, Ticket};
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::group_outbox::GroupOutbox;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
 use model::routing::subscription::Subscription;
@@ -18,6 +21,11 @@ use replica::{SessionGroup, SessionGroups};
 
 /// Functions that the driver of the shard calls.
 impl Shard {
+    /// The queries about the Raft log, as this shard knows it.
+    pub fn raft_log(&self) -> &RaftOutbox {
+        &self.sessions.outbox
+    }
+
     /// The next batch of this turn, for [`replica::Replicas::submit`]. Each session group may have one.
     pub fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
         let batch = self.sessions.outbox.take_batch(now);
@@ -38,41 +46,74 @@ impl Shard {
         let outbox = &mut self.sessions.outbox;
         outbox.subgroups.iter_mut().chain([&mut outbox.undivided]).for_each(GroupOutbox::release);
     }
+}
 
+/// Waits for the Raft log.
+impl Shard {
+    /// Sends the deferred acknowledgement of a PUBLISH when each of these groups has committed. `ticket` has its other waits.
+    #[inline]
+    #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
+    pub(in crate::sessions) fn answer_publish_after_log(
+        &mut self,
+        slot: u32,
+        groups: SessionGroups,
+        ack: AckTicket,
+        reason: Reason,
+        mut ticket: Option<Ticket>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        let (State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
+        let (conn, groups) = (*conn, self.sessions.outbox.resolve(groups));
+        for group in groups.iter() {
+            let ticket = *ticket.insert(self.tickets.add_hold(ticket));
+            self.sessions.outbox.wait_for_log(
+                group,
+                slot,
+                serial,
+                AfterCommit::Publish { ack, ticket },
+                now,
+                &self.clients,
+            );
+        }
+        match ticket {
+            Some(ticket) => self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx),
+            None => self.answer_publish(slot, conn, ack, reason, None, fx),
+        }
+        self.sessions.outbox.pause_if_much_waits(slot, groups, &self.clients, fx);
+    }
+}
+
+impl RaftOutbox {
     /// The session groups that take the requests of this shard.
     pub fn session_groups(&self) -> SessionGroups {
-        self.sessions.outbox.groups()
-    }
-
-    /// True from the beginning of the division on.
-    pub fn is_divided(&self) -> bool {
-        self.sessions.outbox.is_divided()
+        self.groups()
     }
 
     /// True if the requests of a position will never be confirmed, though some of them may have taken effect.
     pub fn is_batch_lost(&self, position: LogPosition) -> bool {
-        self.sessions.outbox.is_lost(position)
+        self.is_lost(position)
     }
 
-    /// Like [`Shard::may_wait_for_groups`], for a request whose groups are not known.
+    /// Like `RaftOutbox::may_wait_for_groups`, for a request whose groups are not known.
     pub fn may_wait_for_log(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
         let all = self.session_groups();
-        let busy = self.sessions.outbox.latest_position(all).groups();
+        let busy = self.latest_position(all).groups();
         self.may_wait_for_groups(if busy.is_empty() { all } else { busy }, setting, since, now)
     }
 
     /// True if a request that has waited for these groups from `since` may keep waiting. `setting` is
     /// `session_quorum_wait`.
     pub fn may_wait_for_groups(&self, groups: SessionGroups, setting: Option<Duration>, since: Now, now: Now) -> bool {
-        let outbox = &self.sessions.outbox;
         now.since(since) < short_wait_ms(setting)
             || (setting.is_none()
-                && outbox.resolve(groups).iter().all(|group| outbox[group].quorum_timeout.may_wait_longer(since, now)))
+                && self.resolve(groups).iter().all(|group| self[group].quorum_timeout.may_wait_longer(since, now)))
     }
 
     /// The number of connections that wait for the Raft log, and the longest wait in milliseconds.
     pub fn log_wait_stats(&self, now: Now) -> (u64, u64) {
-        let waits = self.sessions.outbox.all_waits().filter(|wait| {
+        let waits = self.all_waits().filter(|wait| {
             !matches!(
                 wait.then,
                 AfterCommit::Release(_)
@@ -92,15 +133,6 @@ impl Shard {
         (serials.len() as u64, waits.map(|wait| now.since(wait.since)).max().unwrap_or(0))
     }
 
-    /// True if the cluster has replicated sessions, or is about to.
-    #[inline]
-    pub fn has_raft_log(&self) -> bool {
-        self.sessions.outbox.has_raft_log()
-    }
-}
-
-/// Waits for the Raft log.
-impl Shard {
     /// Runs `then` when all requests to a group so far are on a quorum of disks.
     pub(in crate::sessions) fn wait_for_log(
         &mut self,
@@ -109,16 +141,17 @@ impl Shard {
         serial: u64,
         then: AfterCommit,
         now: Now,
+        clients: &Directory,
     ) {
-        let setting = self.clients[slot].zone.session_quorum_wait;
+        let setting = clients[slot].zone.session_quorum_wait;
         // These kinds of waits only hold back a client id or a connection. When they time out, no client is refused.
         let is_hold = matches!(
             then,
             AfterCommit::Release(_) | AfterCommit::ReleaseApplied(_) | AfterCommit::Read(_) | AfterCommit::Adopt
         );
         let is_patient = setting.is_none() && !is_hold;
-        let (batch, until) = (self.sessions.outbox.next_batch(), now.plus(short_wait_ms(setting)));
-        self.sessions.outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
+        let (batch, until) = (self.next_batch(), now.plus(short_wait_ms(setting)));
+        self.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
     }
 
     /// Delays an answer to a client until the group of its session has committed.
@@ -127,45 +160,19 @@ impl Shard {
         slot: u32,
         then: AfterCommit,
         now: Now,
+        clients: &Directory,
         fx: &mut impl Effects,
     ) {
-        let client = &self.clients[slot];
-        let group = self.sessions.outbox.group_of(&client.id);
-        self.wait_for_log(group, slot, client.serial, then, now);
-        self.pause_if_much_waits(slot, group.into(), fx);
-    }
-
-    /// Sends the deferred acknowledgement of a PUBLISH when each of these groups has committed. `ticket` has its other waits.
-    #[inline]
-    #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
-    pub(in crate::sessions) fn answer_publish_after_log(
-        &mut self,
-        slot: u32,
-        groups: SessionGroups,
-        ack: AckTicket,
-        reason: Reason,
-        mut ticket: Option<Ticket>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let client = &self.clients[slot];
-        let (State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
-        let (conn, groups) = (*conn, self.sessions.outbox.resolve(groups));
-        for group in groups.iter() {
-            let ticket = *ticket.insert(self.tickets.add_hold(ticket));
-            self.wait_for_log(group, slot, serial, AfterCommit::Publish { ack, ticket }, now);
-        }
-        match ticket {
-            Some(ticket) => self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx),
-            None => self.answer_publish(slot, conn, ack, reason, None, fx),
-        }
-        self.pause_if_much_waits(slot, groups, fx);
+        let client = &clients[slot];
+        let group = self.group_of(&client.id);
+        self.wait_for_log(group, slot, client.serial, then, now, clients);
+        self.pause_if_much_waits(slot, group.into(), clients, fx);
     }
 
     /// Back-pressure: a client is not read while too much waits for one of the groups that it has just used.
     #[inline]
-    fn pause_if_much_waits(&mut self, slot: u32, groups: SessionGroups, fx: &mut impl Effects) {
-        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+    fn pause_if_much_waits(&mut self, slot: u32, groups: SessionGroups, clients: &Directory, fx: &mut impl Effects) {
+        let (client, outbox) = (&clients[slot], &mut *self);
         let State::Connected { conn, session } = &client.state else { return };
         let crowded: SessionGroups = groups
             .iter()
@@ -180,12 +187,14 @@ impl Shard {
             fx.pause(*conn);
         }
     }
+}
 
+impl Subscriptions {
     pub(in crate::sessions) fn subscription_for_log(&self, slot: u32, own: Subscription) -> request::Subscription {
         request::Subscription {
-            filter: self.subscriptions.filter_text(own).into(),
+            filter: self.filter_text(own).into(),
             options: own.options().pack(),
-            is_exclusive: own.group().is_none() && self.subscriptions.is_exclusive(slot, own.filter),
+            is_exclusive: own.group().is_none() && self.is_exclusive(slot, own.filter),
         }
     }
 }

@@ -19,8 +19,10 @@ use config::SessionDurability;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
 
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, RouteSyncScope};
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
@@ -53,7 +55,7 @@ impl Shard {
                 let of_sessions = slots.into_iter().filter_map(|slot| Some(outbox.attachment_mut(slot)?.group));
                 outbox.switch_back.flush_again = of_sessions.filter(|group| group.is_subgroup()).collect();
                 outbox.switch_back.queued.clear();
-                self.flush_groups(self.session_groups(), now);
+                self.sessions.outbox.flush_groups(self.sessions.outbox.session_groups(), now, &self.subscriptions);
             }
             SwitchBackStep::Flushing => {
                 let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
@@ -76,7 +78,7 @@ impl Shard {
             {
                 attachment.switch = Some(Box::default());
                 slots.push(slot);
-                self.set_wants_copies(slot, true, fx);
+                self.subscriptions.set_wants_copies(slot, true, &mut self.clients, fx);
             }
             slot += 1;
         }
@@ -86,23 +88,6 @@ impl Shard {
             (state.slots, state.held_bytes) = (slots, 0);
             self.await_direct_messages(SwitchBackStep::Recording, now, fx);
         }
-    }
-
-    /// Announces the routes of a replicated session with or without a demand for live copies of QoS 1 and 2.
-    fn set_wants_copies(&mut self, slot: u32, wants_copies: bool, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
-        if client.durability.0 == (Durability::Quorum { wants_copies: !wants_copies }) {
-            client.durability.0 = Durability::Quorum { wants_copies };
-            self.subscriptions.set_served_by_log(client, !wants_copies, fx);
-        }
-    }
-
-    fn flush_groups(&mut self, groups: SessionGroups, now: Now) {
-        let state = &mut self.sessions.outbox.switch_back;
-        (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
-        (state.round, state.flushing) = (state.round + 1, groups);
-        let flush = Extension::Flush { shard: self.subscriptions.destination.number(), round: state.round };
-        groups.iter().for_each(|group| self.sessions.outbox.push_extension(group, &flush));
     }
 
     pub(super) fn on_group_flushed(
@@ -124,7 +109,7 @@ impl Shard {
         }
         match std::mem::take(&mut state.flush_again) {
             SessionGroups::NONE => self.finish_switch_back_flush(now, fx),
-            again => self.flush_groups(again, now),
+            again => self.sessions.outbox.flush_groups(again, now, &self.subscriptions),
         }
     }
 
@@ -155,7 +140,7 @@ impl Shard {
     /// Cancels the move of a client's session back into memory, so that the session stays replicated.
     fn stay_replicated(&mut self, slot: u32, fx: &mut impl Effects) {
         if self.sessions.outbox.attachment_mut(slot).and_then(|own| own.switch.take()).is_some() {
-            self.set_wants_copies(slot, false, fx);
+            self.subscriptions.set_wants_copies(slot, false, &mut self.clients, fx);
             // Send the retained messages that were held back while the session was moving back into memory.
             self.send_queued(slot, fx);
         }
@@ -192,13 +177,34 @@ impl Shard {
         }
         self.subscriptions.make_local_group_member(slot, client, fx);
         let id = client.id.clone();
-        self.announce_owner(slot, fx);
+        self.clients.announce_owner(slot, &self.settings, fx);
         for queued in overlap.into_missing() {
             self.stats.messages_delivered += 1;
             self.enqueue_held_message(slot, queued, fx);
         }
         self.send_queued(slot, fx);
         Some(SwitchedSession { id, attachment: handle.attachment, received })
+    }
+}
+
+impl Subscriptions {
+    /// Announces the routes of a replicated session with or without a demand for live copies of QoS 1 and 2.
+    fn set_wants_copies(&mut self, slot: u32, wants_copies: bool, clients: &mut Directory, fx: &mut impl Effects) {
+        let client = &mut clients[slot];
+        if client.durability.0 == (Durability::Quorum { wants_copies: !wants_copies }) {
+            client.durability.0 = Durability::Quorum { wants_copies };
+            self.set_served_by_log(client, !wants_copies, fx);
+        }
+    }
+}
+
+impl RaftOutbox {
+    fn flush_groups(&mut self, groups: SessionGroups, now: Now, subscriptions: &Subscriptions) {
+        let state = &mut self.switch_back;
+        (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
+        (state.round, state.flushing) = (state.round + 1, groups);
+        let flush = Extension::Flush { shard: subscriptions.destination.number(), round: state.round };
+        groups.iter().for_each(|group| self.push_extension(group, &flush));
     }
 }
 

@@ -5,9 +5,12 @@ use mqtt::Now;
 
 use super::outbox::{RaftOutbox, WillCopyKey};
 use crate::clients::client::Client;
+use crate::clients::directory::Directory;
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
+use crate::sessions::ShardSessions;
 use crate::shard::Shard;
 use model::will_time::ConnectionEnd;
 use replica::SessionGroup;
@@ -17,36 +20,6 @@ use replica::request::{self, Extension, SessionUpdate, WillRequest};
 const SWEEP_MAX: usize = 4_096;
 
 impl Shard {
-    /// Schedules the copies of all wills that belong to a group, or to its subgroups.
-    pub(super) fn schedule_all_will_copies(&mut self, group: SessionGroup) {
-        let outbox = &mut self.sessions.outbox;
-        let groups = outbox.resolve(group.into());
-        groups.iter().for_each(|group| outbox[group].wants_wills = true);
-        for (slot, client) in self.clients.iter().filter(|(_, client)| client.will.is_some()) {
-            if groups.contains(outbox.group_of(&client.id)) {
-                outbox.schedule_will_copy(slot, client);
-            }
-        }
-    }
-
-    /// Tells the group of a client, and those with subscribers of its will, about its new connection, if the will of an earlier one
-    /// may come late.
-    pub(in crate::sessions) fn report_reconnect(&mut self, slot: u32, fx: &impl Effects) {
-        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
-        let is_disturbed = || self.sessions.registry.has_unreachable_peer() || !outbox.is_ready(outbox.groups());
-        let is_needed = outbox.has_raft_log() && !outbox.is_alone && is_disturbed();
-        let Some(will) = client.will.as_ref().filter(|_| is_needed) else { return };
-        let mut targets = Targets::default();
-        self.subscriptions.look_up(&mut targets, will.message.view().topic, fx.interest());
-        let request = Extension::Will(WillRequest::Reconnected { id: &client.id, stamp: client.stamp.time });
-        let own = outbox.group_of(&client.id).into();
-        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).union(own).iter() {
-            if !outbox[group].needs_backpressure() {
-                outbox.push_lazy_extension(group, &request);
-            }
-        }
-    }
-
     /// Copies a due will that waits for a back end, if the last answer has allowed it. Returns the stamp of the copy.
     pub(in crate::sessions) fn copy_waiting_will(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<u64> {
         let message = self.will_for_log(slot, now, fx)?.message;
@@ -97,6 +70,45 @@ impl Shard {
                 outbox.push_extension(outbox.group_of(id), &keep);
             }
             None => outbox.remove_will_copy(slot, client),
+        }
+    }
+}
+
+impl RaftOutbox {
+    /// Schedules the copies of all wills that belong to a group, or to its subgroups.
+    pub(super) fn schedule_all_will_copies(&mut self, group: SessionGroup, clients: &Directory) {
+        let groups = self.resolve(group.into());
+        groups.iter().for_each(|group| self[group].wants_wills = true);
+        for (slot, client) in clients.iter().filter(|(_, client)| client.will.is_some()) {
+            if groups.contains(self.group_of(&client.id)) {
+                self.schedule_will_copy(slot, client);
+            }
+        }
+    }
+}
+
+impl ShardSessions {
+    /// Tells the group of a client, and those with subscribers of its will, about its new connection, if the will of an earlier one
+    /// may come late.
+    pub(in crate::sessions) fn report_reconnect(
+        &mut self,
+        slot: u32,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) {
+        let (client, outbox) = (&clients[slot], &mut self.outbox);
+        let is_disturbed = || self.registry.has_unreachable_peer() || !outbox.is_ready(outbox.groups());
+        let is_needed = outbox.has_raft_log() && !outbox.is_alone && is_disturbed();
+        let Some(will) = client.will.as_ref().filter(|_| is_needed) else { return };
+        let mut targets = Targets::default();
+        subscriptions.look_up(&mut targets, will.message.view().topic, fx.interest());
+        let request = Extension::Will(WillRequest::Reconnected { id: &client.id, stamp: client.stamp.time });
+        let own = outbox.group_of(&client.id).into();
+        for group in outbox.resolve(targets.logs.any.without(targets.logs.unknown)).union(own).iter() {
+            if !outbox[group].needs_backpressure() {
+                outbox.push_lazy_extension(group, &request);
+            }
         }
     }
 }

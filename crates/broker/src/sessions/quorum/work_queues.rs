@@ -7,14 +7,20 @@ use config::SharedStrategy;
 use mqtt::Now;
 
 use crate::clients::client::State;
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::Event;
 use crate::observers::profile::OwnedProfile;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
 use model::drops::DropReason;
 use model::routing::frame::HOPS_MAX;
+use model::routing::groups::Rng;
 use model::routing::groups::{GroupTargets, PassStep};
 use model::routing::routes::{Destination, split_shared_filter};
 use model::routing::subscription::Target;
@@ -36,8 +42,8 @@ impl Shard {
         now: Now,
         fx: &impl Effects,
     ) {
-        self.request_group_messages(source, key, fx);
-        let has_waited = source.is_subgroup() && self.record_work_offer(source, key, now);
+        self.sessions.outbox.request_group_messages(source, key, &self.clients, &self.subscriptions, fx);
+        let has_waited = source.is_subgroup() && self.sessions.relays.record_work_offer(source, key, now);
         let members = (is_in_charge || has_waited).then(|| self.subscriptions.group_targets_by_key(key, fx.interest()));
         let Some(members) = members.flatten() else { return };
         let own = members.candidates.iter().find(|it| it.destination == Destination::log(source)).map(|it| it.count);
@@ -51,10 +57,21 @@ impl Shard {
                 members.strategy,
                 SharedStrategy::HashClientId | SharedStrategy::HashTopic | SharedStrategy::Sticky
             );
-            (has_waited && !keeps_order).then(|| self.group_of_idle_member(&members, key, now)).flatten()
+            (has_waited && !keeps_order)
+                .then(|| {
+                    self.sessions.group_of_idle_member(
+                        &members,
+                        key,
+                        now,
+                        &self.clients,
+                        &self.subscriptions,
+                        &mut self.rng,
+                    )
+                })
+                .flatten()
         } else {
             // Move messages to offline members only if their present session group has no members at all.
-            let (token, is_memberless) = (self.rng.next(), own.is_none());
+            let (token, is_memberless) = (self.rng.next_u64(), own.is_none());
             let is_better = |to: &SessionGroup| {
                 let is_online =
                     members.candidates.iter().any(|it| it.destination == Destination::log(*to) && it.count.online > 0);
@@ -63,41 +80,11 @@ impl Shard {
                     && self.sessions.outbox[*to].is_ready()
                     && (is_online || is_memberless)
             };
-            self.choose_session_group(&members, token).filter(is_better)
+            self.sessions.outbox.choose_session_group(&members, token).filter(is_better)
         };
         if let Some(to) = to {
-            self.push_relay_request(source, RelayRequest::Move { key, to });
+            self.sessions.outbox.push_relay_request(source, RelayRequest::Move { key, to });
         }
-    }
-
-    /// Returns true if the queue has had messages for a while.
-    fn record_work_offer(&mut self, source: SessionGroup, key: &Arc<str>, now: Now) -> bool {
-        let relays = &mut self.sessions.relays;
-        if now.since(relays.offers_pruned_at) >= WORK_WAIT_MS {
-            relays.offered_work.retain(|_, (_, last)| now.since(*last) < OFFER_GAP_MS);
-            relays.offers_pruned_at = now;
-        }
-        let (first, last) = relays.offered_work.entry((source, Arc::clone(key))).or_insert((now, now));
-        if now.since(std::mem::replace(last, now)) >= OFFER_GAP_MS {
-            *first = now;
-        }
-        now.since(*first) >= WORK_WAIT_MS
-    }
-
-    /// The session group of an idle replicated member on this shard: it has capacity, and no message is queued for it.
-    fn group_of_idle_member(&mut self, members: &GroupTargets, key: &Arc<str>, now: Now) -> Option<SessionGroup> {
-        let groups = &self.subscriptions.groups;
-        let slots = groups.group(groups.find(&members.name, &members.filter)?)?.replicated();
-        let (earlier, later) = slots.split_at(self.rng.below(slots.len().max(1) as u64) as usize);
-        later.iter().chain(earlier).find_map(|slot| {
-            let (group, client) = (self.sessions.outbox.attachment_mut(*slot)?.group, &self.clients[*slot]);
-            let offered = self.sessions.relays.offered_work.get(&(group, Arc::clone(key)));
-            let has_work =
-                offered.is_some_and(|(_, last)| now.since(*last) < OFFER_GAP_MS) || !client.mailbox.is_empty();
-            let has_capacity =
-                matches!(&client.state, State::Connected { session, .. } if session.has_inflight_capacity());
-            (has_capacity && !has_work && self.sessions.outbox[group].is_ready()).then_some(group)
-        })
     }
 
     pub(super) fn run_read_task(
@@ -114,9 +101,9 @@ impl Shard {
         };
         match task {
             FetchPurpose::Orphan { key, hops } => self.redispatch_to_group(&key, &queued.message, hops, fx),
-            FetchPurpose::Yielded(key) => match self.least_loaded_member(&key) {
+            FetchPurpose::Yielded(key) => match self.subscriptions.least_loaded_member(&key, &self.clients) {
                 // The replicated member for which this message was meant has not checked it, so the same step is repeated.
-                Some((member, _)) if self.denies_member(member, &queued.message.view(), fx) => {
+                Some((member, _)) if self.acl().denies_member(member, &queued.message.view(), fx) => {
                     let step = PassStep::from_affinity(affinity).unwrap_or_default();
                     self.pass_on_denied(Some(member.session()), &queued, step, fx);
                 }
@@ -142,34 +129,86 @@ impl Shard {
             FetchPurpose::Denied(step) => self.pass_on_denied(None, &queued, step, fx),
             FetchPurpose::Stray => _ = self.return_message_to_group(&queued, fx),
             FetchPurpose::Left(id) => {
-                if let Some(key) = self.group_key(&queued, fx) {
+                if let Some(key) = self.subscriptions.group_key(&queued, fx) {
                     self.sessions.outbox.push_request(group, &Request::Absent(&id, SessionUpdate::Unsubscribe(&key)));
                 }
             }
         }
     }
+}
 
+impl ShardRelays {
+    /// Returns true if the queue has had messages for a while.
+    fn record_work_offer(&mut self, source: SessionGroup, key: &Arc<str>, now: Now) -> bool {
+        if now.since(self.offers_pruned_at) >= WORK_WAIT_MS {
+            self.offered_work.retain(|_, (_, last)| now.since(*last) < OFFER_GAP_MS);
+            self.offers_pruned_at = now;
+        }
+        let (first, last) = self.offered_work.entry((source, Arc::clone(key))).or_insert((now, now));
+        if now.since(std::mem::replace(last, now)) >= OFFER_GAP_MS {
+            *first = now;
+        }
+        now.since(*first) >= WORK_WAIT_MS
+    }
+}
+
+impl ShardSessions {
+    /// The session group of an idle replicated member on this shard: it has capacity, and no message is queued for it.
+    fn group_of_idle_member(
+        &mut self,
+        members: &GroupTargets,
+        key: &Arc<str>,
+        now: Now,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        rng: &mut Rng,
+    ) -> Option<SessionGroup> {
+        let groups = &subscriptions.groups;
+        let slots = groups.group(groups.find(&members.name, &members.filter)?)?.replicated();
+        let (earlier, later) = slots.split_at(rng.below(slots.len().max(1) as u64) as usize);
+        later.iter().chain(earlier).find_map(|slot| {
+            let (group, client) = (self.outbox.attachment_mut(*slot)?.group, &clients[*slot]);
+            let offered = self.relays.offered_work.get(&(group, Arc::clone(key)));
+            let has_work =
+                offered.is_some_and(|(_, last)| now.since(*last) < OFFER_GAP_MS) || !client.mailbox.is_empty();
+            let has_capacity =
+                matches!(&client.state, State::Connected { session, .. } if session.has_inflight_capacity());
+            (has_capacity && !has_work && self.outbox[group].is_ready()).then_some(group)
+        })
+    }
+}
+
+impl RaftOutbox {
     /// Requests messages from a shared group's queue in the Raft log, if a member without a replicated session has an empty
     /// mailbox.
-    fn request_group_messages(&mut self, group: SessionGroup, key: &str, fx: &impl Effects) {
-        let outbox = &self.sessions.outbox;
-        let last = outbox[group].last_yield;
-        let has_work = outbox[group].reads.tasks.iter().any(|(task, _)| !task.is_for_observers());
+    fn request_group_messages(
+        &mut self,
+        group: SessionGroup,
+        key: &str,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        fx: &impl Effects,
+    ) {
+        let last = self[group].last_yield;
+        let has_work = self[group].reads.tasks.iter().any(|(task, _)| !task.is_for_observers());
         let is_idle = !has_work
-            && (outbox.is_being_filled(group, last)
-                || outbox.is_committed(LogPosition { groups: group.into(), batch: last }));
-        if is_idle && fx.pressure() == Pressure::None && matches!(self.least_loaded_member(key), Some((.., 0))) {
-            self.sessions.outbox.push_extension(group, &Extension::Yield(key, self.subscriptions.destination.number()));
-            self.sessions.outbox[group].last_yield = self.sessions.outbox.next_batch();
+            && (self.is_being_filled(group, last)
+                || self.is_committed(LogPosition { groups: group.into(), batch: last }));
+        if is_idle
+            && fx.pressure() == Pressure::None
+            && matches!(subscriptions.least_loaded_member(key, clients), Some((.., 0)))
+        {
+            self.push_extension(group, &Extension::Yield(key, subscriptions.destination.number()));
+            self[group].last_yield = self.next_batch();
         }
     }
+}
 
+impl Subscriptions {
     /// Returns the connected local member of a shared group that has the fewest queued messages, and their number.
-    fn least_loaded_member(&self, key: &str) -> Option<(Target, usize)> {
-        let group = split_shared_filter(key).and_then(|(name, filter)| self.subscriptions.groups.find(name, filter))?;
-        let members = self.subscriptions.groups.group(group)?.connected().iter();
-        members
-            .map(|member| (*member, self.clients[member.session()].mailbox.len()))
-            .min_by_key(|(_, waiting)| *waiting)
+    fn least_loaded_member(&self, key: &str, clients: &Directory) -> Option<(Target, usize)> {
+        let group = split_shared_filter(key).and_then(|(name, filter)| self.groups.find(name, filter))?;
+        let members = self.groups.group(group)?.connected().iter();
+        members.map(|member| (*member, clients[member.session()].mailbox.len())).min_by_key(|(_, waiting)| *waiting)
     }
 }

@@ -13,7 +13,7 @@ use model::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};
 impl Shard {
     /// Takes the answers for [`crate::NodeEffects::ask_about_will`]. Returns a connection for which [`Shard::awaits_will`] may
     /// have ended.
-    pub fn will_answered(
+    pub fn on_will_answered(
         &mut self,
         query: WillQuery,
         answers: &[AclAnswer],
@@ -26,14 +26,14 @@ impl Shard {
         }
         self.sessions.will_checks.end_query(query.kind);
         if query.kind != WillQueryKind::Due {
-            self.record_early_answer(&query, answers, now);
+            self.sessions.record_early_answer(&query, answers, now, &mut self.clients, &self.subscriptions);
             return None;
         }
         let key = (query.client.clone(), query.number);
         let due = self.sessions.will_checks.take(&key)?;
         let has_returned = due.has_returned;
         self.continue_due_will(key, due, answers, now, fx);
-        self.connection(&query.client).filter(|_| has_returned)
+        self.clients.connection(&query.client).filter(|_| has_returned)
     }
 
     fn continue_due_will(

@@ -4,9 +4,12 @@
 use mqtt::Now;
 
 use super::answers::{all_allow, lasting_verdict};
+use crate::clients::directory::Directory;
 use crate::clients::will::WillPermission;
 use crate::effects::Effects;
 use crate::observers::event::Profile;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
 use crate::shard::Shard;
 use model::access::{AclAnswer, WillQuery, WillQueryKind};
@@ -35,36 +38,56 @@ impl Shard {
         let Some(will) = &client.will else { return };
         let wanted = self.permissions.remote_checks_of(will, client, &self.settings);
         if wanted.is_empty() {
-            return self.set_will_permission(slot, WillPermission::Unasked);
+            return self.sessions.set_will_permission(
+                slot,
+                WillPermission::Unasked,
+                &mut self.clients,
+                &self.subscriptions,
+            );
         }
         let (is_first, number) = (will.permission == WillPermission::Unasked, self.sessions.will_checks.next_number());
         client.will.iter_mut().for_each(|will| will.query = number);
         let query = self.sessions.will_checks.begin_query((client.id.clone(), number), kind);
         fx.ask_about_will(query, Profile(client), wanted);
         if is_first {
-            self.set_will_permission(slot, WillPermission::Open);
+            self.sessions.set_will_permission(slot, WillPermission::Open, &mut self.clients, &self.subscriptions);
         }
     }
+}
 
+impl ShardSessions {
     /// Stores the answer to a query. A failed query is repeated.
-    pub(super) fn record_early_answer(&mut self, query: &WillQuery, answers: &[AclAnswer], now: Now) {
-        let is_meant = |slot: &u32| self.clients[*slot].will.as_ref().is_some_and(|will| will.query == query.number);
-        let Some(slot) = self.clients.find(&query.client).filter(is_meant) else { return };
+    pub(super) fn record_early_answer(
+        &mut self,
+        query: &WillQuery,
+        answers: &[AclAnswer],
+        now: Now,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        let is_meant = |slot: &u32| clients[*slot].will.as_ref().is_some_and(|will| will.query == query.number);
+        let Some(slot) = clients.find(&query.client).filter(is_meant) else { return };
         let Some(verdict) = lasting_verdict(answers) else {
-            let is_open = self.clients[slot].will.as_ref().is_some_and(|will| will.permission == WillPermission::Open);
+            let is_open = clients[slot].will.as_ref().is_some_and(|will| will.permission == WillPermission::Open);
             if is_open && all_allow(answers) {
-                self.set_will_permission(slot, WillPermission::Provisional);
+                self.set_will_permission(slot, WillPermission::Provisional, clients, subscriptions);
             }
-            return self.sessions.will_checks.record_failure(slot, now);
+            return self.will_checks.record_failure(slot, now);
         };
-        self.sessions.will_checks.record_answer();
-        self.set_will_permission(slot, WillPermission::Answered(verdict));
+        self.will_checks.record_answer();
+        self.set_will_permission(slot, WillPermission::Answered(verdict), clients, subscriptions);
     }
 
-    fn set_will_permission(&mut self, slot: u32, permission: WillPermission) {
-        if let Some(will) = self.clients[slot].will.as_mut().filter(|will| will.permission != permission) {
+    fn set_will_permission(
+        &mut self,
+        slot: u32,
+        permission: WillPermission,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        if let Some(will) = clients[slot].will.as_mut().filter(|will| will.permission != permission) {
             will.permission = permission;
-            self.session_changed(slot, Changed::WillVerdict);
+            self.session_changed(slot, Changed::WillVerdict, clients, subscriptions);
         }
     }
 }

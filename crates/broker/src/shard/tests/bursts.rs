@@ -46,11 +46,11 @@ fn some_packets(rng: &mut Rng, version: Version) -> Vec<u8> {
     let mut bytes = Vec::new();
     let (mut topic, mut qos, mut retain) = ("t", 0, false);
     for n in 0..40u8 {
-        if rng.next().is_multiple_of(6) {
-            topic = ["t", "t", "m/t", "nobody/t", "shared", "$SYS/t", "here"][rng.next() as usize % 7];
-            (qos, retain) = ([0, 0, 1, 1, 2][rng.next() as usize % 5], rng.next().is_multiple_of(8));
+        if rng.next_u64().is_multiple_of(6) {
+            topic = ["t", "t", "m/t", "nobody/t", "shared", "$SYS/t", "here"][rng.next_u64() as usize % 7];
+            (qos, retain) = ([0, 0, 1, 1, 2][rng.next_u64() as usize % 5], rng.next_u64().is_multiple_of(8));
         }
-        let length = [0, 5, 30, 130, 130, 900, 900, 1_500, 1_500][rng.next() as usize % 9];
+        let length = [0, 5, 30, 130, 130, 900, 900, 1_500, 1_500][rng.next_u64() as usize % 9];
         let (packet_id, payload) = (if qos > 0 { 100 + u16::from(n) } else { 0 }, vec![n; length]);
         let properties = Properties::NONE;
         let publish = Publish { dup: false, qos: q(qos), retain, topic, packet_id, properties, payload: &payload };
@@ -105,7 +105,7 @@ fn packets_handled_together_have_the_same_results_as_single_ones() {
         used += send(&mut other, from, &bytes, true);
         for c in &clients {
             // Now and then a client does not read.
-            if !rng.next().is_multiple_of(20) {
+            if !rng.next_u64().is_multiple_of(20) {
                 let (answers, got) = heard(&mut one, *c);
                 assert!(heard(&mut other, *c).1 == got, "round {round}, {c:?}");
                 send(&mut one, *c, &answers, false);
@@ -117,7 +117,7 @@ fn packets_handled_together_have_the_same_results_as_single_ones() {
         }
     }
     let counts = |harness: &Harness| {
-        let of = |id: &str| harness.machines[0].shard.client(id).map(|client| format!("{client:?}"));
+        let of = |id: &str| harness.machines[0].shard.directory().client(id).map(|client| format!("{client:?}"));
         clients.iter().enumerate().map(|(n, _)| of(&format!("c{}", 2 * n))).collect::<Vec<_>>()
     };
     assert_eq!(counts(&one), counts(&other));

@@ -76,7 +76,7 @@ fn stop(harness: &mut Harness) {
 }
 
 fn nodes_of(harness: &Harness, id: &str) -> Vec<usize> {
-    harness.machines.iter().filter(|m| m.shard.client(id).is_some()).map(|m| m.node).collect()
+    harness.machines.iter().filter(|m| m.shard.directory().client(id).is_some()).map(|m| m.node).collect()
 }
 
 fn on_disk(harness: &Harness, at: usize) -> usize {
@@ -100,7 +100,7 @@ fn a_pushed_session_keeps_its_subscriptions_its_window_and_its_qos2_exchanges() 
     harness.publish(other, "s", "queued", 1);
     offer(&mut harness, 1);
     assert_eq!(outcome(&mut harness), (1, 0));
-    assert_eq!(harness.machines[1].shard.client("c").unwrap().username.as_deref(), Some("user"));
+    assert_eq!(harness.machines[1].shard.directory().client("c").unwrap().username.as_deref(), Some("user"));
     assert_eq!(harness.exclusive_filters(), [(1, "x".to_owned(), "c".to_owned())]);
     for topic in ["t", "s", "x"] {
         harness.publish(other, topic, "later", 1);

@@ -111,7 +111,7 @@ fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
         ["Queued s 1", "Queued s 2", "QueueFull s 1", "Offline s 3", "NoSubscribers p 4"]
     );
     let machine = &mut harness.machines[0];
-    let (stats, missed) = (machine.shard.stats(), machine.shard.client("s").unwrap().messages_out.dropped);
+    let (stats, missed) = (machine.shard.stats(), machine.shard.directory().client("s").unwrap().messages_out.dropped);
     assert_eq!((stats.delivery_dropped, stats.delivery_dropped_queue_full, stats.messages_dropped), (2, 1, 1));
     assert_eq!((missed.total, missed.queue_full), (2, 1));
     let drops = machine.shard.take_drops(&mut machine.driver);

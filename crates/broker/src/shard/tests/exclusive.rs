@@ -47,7 +47,11 @@ fn one_client_has_a_filter_exclusively_and_others_can_subscribe_it_plainly() {
     assert_eq!(harness.payloads(a), ["x"]);
     assert_eq!(harness.payloads(b), ["x", "x"]);
     assert_eq!(harness.payloads(old), Vec::<String>::new());
-    let listed: Vec<_> = harness.machines[0].shard.client_subscriptions("a").unwrap();
+    let listed: Vec<_> = harness.machines[0]
+        .shard
+        .directory()
+        .client_subscriptions("a", harness.machines[0].shard.subscriptions())
+        .unwrap();
     assert_eq!(listed[0].filter, "t/1");
     assert_eq!(harness.machines[0].shard.stats().packets_subscribe_error, 2);
     assert_eq!(harness.exclusive_filters(), [(0, "t/+".into(), "b".into()), (0, "t/1".into(), "a".into())]);
@@ -101,7 +105,7 @@ fn a_suback_with_exclusive_filters_keeps_their_order_and_holds_back_later_packet
     harness.settle();
     assert!(harness.machines[0].driver.paused.is_empty());
     assert_eq!(harness.got(a), ["SUBACK 1 1 151 1 1"]);
-    assert_eq!(harness.machines[0].shard.client("a").unwrap().subscriptions, 3);
+    assert_eq!(harness.machines[0].shard.directory().client("a").unwrap().subscriptions, 3);
     harness.disconnect(a, Reason::Success);
     assert_eq!(harness.exclusive_filters(), [(1, "taken".into(), "b".into())]);
 }
@@ -123,7 +127,7 @@ fn subscribing_again_changes_the_options_and_a_plain_subscription_releases_the_f
     // A session has one subscription to a filter. The last SUBSCRIBE decides whether it is exclusive.
     assert_eq!(subscribe(&mut harness, a, &["t"])[0], "SUBACK 1");
     assert_eq!(subscribe(&mut harness, b, &["$exclusive/t"])[0], "SUBACK 1");
-    assert_eq!(harness.machines[0].shard.client("a").unwrap().subscriptions, 1);
+    assert_eq!(harness.machines[0].shard.directory().client("a").unwrap().subscriptions, 1);
     harness.unsubscribe(b, "t");
     assert_eq!(harness.exclusive_filters(), []);
 }
@@ -246,7 +250,7 @@ fn after_a_network_split_the_later_exclusive_subscription_ends() {
     assert_eq!(harness.exclusive_filters(), [(0, "t".into(), "a".into())]);
     let events = &harness.machines[1].driver.events;
     assert!(events.contains(&r#"ExclusiveLost { client: "b", filter: "t" }"#.to_owned()), "{events:?}");
-    assert_eq!(harness.machines[1].shard.client("b").unwrap().subscriptions, 0);
+    assert_eq!(harness.machines[1].shard.directory().client("b").unwrap().subscriptions, 0);
     assert_eq!(harness.machines[1].shard.gauges().filters, 0);
 }
 
@@ -265,7 +269,7 @@ fn a_session_that_arrives_with_the_exclusive_filter_of_another_loses_it() {
     harness.settle();
     harness.wait(200);
     assert_eq!(harness.exclusive_filters(), [(0, "t".into(), "a".into())]);
-    assert_eq!(harness.machines[0].shard.client("b").unwrap().subscriptions, 0);
+    assert_eq!(harness.machines[0].shard.directory().client("b").unwrap().subscriptions, 0);
     harness.unsubscribe(a, "$exclusive/t");
     assert_eq!(harness.exclusive_filters(), []);
     assert_eq!(subscribe(&mut harness, moved, &["$exclusive/t"]), ["SUBACK 1"]);

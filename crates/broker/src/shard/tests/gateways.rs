@@ -121,7 +121,10 @@ fn the_keep_alive_is_listed_but_not_checked() {
     let (device, _) = connect(&mut harness, Kind::Sn, V5);
     assert!(!harness.machines[0].shard.set_keep_alive("d", 1, Now(0)));
     harness.wait(3_600_000);
-    assert_eq!((harness.closed(device), harness.machines[0].shard.client("d").unwrap().keepalive), (None, 60));
+    assert_eq!(
+        (harness.closed(device), harness.machines[0].shard.directory().client("d").unwrap().keepalive),
+        (None, 60)
+    );
 }
 
 #[test]
@@ -171,7 +174,7 @@ fn a_stored_session_has_its_protocol_and_its_last_will_and_address() {
     control(&mut harness, device, Control::Moved(([127, 0, 0, 1], 7).into()));
     let mut harness = restart(&mut harness, 1);
     let watcher = watch(&mut harness);
-    let client = harness.machines[0].shard.client("d").unwrap();
+    let client = harness.machines[0].shard.directory().client("d").unwrap();
     assert_eq!((client.protocol.name(), client.peer.port()), ("MQTT-SN", 7));
     harness.wait(5_000);
     assert_eq!(harness.payloads(watcher), ["third"]);
@@ -194,7 +197,10 @@ fn the_acl_answers_a_gateway_by_the_present_address_of_its_client() {
     }
     let reasons = ["SUCCESS", "SUCCESS", "TOPIC_NAME_INVALID", "NOT_AUTHORIZED"];
     assert_eq!(harness.got(device), reasons.map(|reason| format!("PUBACK 4 {reason}")));
-    assert_eq!((harness.got(watcher).len(), harness.machines[0].shard.client("d").unwrap().subscriptions), (0, 0));
+    assert_eq!(
+        (harness.got(watcher).len(), harness.machines[0].shard.directory().client("d").unwrap().subscriptions),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -203,7 +209,7 @@ fn the_verdict_of_a_back_end_stays_with_a_new_will() {
         let (mut harness, device, watcher) = with_acl(Kind::Sn);
         let (shard, request) = (&mut harness.machines[0].shard, set_will("remote", "x"));
         let (operation, topic) = shard.missing_gateway_verdicts(device.conn, &request, Now(0)).remove(0);
-        shard.store_verdicts(device.conn, vec![AclAnswer { operation, topic, verdict, failure: None, source: None }]);
+        shard.on_verdicts(device.conn, vec![AclAnswer { operation, topic, verdict, failure: None, source: None }]);
         assert_eq!(shard.missing_gateway_verdicts(device.conn, &request, Now(0)), []);
         control(&mut harness, device, request);
         harness.wait(3_600_000);
@@ -221,7 +227,10 @@ fn a_drop_counts_for_its_client_and_only_a_gateway_may_report_it() {
     }
     let shard = &harness.machines[0].shard;
     assert_eq!(
-        (shard.stats().delivery_dropped_too_large, shard.client("d").unwrap().messages_out.dropped.too_large),
+        (
+            shard.stats().delivery_dropped_too_large,
+            shard.directory().client("d").unwrap().messages_out.dropped.too_large
+        ),
         (1, 1)
     );
     assert_eq!(

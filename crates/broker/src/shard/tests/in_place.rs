@@ -26,9 +26,9 @@ fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {
             Publish { dup: false, qos: q(qos), retain: false, topic: "t", packet_id, properties, payload: &[] };
         let m = &mut harness.machines[0];
         let epoch = Epoch(m.driver.epoch().0 + u64::from(is_outdated));
-        let head = m.shard.message_head(publisher.conn, &publish, epoch).unwrap();
+        let head = m.shard.directory().message_head(publisher.conn, &publish, epoch).unwrap();
         let message = Message::from_buffer([head, vec![b'x'; 40_000]].concat().into()).unwrap();
-        m.shard.publish_in_place(publisher.conn, publish, &message, Now(harness.now), &mut m.driver);
+        m.shard.handle_publish_in_place(publisher.conn, publish, &message, Now(harness.now), &mut m.driver);
         for subscriber in subscribers {
             let written = m.driver.outs[&subscriber.conn].unwritten_slices().last().unwrap();
             assert!(written == message.payload());

@@ -31,7 +31,8 @@ fn exactly_once(harness: &mut Harness, c: Conn, payload: &str) {
 }
 
 fn sessions(harness: &Harness) -> Vec<u64> {
-    let of = |node: usize| harness.machines[node].shard.clients().filter(|c| c.client_id == "x").count() as u64;
+    let of =
+        |node: usize| harness.machines[node].shard.directory().clients().filter(|c| c.client_id == "x").count() as u64;
     (0..3).map(of).collect()
 }
 
@@ -292,7 +293,9 @@ fn the_last_session_expiry_decides_whether_a_session_is_persistent() {
     let x = harness.connect(0, "x", PERSISTENT);
     harness.got(x);
     harness.subscribe(x, "t", 1);
-    let lasting = |harness: &Harness| harness.machines[0].shard.persistent_filters();
+    let lasting = |harness: &Harness| {
+        harness.machines[0].shard.subscriptions().persistent_filters(harness.machines[0].shard.directory())
+    };
     assert_eq!(lasting(&harness), ["t"]);
     harness.connect(0, "x", ConnectOptions { expiry: 0, ..PERSISTENT });
     assert!(lasting(&harness).is_empty());
@@ -303,9 +306,16 @@ fn the_last_session_expiry_decides_whether_a_session_is_persistent() {
     harness.subscribe(x, "t", 1);
     let moved = harness.connect(1, "x", PERSISTENT);
     harness.wait(1_000);
-    assert!(lasting(&harness).is_empty() && harness.machines[1].shard.persistent_filters() == ["t"]);
+    assert!(
+        lasting(&harness).is_empty()
+            && harness.machines[1].shard.subscriptions().persistent_filters(harness.machines[1].shard.directory())
+                == ["t"]
+    );
     harness.unsubscribe(moved, "t");
-    assert!(harness.machines[1].shard.persistent_filters().is_empty() && harness.closed(p).is_none());
+    assert!(
+        harness.machines[1].shard.subscriptions().persistent_filters(harness.machines[1].shard.directory()).is_empty()
+            && harness.closed(p).is_none()
+    );
 }
 
 /// [MQTT-4.3.3-2]: the new node may have delivered the messages before it was lost.

@@ -44,7 +44,7 @@ fn divided(options: ConnectOptions<'_>) -> (Harness, Conn, Conn) {
 
 fn notify(harness: &mut Harness, group: SessionGroup, notices: impl IntoIterator<Item = Notice>) {
     let m = &mut harness.machines[0];
-    m.shard.receive_notices(Notices::new(group, notices.into_iter().collect()), Now(0), &mut m.driver);
+    m.shard.handle_notices(Notices::new(group, notices.into_iter().collect()), Now(0), &mut m.driver);
 }
 
 fn batches(harness: &mut Harness) -> Vec<RequestBatch> {
@@ -194,7 +194,7 @@ fn no_message_passes_one_that_the_end_of_the_undivided_group_has_made_void() {
         }
         assert_eq!((harness.got(q).len(), harness.closed(q)), (1, None));
         let shard = &harness.machines[0].shard;
-        assert!(shard.is_batch_lost(void) && !shard.is_batch_committed(void));
+        assert!(shard.raft_log().is_batch_lost(void) && !shard.is_batch_committed(void));
     }
 }
 
@@ -210,5 +210,5 @@ fn a_wipe_refuses_the_waits_of_the_subgroups_and_returns_to_the_undivided_group(
     confirm(&mut harness, UNDIVIDED);
     assert_eq!(harness.got(p), [REFUSED, ACCEPTED]);
     let shard = &harness.machines[0].shard;
-    assert!(shard.is_batch_lost(void) && shard.is_batch_committed(next));
+    assert!(shard.raft_log().is_batch_lost(void) && shard.is_batch_committed(next));
 }

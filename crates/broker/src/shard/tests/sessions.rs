@@ -101,7 +101,7 @@ fn a_node_that_waits_for_a_session_is_answered_if_the_session_ends_with_its_conn
     harness.connect_only(0, "x", PERSISTENT);
     let ask = HandoffMessage::Ask { discard: false, stamp: Stamp { time: u64::MAX, node: 1 } };
     let m = &mut harness.machines[0];
-    m.shard.receive_handoff(Destination::peer(1), &ask.encode("x", 77), Now(harness.now), &mut m.driver);
+    m.shard.handle_handoff(Destination::peer(1), &ask.encode("x", 77), Now(harness.now), &mut m.driver);
     // The CONNACK is too large for this client, and its session ends with the connection.
     let deaf = harness.connect_only(0, "x", ConnectOptions { clean: false, packet_max: 4, ..V5 });
     harness.settle();
@@ -223,7 +223,7 @@ fn a_will_waits_for_its_delay_and_is_cancelled_if_the_client_returns() {
     harness.lose(c);
     harness.wait(5_000);
     assert_eq!(harness.payloads(watch), ["lost"]);
-    assert_eq!(harness.machines[0].shard.client("d"), None);
+    assert_eq!(harness.machines[0].shard.directory().client("d"), None);
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn a_session_moves_to_another_node_with_window_and_queue_in_order() {
         harness.ack(new, id);
     }
     assert_eq!(harness.payloads(new), ["m2", "m3", "m4", "m5", "m6"]);
-    assert_eq!(harness.machines[0].shard.client("x"), None);
+    assert_eq!(harness.machines[0].shard.directory().client("x"), None);
     assert_eq!(harness.machines[1].shard.stats().frames_bad, 0);
 }
 
@@ -583,9 +583,16 @@ fn an_operator_can_list_subscribe_and_end_clients() {
     let m = &mut harness.machines[0];
     assert!(m.shard.subscribe_for_client("c", "a/#", at_least_once(), &mut m.driver));
     assert!(!m.shard.subscribe_for_client("nobody", "a/#", at_least_once(), &mut m.driver));
-    let filters: Vec<_> = m.shard.client_subscriptions("c").unwrap().into_iter().map(|s| s.filter).collect();
+    let filters: Vec<_> = m
+        .shard
+        .directory()
+        .client_subscriptions("c", m.shard.subscriptions())
+        .unwrap()
+        .into_iter()
+        .map(|s| s.filter)
+        .collect();
     assert_eq!(filters, ["$share/g/t", "a/#"]);
-    let info = m.shard.client("c").unwrap();
+    let info = m.shard.directory().client("c").unwrap();
     assert_eq!((info.subscriptions, info.connected, info.expiry_interval), (2, true, 1000));
     assert!(m.shard.unsubscribe_for_client("c", "a/#", &mut m.driver));
     assert!(m.shard.kick("c", Now(0), &mut m.driver) && !m.shard.kick("c", Now(0), &mut m.driver));
@@ -660,10 +667,11 @@ fn the_client_with_the_most_kept_bytes_is_evicted_first() {
     harness.publish(publisher, "t", "12345", 1);
     harness.publish(publisher, "u", "12345", 1);
     let m = &mut harness.machines[0];
-    let greediest: Vec<_> = m.shard.top_memory_users(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
+    let greediest: Vec<_> =
+        m.shard.directory().top_memory_users(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
     assert_eq!(greediest, ["more", "less"]);
     m.shard.evict("more", Now(0), &mut m.driver);
-    assert!(m.shard.client("more").is_none() && m.shard.stats().overload_clients == 1);
+    assert!(m.shard.directory().client("more").is_none() && m.shard.stats().overload_clients == 1);
 }
 
 /// Until PUBREL the same packet identifier means the same message [MQTT-4.3.3-10], but no longer than `await_rel_timeout`. That
@@ -679,7 +687,7 @@ fn a_qos_2_message_is_given_up_if_its_pubrel_does_not_come_in_time() {
         harness.publish(c, "t", payload, 2);
         harness.wait(2_000);
     }
-    assert_eq!(harness.machines[0].shard.client("c").map(|c| c.awaiting_rel), Some(0));
+    assert_eq!(harness.machines[0].shard.directory().client("c").map(|c| c.awaiting_rel), Some(0));
     assert_eq!(harness.machines[0].shard.stats().messages_dropped_await_pubrel_timeout, 1);
     harness.publish(c, "t", "another", 2);
     assert_eq!(harness.payloads(c), ["first", "another"]);

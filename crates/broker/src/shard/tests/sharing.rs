@@ -122,7 +122,7 @@ fn with_acknowledged_dispatch_connected_members_are_preferred() {
     harness.publish(p, "t/1", "waits", 1);
     let waiting: usize = [(0, "a"), (1, "b"), (1, "c")]
         .iter()
-        .map(|(at, id)| harness.machines[*at].shard.client(id).unwrap().mqueue_len)
+        .map(|(at, id)| harness.machines[*at].shard.directory().client(id).unwrap().mqueue_len)
         .sum();
     assert_eq!(waiting, 1);
 }

@@ -132,7 +132,7 @@ fn a_session_that_ends_while_old_ones_are_written_again_does_not_come_back() {
     harness.connect(0, "gone", V5);
     assert!(harness.machines[0].log.last().unwrap().first_needed > 0);
     let harness = restart(&mut harness, 1);
-    assert!(harness.machines[0].shard.client("gone").is_none());
+    assert!(harness.machines[0].shard.directory().client("gone").is_none());
 }
 
 #[test]

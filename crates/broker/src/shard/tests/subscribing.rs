@@ -432,8 +432,8 @@ fn hostile_frames_are_counted_and_dropped() {
     let mut harness = Harness::new(2, 1);
     let m = &mut harness.machines[0];
     for bytes in [&[][..], &[1, 0], &[1; 40], b"\x01\0\0\0\0\0\0\0\0\0\0\0nonsense"] {
-        m.shard.receive_forwarded(model::routing::routes::Destination::peer(1), bytes, &mut m.driver);
-        m.shard.receive_handoff(model::routing::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
+        m.shard.handle_forwarded(model::routing::routes::Destination::peer(1), bytes, &mut m.driver);
+        m.shard.handle_handoff(model::routing::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
     }
     assert_eq!(m.shard.stats().frames_bad, 8);
 }
@@ -452,7 +452,7 @@ fn a_full_mailbox_drops_and_counts_its_oldest_messages() {
     }
     let stats = harness.machines[0].shard.stats();
     assert_eq!((stats.delivery_dropped_queue_full, stats.delivery_dropped), (2, 2));
-    assert_eq!(harness.machines[0].shard.client("c").unwrap().mqueue_dropped, 2);
+    assert_eq!(harness.machines[0].shard.directory().client("c").unwrap().mqueue_dropped, 2);
     let c = harness.connect(0, "c", PERSISTENT);
     assert_eq!(harness.payloads(c), ["m2", "m3", "m4"]);
 }

@@ -32,13 +32,13 @@ fn retain(harness: &mut Harness, p: Conn, topic: &str, qos: u8) -> Ticket {
 
 fn release(harness: &mut Harness, ticket: Ticket, reason: Reason) {
     let m = &mut harness.machines[0];
-    m.shard.release_hold(ticket, reason, Now(0), &mut m.driver);
+    m.shard.on_hold_released(ticket, reason, Now(0), &mut m.driver);
 }
 
 fn confirm(harness: &mut Harness) {
     let m = &mut harness.machines[0];
     let batch = m.shard.take_batch(Now(0)).unwrap().number;
-    m.shard.receive_notices(
+    m.shard.handle_notices(
         Notices::new(SessionGroup::UNDIVIDED, vec![Notice::Confirmed(batch)]),
         Now(0),
         &mut m.driver,

@@ -53,7 +53,7 @@ fn answer(harness: &mut Harness, verdict: Verdict, failure: Option<AclFailure>) 
     let queries = std::mem::take(&mut m.driver.will_queries);
     let count = queries.len();
     for query in queries {
-        m.shard.will_answered(query, &answers, Now(harness.now), &mut m.driver);
+        m.shard.on_will_answered(query, &answers, Now(harness.now), &mut m.driver);
     }
     harness.settle();
     count
@@ -99,7 +99,7 @@ fn the_next_connection_on_any_node_waits_for_the_verdict() {
         harness.settle();
         let may_publish = |harness: &mut Harness| {
             let shard = &mut harness.machines[at].shard;
-            shard.connection("d").is_some() && !shard.awaits_will(next.conn)
+            shard.directory().connection("d").is_some() && !shard.awaits_will(next.conn)
         };
         assert!(!may_publish(&mut harness));
         answer(&mut harness, Allow, None);

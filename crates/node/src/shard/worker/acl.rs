@@ -99,10 +99,10 @@ impl Worker {
         };
         if awaited.is_message && answers.iter().any(is_undecided) {
             // A back end has failed, so disconnect the client. It sends the message again when it reconnects.
-            self.shard.close_malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
+            self.shard.handle_malformed_packet(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
             return;
         }
-        self.shard.store_verdicts(ConnId(at), answers);
+        self.shard.on_verdicts(ConnId(at), answers);
         self.end_acl_wait(at, now);
     }
 
@@ -146,8 +146,8 @@ impl Worker {
         let listener = &self.conns.get(at as usize)?.listener;
         let (zone, listener_port) = (listener.zone.clone(), listener.address.port());
         if !self.asked_clients.contains_key(&at) {
-            let client = self.shard.client_info_at(ConnId(at))?;
-            let id = self.shard.client_identity_at(ConnId(at))?.client_id.to_owned();
+            let client = self.shard.directory().client_info_at(ConnId(at))?;
+            let id = self.shard.directory().client_identity_at(ConnId(at))?.client_id.to_owned();
             let profile = ClientProfile {
                 listener_port,
                 gateway: client.protocol.gateway,

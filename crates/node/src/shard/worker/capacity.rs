@@ -12,7 +12,7 @@ impl Worker {
     /// or memory is short.
     pub(super) fn can_publish_own_messages(&self) -> bool {
         self.effects.accepts_client_messages()
-            && self.shard.log_has_capacity()
+            && self.shard.raft_log().log_has_capacity()
             && self.shared.memory.pressure() < Pressure::Refuse
     }
 

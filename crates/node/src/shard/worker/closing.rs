@@ -14,7 +14,7 @@ impl Worker {
     pub(super) fn drop_connection(&mut self, at: u32, cause: &'static str, now: Now) {
         let Some(conn) = self.conns.get(at as usize) else { return };
         if conn.is_open() {
-            self.shard.on_connection_closed(ConnId(at), now, &mut self.effects);
+            self.shard.handle_connection_closed(ConnId(at), now, &mut self.effects);
         }
         self.remove_connection(at, cause);
     }
@@ -73,7 +73,7 @@ impl Worker {
             overdue.extend((u128::from(now.since(*since)) >= limit.as_millis()).then_some(*at));
         }
         for at in overdue {
-            self.shard.client_identity_at(ConnId(at)).iter().for_each(disconnects::log_idle_reader);
+            self.shard.directory().client_identity_at(ConnId(at)).iter().for_each(disconnects::log_idle_reader);
             self.drop_connection(at, "send_timeout", now);
         }
     }

@@ -45,7 +45,7 @@ impl Worker {
                 send_reply(reply, ());
             }
             ShardCommand::WillAnswered(query, answers) => {
-                if let Some(conn) = shard.will_answered(query, &answers, now, fx) {
+                if let Some(conn) = shard.on_will_answered(query, &answers, now, fx) {
                     self.queue_deferred_input(conn.0);
                 }
             }
@@ -63,7 +63,10 @@ impl Worker {
                 self.begin_batch_review(messages, admission, reply)
             }
             ShardCommand::HaveSubscribers(all, reply) => {
-                send_reply(reply, all.iter().map(|message| shard.has_subscribers(message.view().topic, fx)).collect());
+                send_reply(
+                    reply,
+                    all.iter().map(|message| shard.subscriptions().has_subscribers(message.view().topic, fx)).collect(),
+                );
             }
             ShardCommand::BatchReviewed(result) => self.resume_batch_review(*result),
             ShardCommand::Reviewed(result) => {
@@ -129,7 +132,8 @@ impl Worker {
         let replica = self.host.as_mut().and_then(|host| host.driver.replicas_mut());
         match command {
             ClientCommand::Clients { ids, reply } => {
-                let clients = ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
+                let clients =
+                    ids.iter().filter_map(|id| shard.directory().client(id).or_else(|| replica.as_ref()?.client(id)));
                 let with_traffic = clients.map(|client| {
                     let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
                     let transport = conn.map(|conn| TransportDetails {
@@ -142,7 +146,7 @@ impl Worker {
                 send_reply(reply, with_traffic.collect());
             }
             ClientCommand::Login { client, reply } => {
-                let client = shard.client(&client);
+                let client = shard.directory().client(&client);
                 let conn = client.as_ref().and_then(|client| client.conn);
                 let profile = conn.and_then(|conn| self.asked_clients.get(&conn.0));
                 let grant = client.and_then(|client| client.grant);
@@ -181,7 +185,7 @@ impl Worker {
             }
             ClientCommand::ClearAclCache { client, reply } => {
                 shard.clear_acl_cache(client.as_deref());
-                send_reply(reply, client.is_none_or(|client| shard.client(&client).is_some()));
+                send_reply(reply, client.is_none_or(|client| shard.directory().client(&client).is_some()));
             }
             ClientCommand::Ban { kind, who } => {
                 let client_id = (kind == Kind::ClientId).then_some(&*who);
@@ -199,7 +203,7 @@ impl Worker {
                 send_reply(reply, ());
             }
             ClientCommand::LargestClients { count, reply } => {
-                send_reply(reply, shard.top_memory_users(count, |conn| fx.outs[conn.0 as usize].out.len()));
+                send_reply(reply, shard.directory().top_memory_users(count, |conn| fx.outs[conn.0 as usize].out.len()));
             }
             ClientCommand::Congested(reply) => send_reply(reply, self.congested_clients()),
         }
@@ -214,9 +218,10 @@ impl Worker {
     fn congested_clients(&self) -> Vec<CongestedClient> {
         let congested = self.write_blocked.keys().filter_map(|at| {
             let zone = &self.conns.get(*at as usize)?.listener.zone;
-            let client = self.shard.client_identity_at(ConnId(*at)).filter(|_| zone.conn_congestion_alarm)?;
+            let client =
+                self.shard.directory().client_identity_at(ConnId(*at)).filter(|_| zone.conn_congestion_alarm)?;
             Some(CongestedClient {
-                client: self.shard.client(client.client_id)?,
+                client: self.shard.directory().client(client.client_id)?,
                 bytes: self.effects.outs[*at as usize].out.len(),
                 sustained: zone.conn_congestion_min_alarm_sustain_duration,
             })
@@ -234,14 +239,16 @@ impl Worker {
         if admission == FullQueuePolicy::New
             && (delayed > self.effects.shared.delayed.remaining_capacity()
                 || messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
-                || self.shard.exceed_fan_out_limit(messages, &self.effects))
+                || self.shard.raft_log().exceed_fan_out_limit(messages, self.shard.subscriptions(), &self.effects))
         {
             return None;
         }
         let has_capacity = self.can_publish_own_messages()
             && !messages.iter().any(|message| self.is_blocked_by_buffer(message, admission))
             && !messages.iter().any(|message| self.would_use_full_lane(message.view().topic))
-            && !messages.iter().any(|message| self.shard.lacks_capacity_for(message, &self.effects));
+            && !messages.iter().any(|message| {
+                self.shard.raft_log().lacks_capacity_for_message(message, self.shard.subscriptions(), &self.effects)
+            });
         let (reply, logged) = has_capacity.then(oneshot::channel)?;
         self.publish_with_receipt(messages, admission, reply);
         Some(logged)

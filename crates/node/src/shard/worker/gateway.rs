@@ -25,8 +25,12 @@ impl Worker {
         self.shard.handle_gateway_control(ConnId(at), control, now, &mut self.effects);
         if let Control::Moved(_) = control
             && self.conns[at as usize].listener.zone.enable_ban
-            && self.shard.client_identity_at(ConnId(at)).is_some_and(|client| self.sources.is_banned(&client))
-            && let Some(client) = self.shard.client_info_at(ConnId(at))
+            && self
+                .shard
+                .directory()
+                .client_identity_at(ConnId(at))
+                .is_some_and(|client| self.sources.is_banned(&client))
+            && let Some(client) = self.shard.directory().client_info_at(ConnId(at))
         {
             self.shard.kick(&client.client_id, now, &mut self.effects);
         }

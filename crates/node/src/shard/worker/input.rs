@@ -190,7 +190,7 @@ impl Worker {
         if std::mem::take(&mut conn.input_deferred) {
             self.stalled.remove(&at);
             let silence_ms = || conn.stream.socket().map_or(0, |socket| socket.silence_ms());
-            self.shard.note_late_input(ConnId(at), silence_ms, &self.effects);
+            self.shard.handle_late_input(ConnId(at), silence_ms, &self.effects);
             self.process_buffered_input(at, now);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
@@ -275,7 +275,7 @@ impl Worker {
         }
         if !conn.partial.is_empty() {
             conn.buffer_partial_input(bytes);
-            self.shard.on_partial_packet(ConnId(at), now);
+            self.shard.handle_partial_packet(ConnId(at), now);
             self.process_buffered_input(at, now);
             return;
         }
@@ -283,7 +283,7 @@ impl Worker {
         let used = self.process_packets(at, bytes, now);
         if used < bytes.len() {
             self.buffer_remaining_input(at, bytes[used..].into());
-            self.shard.on_partial_packet(ConnId(at), now);
+            self.shard.handle_partial_packet(ConnId(at), now);
         }
     }
 
@@ -415,7 +415,8 @@ impl Worker {
     fn pause_if_lane_full(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return false };
         let follow_ups = self.effects.observers.follow_up_topics.remove(&at).unwrap_or_default();
-        let own = self.shard.effective_topic(ConnId(at), &publish, &self.effects);
+        let own =
+            self.shard.subscriptions().effective_topic(ConnId(at), &publish, self.shard.directory(), &self.effects);
         let waits = own.iter().chain(&follow_ups).any(|topic| self.would_use_full_lane(topic));
         if waits {
             self.effects.observers.follow_up_topics.extend((!follow_ups.is_empty()).then_some((at, follow_ups)));
@@ -487,7 +488,7 @@ impl Worker {
     fn authenticate_again(&mut self, at: u32, frame: &Frame<'_>, bytes: &[u8], now: Now) {
         let Some(client) = self.authenticated.get_mut(&at) else { return };
         self.shard.count_auth();
-        self.shard.on_partial_packet(ConnId(at), now);
+        self.shard.handle_partial_packet(ConnId(at), now);
         let out = self.effects.out(ConnId(at));
         let answered = match Packet::decode(Version::V5, frame) {
             Ok(Packet::Auth(auth)) => {
@@ -504,7 +505,7 @@ impl Worker {
     /// Ends a connection because of the packet that begins with `bytes`.
     fn close_as_malformed(&mut self, conn: ConnId, reason: Reason, bytes: &[u8], limit: usize, now: Now) {
         self.effects.bad_packet = Some(BadPacket::new(bytes, limit));
-        self.shard.close_malformed(conn, reason, now, &mut self.effects);
+        self.shard.handle_malformed_packet(conn, reason, now, &mut self.effects);
         self.effects.bad_packet = None;
     }
 

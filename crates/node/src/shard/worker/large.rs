@@ -98,7 +98,7 @@ impl Worker {
             return None;
         };
         let (header, payload) = start.split_at(header.len() - publish.payload.len());
-        let head = self.shard.message_head(ConnId(at), &publish, self.effects.epoch)?;
+        let head = self.shard.directory().message_head(ConnId(at), &publish, self.effects.epoch)?;
         let mut message = FillBuffer::new(head.len() + frame.length - header.len());
         message.extend(&head);
         message.extend(payload);
@@ -119,7 +119,7 @@ impl Worker {
         };
         // The message's timestamp is the arrival time of its last byte.
         let mut buffer = large.message;
-        if let Some(head) = self.shard.message_head(ConnId(at), &publish, self.effects.epoch)
+        if let Some(head) = self.shard.directory().message_head(ConnId(at), &publish, self.effects.epoch)
             && head.len() == large.head_bytes
         {
             buffer.overwrite_front(&head);
@@ -132,7 +132,7 @@ impl Worker {
         self.conns[at as usize].bulk_size = PacketSizeClass::of_packet(packet.frame.length);
         self.effects.traffic.in_place += 1;
         let awaited = self.shard.changes_awaiting_disk();
-        self.shard.publish_in_place(ConnId(at), publish, &message, now, &mut self.effects);
+        self.shard.handle_publish_in_place(ConnId(at), publish, &message, now, &mut self.effects);
         self.pause_after_packet_if_needed(at, &packet, awaited);
         None
     }

@@ -58,13 +58,13 @@ impl Worker {
             }
             ShardMessage::Control(input) => self.apply_control_input(&input, now),
             ShardMessage::Release(ticket, reason) => {
-                self.shard.release_hold(ticket, reason, now, &mut self.effects);
+                self.shard.on_hold_released(ticket, reason, now, &mut self.effects);
                 self.release_outputs_after_write();
                 self.release_receipts(ticket, reason);
             }
             ShardMessage::Retained(tickets) => {
                 for ticket in tickets {
-                    self.shard.release_hold(ticket, Reason::Success, now, &mut self.effects);
+                    self.shard.on_hold_released(ticket, Reason::Success, now, &mut self.effects);
                 }
                 self.confirm_receipts();
             }

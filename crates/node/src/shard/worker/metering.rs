@@ -44,7 +44,7 @@ impl Worker {
                 let since = conn.slowed.filter(|(_, end)| now < end.plus(PAUSE_MS_MAX)).map_or(now, |(since, _)| since);
                 conn.slowed = Some((since, until));
                 // A PINGREQ may wait behind this packet. Neither side must take the other for dead.
-                self.shard.on_partial_packet(ConnId(at), now);
+                self.shard.handle_partial_packet(ConnId(at), now);
                 self.stalled.insert(at, since);
                 Some(until)
             }
@@ -72,7 +72,7 @@ impl Worker {
     #[inline(always)]
     pub(super) fn meter_output(&mut self, at: u32, bytes: usize) {
         if let Some(conn) = self.effects.metering.conn_mut(at).filter(|_| bytes > 0) {
-            let total = self.shard.messages_sent_on(ConnId(at)).unwrap_or(conn.messages_out);
+            let total = self.shard.directory().messages_sent_on(ConnId(at)).unwrap_or(conn.messages_out);
             conn.meter.count_sent([total.saturating_sub(conn.messages_out), bytes as u64]);
             conn.messages_out = total;
         }

@@ -33,7 +33,7 @@ impl Worker {
             return;
         }
         for at in self.conns.iter().map(|(at, _)| at as u32) {
-            if let Some(client) = self.shard.client_identity_at(ConnId(at)) {
+            if let Some(client) = self.shard.directory().client_identity_at(ConnId(at)) {
                 observers.track_client(at, client);
             }
             if !watched_before {
@@ -148,7 +148,7 @@ impl Worker {
         }
         let remembered = fx.observers.clients.get(&at).cloned();
         let remembered = remembered.as_ref().map(|(id, peer)| client_identity(id, *peer));
-        if let Some(client) = self.shard.client_identity_at(ConnId(at)).or(remembered) {
+        if let Some(client) = self.shard.directory().client_identity_at(ConnId(at)).or(remembered) {
             let gateway = self.conns.get(at as usize).and_then(Conn::gateway);
             fx.observers.notify(&Event::PacketsReceived { client, version, gateway, bytes }, fx.epoch);
         }
@@ -160,7 +160,7 @@ impl Worker {
         let (fx, Some(conn)) = (&mut self.effects, self.conns.get(at as usize)) else { return };
         let remembered = fx.observers.clients.get(&at).cloned();
         let remembered = remembered.as_ref().map(|(id, peer)| client_identity(id, *peer));
-        if let Some(client) = self.shard.client_identity_at(ConnId(at)).or(remembered)
+        if let Some(client) = self.shard.directory().client_identity_at(ConnId(at)).or(remembered)
             && fx.observers.is_event_wanted(EventKind::PacketsSent, client)
         {
             let bytes = &fx.observers.take_unreported_output(at, &fx.outs[at as usize].out);

@@ -73,7 +73,7 @@ impl Worker {
         if conn.slow_reader && left < SLOW_BYTES / 2 {
             // The output has drained, so the broker resumes the deliveries that it paused for this slow reader.
             conn.slow_reader = false;
-            self.shard.on_writable(ConnId(at), &mut self.effects);
+            self.shard.handle_writable(ConnId(at), &mut self.effects);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         match flushed {

@@ -30,8 +30,8 @@ impl Worker {
     pub(super) fn handle_frames(&mut self, from: Destination, frames: &mut FrameBatch) {
         let (frame_bytes, sent) = (frames.bytes(), self.shard.stats().messages_sent);
         frames.drain(|bytes, shared| match shared {
-            None => self.shard.receive_forwarded(from, bytes, &mut self.effects),
-            Some(message) => self.shard.receive_forwarded_by_ref(from, bytes, &message, &mut self.effects),
+            None => self.shard.handle_forwarded(from, bytes, &mut self.effects),
+            Some(message) => self.shard.handle_forwarded_by_ref(from, bytes, &message, &mut self.effects),
         });
         self.bulk.record_forwarded_frames(frame_bytes, self.shard.stats().messages_sent - sent);
     }

@@ -72,7 +72,7 @@ impl Worker {
         !listeners.is_empty()
             || !logins.is_empty()
             || !answered.is_empty()
-            || self.shard.has_unopened_sessions()
+            || self.shard.raft_log().has_unopened_sessions()
             || (!readable.is_empty() && self.effects.accepts_client_messages())
     }
 

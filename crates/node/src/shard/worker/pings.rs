@@ -26,7 +26,9 @@ impl Worker {
         all.extend(self.stalled.extract_if(.., |_, since| now.since(*since) >= PING_WAIT_MS).map(|(at, _)| at));
         for at in all {
             let Some(conn) = self.conns.get(at as usize).filter(|conn| conn.is_open()) else { continue };
-            if !self.shard.lets_pings_overtake(ConnId(at)) || self.effects.output(ConnId(at)).out.len() > UNREAD_MAX {
+            if !self.shard.directory().lets_pings_overtake(ConnId(at))
+                || self.effects.output(ConnId(at)).out.len() > UNREAD_MAX
+            {
                 continue;
             }
             if conn.input_deferred {
@@ -35,7 +37,7 @@ impl Worker {
                 let (large, bytes) = partial.take();
                 *partial = UnhandledInput::new(
                     large,
-                    self.shard.answer_waiting_pings(ConnId(at), &bytes, now, &mut self.effects),
+                    self.shard.handle_waiting_pings(ConnId(at), &bytes, now, &mut self.effects),
                 );
             }
             if self.effects.output(ConnId(at)).is_held() && !self.conns[at as usize].write_blocked {

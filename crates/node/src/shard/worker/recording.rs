@@ -22,8 +22,12 @@ impl Worker {
     /// Returns whether a PUBLISH must wait for buffer capacity. After `session_quorum_wait` the broker refuses it instead.
     #[inline(never)]
     pub(super) fn must_wait_for_buffer(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
-        let backpressure =
-            self.shard.has_backpressure().then(|| self.backpressure_for_publish(ConnId(at), version, frame)).flatten();
+        let backpressure = self
+            .shard
+            .raft_log()
+            .has_backpressure()
+            .then(|| self.backpressure_for_publish(ConnId(at), version, frame))
+            .flatten();
         self.shard.refuse_next_publish(backpressure);
         let next = match (self.blocked.get(&at).copied(), backpressure) {
             (Some(BufferWaitState::RefusedUntil(end)), _) if now < end => return false,
@@ -33,7 +37,7 @@ impl Worker {
             }
             (Some(BufferWaitState::WaitsSince(since)), _) => {
                 let setting = self.conns[at as usize].listener.zone.session_quorum_wait;
-                match self.shard.may_wait_for_buffer(setting, since, now) {
+                match self.shard.raft_log().may_wait_for_buffer(setting, since, now) {
                     true => BufferWaitState::WaitsSince(since),
                     false => BufferWaitState::RefusedUntil(now.plus(REFUSING_MS)),
                 }
@@ -42,7 +46,7 @@ impl Worker {
         };
         self.blocked.insert(at, next);
         // Refresh the keep-alive: the client's PINGREQ may be stuck behind this packet.
-        self.shard.on_partial_packet(ConnId(at), now);
+        self.shard.handle_partial_packet(ConnId(at), now);
         let BufferWaitState::WaitsSince(since) = next else { return false };
         self.stalled.insert(at, since);
         true
@@ -53,9 +57,9 @@ impl Worker {
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return None };
         (publish.qos > QoS::AtMostOnce).then_some(())?;
         let (shard, epoch) = (&self.shard, self.effects.epoch);
-        let topic = shard.effective_topic(conn, &publish, &self.effects)?;
-        shard.preview_publish_event(conn, &topic, &publish, epoch, |event| {
-            self.effects.observers.backpressure(event, epoch, &|buffer, key| shard.backpressure(buffer, key))
+        let topic = shard.subscriptions().effective_topic(conn, &publish, shard.directory(), &self.effects)?;
+        shard.directory().preview_publish_event(conn, &topic, &publish, epoch, |event| {
+            self.effects.observers.backpressure(event, epoch, &|buffer, key| shard.raft_log().backpressure(buffer, key))
         })
     }
 
@@ -64,13 +68,15 @@ impl Worker {
         let (observers, message) = (&self.effects.observers, &message.view());
         let may_wait = observers.have_buffers
             && message.qos > QoS::AtMostOnce
-            && (admission == FullQueuePolicy::New || self.shard.is_log_short_of_space());
+            && (admission == FullQueuePolicy::New || self.shard.raft_log().is_log_short_of_space());
         let event =
             Event::Published { client: None, message, is_retained: message.retain, is_dup: false, is_lowered: false };
         may_wait
-            && self.shard.has_backpressure()
+            && self.shard.raft_log().has_backpressure()
             && observers
-                .backpressure(&event, self.effects.epoch, &|buffer, key| self.shard.backpressure(buffer, key))
+                .backpressure(&event, self.effects.epoch, &|buffer, key| {
+                    self.shard.raft_log().backpressure(buffer, key)
+                })
                 .is_some()
     }
 }

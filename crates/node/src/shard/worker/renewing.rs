@@ -51,11 +51,11 @@ impl Worker {
         let is_open = conn.is_open();
         let fixed = FixedSettingReasons {
             are_announced: is_open && conn.version.is_v5(),
-            are_replicated: self.shard.is_connection_replicated(ConnId(at)),
+            are_replicated: self.shard.directory().is_connection_replicated(ConnId(at)),
         };
         let Some(after) = self.renewal.new_rules_for(&conn.listener, fixed) else {
             if is_open {
-                self.shard.listener_removed(ConnId(at), now, &mut self.effects);
+                self.shard.handle_listener_removed(ConnId(at), now, &mut self.effects);
             } else {
                 self.remove_connection(at, ConnectionEndCause::ListenerRemoved.name());
             }
@@ -75,7 +75,8 @@ impl Worker {
         if before.matches_limiter(limiter) && !after.matches_limiter(limiter) {
             self.set_rate_limits(conn, after, now);
         }
-        let quota = self.shard.zone_of_connection(conn).map_or(before.routing, |zone| zone.conn_messages_routing);
+        let quota =
+            self.shard.directory().zone_of_connection(conn).map_or(before.routing, |zone| zone.conn_messages_routing);
         let routing = if quota == before.routing { after.routing } else { quota };
         let shared = |limits: &RateLimits| limits.routing_all.as_ref().map(Arc::as_ptr);
         if routing != quota || shared(before) != shared(after) {
@@ -86,7 +87,7 @@ impl Worker {
 
     /// Changes the limits of a connected client. Returns false if the client is not connected to this shard.
     pub(super) fn set_client_limits(&mut self, client: &str, limits: ClientLimitOverride, now: Now) -> bool {
-        let Some(conn) = self.shard.connection(client) else { return false };
+        let Some(conn) = self.shard.directory().connection(client) else { return false };
         let Some(connection) = self.conns.get(conn.0 as usize) else { return false };
         let usual = connection.listener.rate_limits.clone();
         match limits {
@@ -113,8 +114,12 @@ impl Worker {
         }
         for at in slots.clone() {
             if let Some(conn) = self.effects.metering.conn(at).and(self.conns.get(at as usize)) {
-                let quota =
-                    self.shard.zone_of_connection(ConnId(at)).unwrap_or(&conn.listener.zone).conn_messages_routing;
+                let quota = self
+                    .shard
+                    .directory()
+                    .zone_of_connection(ConnId(at))
+                    .unwrap_or(&conn.listener.zone)
+                    .conn_messages_routing;
                 self.set_zone(ConnId(at), quota);
             }
         }

@@ -139,7 +139,7 @@ impl Worker {
         }
         if self.commit_round.is_none() && (has_postponed || expects_batches || !self.early_batches.is_empty()) {
             let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
-            let interval = commit_rounds::interval(has_peers, self.shard.is_divided());
+            let interval = commit_rounds::interval(has_peers, self.shard.raft_log().is_divided());
             let since_1970 = UNIX_EPOCH.elapsed().unwrap_or_default();
             self.commit_round = Some(CommitRound::next(interval, Instant::now(), since_1970));
         }
@@ -224,7 +224,7 @@ impl Worker {
     }
 
     pub(super) fn handle_replica_notifications(&mut self, notices: Notices, now: Now) {
-        self.shard.receive_notices(notices, now, &mut self.effects);
+        self.shard.handle_notices(notices, now, &mut self.effects);
         self.confirm_receipts();
     }
 }

@@ -21,9 +21,9 @@ impl Worker {
         now: Now,
     ) {
         for (postponed, revision) in close(&mut self.effects.reviews) {
-            match self.shard.connection_awaiting_review(&postponed) {
+            match self.shard.directory().connection_awaiting_review(&postponed) {
                 Some(conn) => self.resume_conn_after_review(conn, postponed, revision, now),
-                None => self.shard.resume_after_review(postponed, revision, now, &mut self.effects),
+                None => self.shard.on_review_done(postponed, revision, now, &mut self.effects),
             }
         }
     }
@@ -44,7 +44,7 @@ impl Worker {
         let awaited = self.shard.changes_awaiting_disk();
         let is_answered = postponed.needs_ack();
         self.effects.output(conn).pause = InputPause::None;
-        self.shard.resume_after_review(postponed, revision, now, &mut self.effects);
+        self.shard.on_review_done(postponed, revision, now, &mut self.effects);
         let is_forwarded = is_answered && !self.effects.siblings_with_frames().is_empty();
         if self.storing.is_on && (is_forwarded || self.shard.changes_awaiting_disk() != awaited) {
             self.effects.hold_until_stored(conn);
@@ -80,7 +80,7 @@ impl Worker {
     pub(super) fn awaits_previous_connection(&mut self, at: u32, now: Now) -> bool {
         let Some(pending) = self.conns.get_mut(at as usize).and_then(Conn::pending) else { return false };
         let PendingStep::Queued(login) = &mut pending.step else { return false };
-        if let Some(earlier) = self.shard.connection(&login.client_id)
+        if let Some(earlier) = self.shard.directory().connection(&login.client_id)
             && let Some(waiting) = self.effects.reviews.conns.get_mut(&earlier.0)
             && now.since(*login.waits_since.get_or_insert(now)) < SUCCESSOR_WAIT_MS
             && let Some(login) = pending.step.take_login_if(|_| true)

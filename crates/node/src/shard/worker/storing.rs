@@ -110,7 +110,7 @@ impl Worker {
     /// Returns metrics of this shard's stored sessions and of the connections that wait for the disk.
     pub(super) fn durable_sessions(&self, now: Now) -> StoredSessions {
         let Gauges { sessions_stored: sessions, session_log_bytes: log_bytes, .. } = self.shard.gauges();
-        let (mut waiting, mut waiting_ms) = self.shard.log_wait_stats(now);
+        let (mut waiting, mut waiting_ms) = self.shard.raft_log().log_wait_stats(now);
         for turn in &self.storing.turns {
             let count = self.connections_waiting_for(turn).count() as u64;
             if count > 0 {

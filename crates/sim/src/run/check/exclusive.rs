@@ -13,8 +13,11 @@ pub fn claims_match(world: &World) -> Verdict {
     let mut found = None;
     for (n, host) in world.hosts.iter().enumerate() {
         let Some(process) = &host.process else { continue };
-        let mut in_shards: Vec<_> =
-            process.workers.iter().flat_map(|worker| worker.shard.exclusive_filters()).collect();
+        let mut in_shards: Vec<_> = process
+            .workers
+            .iter()
+            .flat_map(|worker| worker.shard.subscriptions().exclusive_holders(worker.shard.directory()))
+            .collect();
         let mut claimed: Vec<_> = process.control.exclusive_claims().held_claims().collect();
         in_shards.sort_unstable();
         claimed.sort_unstable();
@@ -33,7 +36,11 @@ pub fn has_one_client(run: &Run<'_>) -> Verdict {
     let mut holders = BTreeMap::new();
     for (host, process) in run.world.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.process.as_ref()?)))
     {
-        for (filter, client) in process.workers.iter().flat_map(|worker| worker.shard.exclusive_filters()) {
+        for (filter, client) in process
+            .workers
+            .iter()
+            .flat_map(|worker| worker.shard.subscriptions().exclusive_holders(worker.shard.directory()))
+        {
             // A replicated session has released its filters while it was offline, and asks for them again when it resumes.
             let is_claimed = || process.control.exclusive_claims().held_claims().any(|it| it == (filter, client));
             if run.plan.is_quorum() && !is_claimed() {

@@ -16,7 +16,7 @@ pub fn are_kept(world: &World) -> Verdict {
         // A merge adds the packet identifiers that the client has to release to its window.
         let may_merge = host.replication.alone_after.is_some();
         for worker in &process.workers {
-            for client in worker.shard.clients() {
+            for client in worker.shard.directory().clients() {
                 let is_limited = client.mqueue_max > 0;
                 if (is_limited && client.mqueue_len > client.mqueue_max + if client.connected { REPLAY } else { 0 })
                     || (client.inflight > client.inflight_max && !may_merge)

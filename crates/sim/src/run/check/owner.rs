@@ -19,7 +19,7 @@ pub fn is_single(world: &World) -> Verdict {
             claims.entry((cluster, id)).or_default().push(host.name.as_str().to_owned());
         }
         for worker in &process.workers {
-            for client in worker.shard.clients() {
+            for client in worker.shard.directory().clients() {
                 sessions.entry((cluster, client.client_id)).or_default().push(host.name.as_str().to_owned());
             }
         }

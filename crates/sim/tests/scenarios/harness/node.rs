@@ -164,7 +164,7 @@ impl Node {
         let mut count = 0;
         self.each_shard(|shard, now, fx| {
             for (query, wanted) in std::mem::take(&mut fx.io.acl_queries) {
-                shard.will_answered(query, &Vec::from_iter(wanted.into_iter().map(answer)), now, fx);
+                shard.on_will_answered(query, &Vec::from_iter(wanted.into_iter().map(answer)), now, fx);
                 count += 1;
             }
         });
@@ -435,7 +435,7 @@ impl Node {
     /// Tells the shards whether a relay queue is full. A real one would take 128 MiB on each replica.
     pub fn report_full_relay_queue(&self, source: SessionGroup, target: SessionGroup, is_full: bool) {
         self.each_shard(|shard, now, fx| {
-            shard.receive_notices(Notices::of_full_relay_queue(source, target, is_full), now, fx)
+            shard.handle_notices(Notices::of_full_relay_queue(source, target, is_full), now, fx)
         });
     }
 
@@ -511,7 +511,12 @@ impl Node {
     /// A client with or without a connection, as `emqx_ctl clients show` has it.
     pub fn show(&self, id: &str) -> Option<ClientInfo> {
         let world = self.stage.world();
-        let own = world.hosts[self.number].process.as_ref()?.workers.iter().find_map(|worker| worker.shard.client(id));
+        let own = world.hosts[self.number]
+            .process
+            .as_ref()?
+            .workers
+            .iter()
+            .find_map(|worker| worker.shard.directory().client(id));
         own.or_else(|| world.hosts[lister_of(&world, self.number, id)].replicas()?.client(id))
     }
 

@@ -64,7 +64,7 @@ impl PeerHolders {
     }
 
     pub(super) fn begin_absence<'a>(&mut self, filters: impl Iterator<Item = &'a Arc<str>>, now: Now) {
-        if !self.is_complete || self.entries.len() == 0 {
+        if !self.is_complete || self.entries.is_empty() {
             return;
         }
         let mut absence = AbsentPeerState::default();

@@ -80,7 +80,7 @@ impl ImportedSession {
         writer.finish().map_or(Ok(()), write)
     }
 
-    fn to_client(&self, zone: Arc<Zone>, now: Epoch) -> Client {
+    pub(crate) fn to_client(&self, zone: Arc<Zone>, now: Epoch) -> Client {
         let header = SessionHeader {
             stamp: Stamp { time: now.0 << 16, node: 0 },
             created_at: now.0,

@@ -5,7 +5,10 @@ use std::collections::btree_map::Entry;
 use mqtt::Now;
 
 use super::state::{FlushWaiter, RelayedFlush};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use replica::SessionGroup;
 use replica::relays::formats::RelayRequest;
@@ -27,24 +30,53 @@ impl Shard {
         for waiter in flush.waiters {
             match waiter {
                 FlushWaiter::Adoption { slot, serial } => self.on_adoption_flushed(slot, serial, now, fx),
-                FlushWaiter::Connection { slot, serial } => self.request_direct_path(slot, serial, now),
+                FlushWaiter::Connection { slot, serial } => self.sessions.outbox.request_direct_path(slot, serial, now),
                 FlushWaiter::StandIn(slot) => {
                     if now < flush.give_up_at {
-                        self.queue_missed_messages(slot, now);
+                        self.sessions.outbox.queue_missed_messages(
+                            slot,
+                            now,
+                            &mut self.clients,
+                            &self.sessions.registry,
+                        );
                     }
                     self.end_stand_in(slot, now, fx);
                 }
             }
         }
         if !flush.next.is_empty() {
-            self.await_flush(group, flush.next, now);
+            self.sessions.outbox.await_flush(group, flush.next, now, &mut self.clients, &self.subscriptions);
         }
     }
 
+    pub(in crate::sessions) fn sweep_path_changes(&mut self, now: Now, fx: &mut impl Effects) {
+        for (group, next) in std::mem::take(&mut self.sessions.outbox.paths.confirmed) {
+            next.into_iter().for_each(|(index, shards)| {
+                self.sessions.outbox.confirm_flush(group, index, shards, &mut self.clients, &self.subscriptions)
+            });
+        }
+        let paths = &self.sessions.outbox.paths;
+        let stand_ins =
+            Vec::from_iter(paths.stand_ins.iter().filter(|(_, it)| it.give_up_at <= now).map(|(slot, _)| *slot));
+        let flushes =
+            Vec::from_iter(paths.flushes.iter().filter(|(_, it)| it.give_up_at <= now).map(|(of, it)| (*of, it.round)));
+        stand_ins.into_iter().for_each(|slot| self.end_stand_in(slot, now, fx));
+        flushes.into_iter().for_each(|(group, round)| self.on_paths_flushed(group, round, now, fx));
+    }
+}
+
+impl RaftOutbox {
     /// Confirms a flush behind the messages of this shard, also the relayed ones. One answer serves all further flushes until the
     /// next sweep, so that many CONNECTs do not cost a request of each shard.
-    pub(in crate::sessions) fn confirm_flush(&mut self, group: SessionGroup, index: u64, shards: u16) {
-        let (outbox, shard) = (&mut self.sessions.outbox, self.subscriptions.destination.number());
+    pub(in crate::sessions) fn confirm_flush(
+        &mut self,
+        group: SessionGroup,
+        index: u64,
+        shards: u16,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        let (outbox, shard) = (&mut *self, subscriptions.destination.number());
         if outbox.paths.confirmed.entry(group).and_modify(|next| *next = Some((index, shards))).or_default().is_some() {
             return;
         }
@@ -53,7 +85,7 @@ impl Shard {
             let is_open = outbox.paths.relayed[source.index()].contains(group)
                 || outbox.paths.relay_waits.values().any(|it| (it.source, it.target) == (source, group));
             if is_open && outbox[source].is_ready() {
-                let (targets, number) = (group.into(), self.clients.next_serial());
+                let (targets, number) = (group.into(), clients.next_serial());
                 outbox.push_extension(source, &Extension::Relay(RelayRequest::Await { targets, shard, number }));
                 outbox.paths.relayed[source.index()].remove(group);
                 outbox.paths.relay_waits.insert(number, RelayedFlush { source, target: group, index, shards });
@@ -66,26 +98,13 @@ impl Shard {
     }
 
     /// Ends a wait for a relay queue, and the earlier ones whose notices are lost.
-    pub(in crate::sessions) fn confirm_relayed_flush(&mut self, number: u64) {
-        let (outbox, shard) = (&mut self.sessions.outbox, self.subscriptions.destination.number());
+    pub(in crate::sessions) fn confirm_relayed_flush(&mut self, number: u64, subscriptions: &Subscriptions) {
+        let (outbox, shard) = (&mut *self, subscriptions.destination.number());
         let waits = &mut outbox.paths.relay_waits;
         let Some(&RelayedFlush { source, target, index, shards }) = waits.get(&number) else { return };
         waits.retain(|other, it| *other > number || (it.source, it.target) != (source, target));
         if waits.values().all(|it| (it.target, it.index) != (target, index)) {
             outbox.push_extension(target, &Extension::Flushed { index, shard, shards });
         }
-    }
-
-    pub(in crate::sessions) fn sweep_path_changes(&mut self, now: Now, fx: &mut impl Effects) {
-        for (group, next) in std::mem::take(&mut self.sessions.outbox.paths.confirmed) {
-            next.into_iter().for_each(|(index, shards)| self.confirm_flush(group, index, shards));
-        }
-        let paths = &self.sessions.outbox.paths;
-        let stand_ins =
-            Vec::from_iter(paths.stand_ins.iter().filter(|(_, it)| it.give_up_at <= now).map(|(slot, _)| *slot));
-        let flushes =
-            Vec::from_iter(paths.flushes.iter().filter(|(_, it)| it.give_up_at <= now).map(|(of, it)| (*of, it.round)));
-        stand_ins.into_iter().for_each(|slot| self.end_stand_in(slot, now, fx));
-        flushes.into_iter().for_each(|(group, round)| self.on_paths_flushed(group, round, now, fx));
     }
 }

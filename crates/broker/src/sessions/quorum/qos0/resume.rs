@@ -10,8 +10,11 @@
 use mqtt::Now;
 
 use super::state::{FlushWaiter, GroupFlush, LoggedMessages, OverlapStep, PathOverlap};
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::attachment::Attachment;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
 use model::timing::replica::LAG_MS;
@@ -23,42 +26,67 @@ use replica::request::Extension;
 const RECENT_MAX: u64 = 4_096;
 
 impl Shard {
-    /// `end` is the end of the queue.
-    pub(in crate::sessions) fn begin_overlap(&mut self, slot: u32, end: u64) {
-        if let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot) {
-            let (step, first, logged) =
-                (OverlapStep::Logged, end.saturating_sub(RECENT_MAX), LoggedMessages::default());
-            feed.overlap = Some(PathOverlap { step, first, skips_from: None, logged });
-            self.clients[slot].mailbox.set_has_two_paths(true);
-        }
-    }
-
     /// Takes the next step after a sync with the other nodes.
     pub(in crate::sessions) fn advance_overlap(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
-        let Some(Attachment { group, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial) else {
+        let Some(Attachment { group, feed: Some(feed), .. }) =
+            self.sessions.outbox.attachment_with_serial(slot, serial)
+        else {
             return;
         };
         let (group, Some(overlap)) = (*group, &mut feed.overlap) else { return };
         if overlap.step == OverlapStep::Logged {
-            self.await_flush(group, vec![FlushWaiter::Connection { slot, serial }], now);
+            self.sessions.outbox.await_flush(
+                group,
+                vec![FlushWaiter::Connection { slot, serial }],
+                now,
+                &mut self.clients,
+                &self.subscriptions,
+            );
         } else {
             overlap.step = OverlapStep::Arrived(feed.late.back().map_or(0, |(until, _)| *until));
             self.feed_mailbox(slot, fx);
         }
     }
 
+    /// Opens the direct path although the Raft log has not confirmed that it has stopped.
+    pub(in crate::sessions) fn force_direct_path(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
+        let Some(Attachment { received, backlog, feed: Some(feed), .. }) =
+            self.sessions.outbox.attachment_with_serial(slot, serial)
+        else {
+            return;
+        };
+        feed.overlap.iter_mut().for_each(|overlap| overlap.skips_from = Some(backlog.end.max(*received)));
+        self.sessions.outbox.open_direct_path(slot, serial, 0);
+        self.feed_touched_mailboxes(fx);
+    }
+}
+
+impl RaftOutbox {
+    /// `end` is the end of the queue.
+    pub(in crate::sessions) fn begin_overlap(&mut self, slot: u32, end: u64, clients: &mut Directory) {
+        if let Some(feed) = self.ensure_delivery_feed(slot) {
+            let (step, first, logged) =
+                (OverlapStep::Logged, end.saturating_sub(RECENT_MAX), LoggedMessages::default());
+            feed.overlap = Some(PathOverlap { step, first, skips_from: None, logged });
+            clients[slot].mailbox.set_has_two_paths(true);
+        }
+    }
+
     /// Waits until a group has applied the requests that any running shard has made so far.
-    pub(in crate::sessions) fn await_flush(&mut self, group: SessionGroup, mut waiters: Vec<FlushWaiter>, now: Now) {
-        let outbox = &mut self.sessions.outbox;
-        if let Some(flush) = outbox.paths.flushes.get_mut(&group) {
+    pub(in crate::sessions) fn await_flush(
+        &mut self,
+        group: SessionGroup,
+        mut waiters: Vec<FlushWaiter>,
+        now: Now,
+        clients: &mut Directory,
+        subscriptions: &Subscriptions,
+    ) {
+        if let Some(flush) = self.paths.flushes.get_mut(&group) {
             return flush.next.append(&mut waiters);
         }
-        let (shard, round) = (self.subscriptions.destination.number(), self.clients.next_serial() | OF_RUNNING_NODES);
-        outbox
-            .paths
-            .flushes
-            .insert(group, GroupFlush { round, give_up_at: now.plus(LAG_MS), waiters, next: Vec::new() });
-        outbox.push_extension(group, &Extension::Flush { shard, round });
+        let (shard, round) = (subscriptions.destination.number(), clients.next_serial() | OF_RUNNING_NODES);
+        self.paths.flushes.insert(group, GroupFlush { round, give_up_at: now.plus(LAG_MS), waiters, next: Vec::new() });
+        self.push_extension(group, &Extension::Flush { shard, round });
     }
 
     pub(in crate::sessions) fn request_direct_path(&mut self, slot: u32, serial: u64, now: Now) {
@@ -67,27 +95,15 @@ impl Shard {
         };
         feed.overlap.iter_mut().for_each(|overlap| overlap.step = overlap.step.max(OverlapStep::Ending));
         let (group, handle, skips_from) = (*group, *handle, feed.overlap.as_ref().and_then(|it| it.skips_from));
-        let outbox = &mut self.sessions.outbox;
-        skips_from.inspect(|first| outbox.push_extension(group, &Extension::DropQos0(handle, *first)));
-        outbox.push_extension(group, &Extension::DirectQos0(handle));
+        skips_from.inspect(|first| self.push_extension(group, &Extension::DropQos0(handle, *first)));
+        self.push_extension(group, &Extension::DirectQos0(handle));
         let until = match skips_from {
             Some(_) => Now(u64::MAX),
-            None if outbox[group].quorum_timeout.reaches_quorum() || outbox[group].is_ready() => now.plus(LAG_MS),
+            None if self[group].quorum_timeout.reaches_quorum() || self[group].is_ready() => now.plus(LAG_MS),
             None => now,
         };
-        let (batch, then) = (outbox.next_batch(), AfterCommit::DirectQos0);
-        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
-    }
-
-    /// Opens the direct path although the Raft log has not confirmed that it has stopped.
-    pub(in crate::sessions) fn force_direct_path(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
-        let Some(Attachment { received, backlog, feed: Some(feed), .. }) = self.attachment_with_serial(slot, serial)
-        else {
-            return;
-        };
-        feed.overlap.iter_mut().for_each(|overlap| overlap.skips_from = Some(backlog.end.max(*received)));
-        self.open_direct_path(slot, serial, 0);
-        self.feed_touched_mailboxes(fx);
+        let (batch, then) = (self.next_batch(), AfterCommit::DirectQos0);
+        self.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
     }
 
     pub(in crate::sessions) fn on_direct_path_committed(&mut self, slot: u32, serial: u64) {
@@ -105,10 +121,10 @@ impl Shard {
         let end = feed.late_until.max(end);
         (overlap.step, feed.late_until) = (OverlapStep::Direct, end);
         feed.late.iter_mut().for_each(|(until, _)| *until = end);
-        self.sessions.outbox.schedule_mailbox_refill(slot);
+        self.schedule_mailbox_refill(slot);
     }
 
     fn attachment_with_serial(&mut self, slot: u32, serial: u64) -> Option<&mut Attachment> {
-        self.sessions.outbox.attachment_mut(slot).filter(|own| own.serial == serial)
+        self.attachment_mut(slot).filter(|own| own.serial == serial)
     }
 }

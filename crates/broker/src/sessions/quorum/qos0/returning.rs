@@ -5,46 +5,15 @@ use std::collections::BTreeMap;
 
 use mqtt::Now;
 
+use crate::clients::directory::Directory;
 use crate::effects::Effects;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
 use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
 use replica::SessionGroups;
 
 impl Shard {
-    /// The groups whose leader this node lacks, or has lacked a moment ago.
-    pub(in crate::sessions) fn groups_out_of_touch(&self, now: Now) -> SessionGroups {
-        let outbox = &self.sessions.outbox;
-        outbox
-            .groups()
-            .iter()
-            .filter(|group| outbox[*group].outage.1.is_none_or(|end| now.since(end) < LAG_MS))
-            .collect()
-    }
-
-    /// Holds the direct messages of the sessions in these groups. The wait outlasts the time after which a node ends its
-    /// connections if only its peers have a leader.
-    pub(in crate::sessions) fn hold_direct_messages(&mut self, groups: SessionGroups, now: Now) {
-        let (outbox, mut held) = (&mut self.sessions.outbox, BTreeMap::<_, (u64, Vec<u32>)>::new());
-        for slot in self.clients.slots() {
-            if let Some(group) = outbox.attachment_mut(slot).filter(|own| own.switch.is_none()).map(|own| own.group)
-                && groups.contains(group)
-                && self.clients[slot].zone.mqueue_store_qos0
-                && !self.clients[slot].subscriptions().is_empty()
-                && let Some(feed) = outbox.ensure_delivery_feed(slot)
-            {
-                let (serial, slots) = held.entry(group).or_insert_with(|| (self.clients.next_serial(), Vec::new()));
-                feed.held_by = Some(*serial);
-                slots.push(slot);
-                self.clients[slot].mailbox.set_has_two_paths(true);
-            }
-        }
-        for (group, (serial, slots)) in held {
-            let (batch, until, then) = (outbox.next_batch(), now.plus(SHORT_WAIT_MS), AfterCommit::HeldQos0(slots));
-            outbox.push_wait(group, CommitWait { batch, slot: 0, serial, since: now, until, is_patient: true, then });
-        }
-    }
-
     pub(in crate::sessions) fn release_direct_messages(&mut self, slots: &[u32], serial: u64, fx: &mut impl Effects) {
         for &slot in slots {
             if let Some(feed) = self.sessions.outbox.delivery_feed_mut(slot).filter(|it| it.held_by == Some(serial)) {
@@ -52,6 +21,41 @@ impl Shard {
                 self.clients[slot].mailbox.set_has_two_paths(feed.overlap.is_some());
                 self.feed_mailbox(slot, fx);
             }
+        }
+    }
+}
+
+impl RaftOutbox {
+    /// The groups whose leader this node lacks, or has lacked a moment ago.
+    pub(in crate::sessions) fn groups_out_of_touch(&self, now: Now) -> SessionGroups {
+        self.groups().iter().filter(|group| self[*group].outage.1.is_none_or(|end| now.since(end) < LAG_MS)).collect()
+    }
+
+    /// Holds the direct messages of the sessions in these groups. The wait outlasts the time after which a node ends its
+    /// connections if only its peers have a leader.
+    pub(in crate::sessions) fn hold_direct_messages(
+        &mut self,
+        groups: SessionGroups,
+        now: Now,
+        clients: &mut Directory,
+    ) {
+        let (outbox, mut held) = (&mut *self, BTreeMap::<_, (u64, Vec<u32>)>::new());
+        for slot in clients.slots() {
+            if let Some(group) = outbox.attachment_mut(slot).filter(|own| own.switch.is_none()).map(|own| own.group)
+                && groups.contains(group)
+                && clients[slot].zone.mqueue_store_qos0
+                && !clients[slot].subscriptions().is_empty()
+                && let Some(feed) = outbox.ensure_delivery_feed(slot)
+            {
+                let (serial, slots) = held.entry(group).or_insert_with(|| (clients.next_serial(), Vec::new()));
+                feed.held_by = Some(*serial);
+                slots.push(slot);
+                clients[slot].mailbox.set_has_two_paths(true);
+            }
+        }
+        for (group, (serial, slots)) in held {
+            let (batch, until, then) = (outbox.next_batch(), now.plus(SHORT_WAIT_MS), AfterCommit::HeldQos0(slots));
+            outbox.push_wait(group, CommitWait { batch, slot: 0, serial, since: now, until, is_patient: true, then });
         }
     }
 }

@@ -11,9 +11,12 @@ use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now};
 
 use super::state::{FlushWaiter, OverlapStep, STAND_IN_SLOTS, StandIn};
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::Effects;
+use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
+use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::quorum::fetch::{LIVE, queued_message_bytes};
 use crate::sessions::quorum::order::WaitLimit;
 use crate::sessions::quorum::outbox::RaftOutbox;
@@ -33,9 +36,62 @@ use replica::request::{CheckedMessageBytes, Extension, MissedMessages};
 const BYTES_MAX: usize = 8 << 20;
 
 impl Shard {
+    /// All messages that took only the direct path have arrived.
+    pub(in crate::sessions) fn close_stand_in(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let Some(own) = self.sessions.outbox.paths.stand_ins.get_mut(&slot) else { return };
+        if own.messages.is_empty() {
+            return self.end_stand_in(slot, now, fx);
+        }
+        own.subscriptions.drain(..).for_each(|ended| self.subscriptions.remove_stand_in(slot, ended, fx));
+        let id = Arc::clone(&own.id);
+        self.sessions.outbox.await_flush(
+            self.sessions.outbox.group_of(&id),
+            vec![FlushWaiter::StandIn(slot)],
+            now,
+            &mut self.clients,
+            &self.subscriptions,
+        );
+    }
+
+    /// Drops the messages that a stand-in still has, and lets the next CONNECT go on.
+    pub(in crate::sessions) fn end_stand_in(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let outbox = &mut self.sessions.outbox;
+        let Some(StandIn { id, subscriptions, messages, .. }) = outbox.paths.stand_ins.remove(&slot) else {
+            return;
+        };
+        outbox.paths.ids.remove(&id);
+        subscriptions.into_iter().for_each(|ended| self.subscriptions.remove_stand_in(slot, ended, fx));
+        // The queue may have these messages, so they do not count as dropped.
+        outbox.paths.bytes -= messages.iter().map(|(_, queued)| queued_message_bytes(queued)).sum::<usize>();
+        if outbox.releasing.get(&id).is_some_and(|release| release.is_over()) {
+            self.sessions.outbox.release_claim(
+                self.sessions.outbox.group_of(&id),
+                &id,
+                0,
+                &self.clients,
+                &self.settings,
+                fx,
+            );
+        }
+        let is_attaching =
+            |slot: &u32| matches!(self.clients[*slot].state.transit(), Some(Transit::Attaching(it)) if it.is_deferred);
+        if let Some(slot) = self.clients.find(&id).filter(is_attaching) {
+            self.send_attach_request(slot, now, fx);
+        }
+    }
+}
+
+impl ShardSessions {
     /// Leaves a stand-in for a client that is detached in the same batch, if its session keeps QoS 0 messages.
-    pub(in crate::sessions) fn leave_stand_in(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+    pub(in crate::sessions) fn leave_stand_in(
+        &mut self,
+        slot: u32,
+        now: Now,
+        clients: &mut Directory,
+        index: &mut Subscriptions,
+        fx: &mut impl Effects,
+    ) {
+        let (client, outbox) = (&clients[slot], &mut self.outbox);
         let (group, id) = (outbox.group_of(&client.id), Arc::clone(&client.id));
         let subscriptions = Vec::from_iter(client.subscriptions().iter().copied().filter(|own| own.group().is_none()));
         let is_wanted = client.expiry > 0 && client.zone.mqueue_store_qos0 && !subscriptions.is_empty();
@@ -61,7 +117,7 @@ impl Shard {
             logged: feed.overlap.map(|overlap| overlap.logged).unwrap_or_default(),
             end: own.received.max(own.backlog.end),
             give_up_at: now.plus(limit),
-            had_unreachable_peer: self.sessions.registry.has_unreachable_peer(),
+            had_unreachable_peer: self.registry.has_unreachable_peer(),
         };
         let mut unsent = Vec::new();
         for queued in client.mailbox.iter() {
@@ -73,71 +129,45 @@ impl Shard {
         let least = if step == Some(OverlapStep::Ending) { stand_in.end } else { taken };
         let late = feed.late.into_iter().filter(|(_, queued)| stand_in.logged.admits_direct(&queued.message));
         unsent.extend(late.map(|(until, queued)| (until.max(least), queued)));
-        let slot = STAND_IN_SLOTS + (self.clients.next_serial() % u64::from(STAND_IN_SLOTS)) as u32;
-        stand_in.subscriptions.iter().for_each(|own| self.subscriptions.add_stand_in(slot, *own, fx));
+        let slot = STAND_IN_SLOTS + (clients.next_serial() % u64::from(STAND_IN_SLOTS)) as u32;
+        stand_in.subscriptions.iter().for_each(|own| index.add_stand_in(slot, *own, fx));
         outbox.paths.stand_ins.insert(slot, stand_in);
         outbox.paths.ids.insert(id);
         unsent.into_iter().for_each(|(position, queued)| outbox.keep_missed(slot, position, queued));
-        self.run_when_applied_by_all(group, slot, AfterCommit::StandIn, WaitLimit::LAG, now);
+        self.outbox.run_when_applied_by_all(group, slot, AfterCommit::StandIn, WaitLimit::LAG, now, clients);
     }
+}
 
-    /// All messages that took only the direct path have arrived.
-    pub(in crate::sessions) fn close_stand_in(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let Some(own) = self.sessions.outbox.paths.stand_ins.get_mut(&slot) else { return };
-        if own.messages.is_empty() {
-            return self.end_stand_in(slot, now, fx);
-        }
-        own.subscriptions.drain(..).for_each(|ended| self.subscriptions.remove_stand_in(slot, ended, fx));
-        let id = Arc::clone(&own.id);
-        self.await_flush(self.sessions.outbox.group_of(&id), vec![FlushWaiter::StandIn(slot)], now);
-    }
-
-    pub(super) fn queue_missed_messages(&mut self, slot: u32, now: Now) {
-        let outbox = &mut self.sessions.outbox;
+impl RaftOutbox {
+    pub(super) fn queue_missed_messages(
+        &mut self,
+        slot: u32,
+        now: Now,
+        clients: &mut Directory,
+        registry: &ClaimRegistry,
+    ) {
         // The flush has not waited for a peer that was lost meanwhile, so its messages could still be queued.
-        let is_complete =
-            |own: &&mut StandIn| own.had_unreachable_peer || !self.sessions.registry.has_unreachable_peer();
-        let Some(own) = outbox.paths.stand_ins.get_mut(&slot).filter(is_complete) else { return };
+        let is_complete = |own: &&mut StandIn| own.had_unreachable_peer || !registry.has_unreachable_peer();
+        let Some(own) = self.paths.stand_ins.get_mut(&slot).filter(is_complete) else { return };
         let (id, attached_in, taken, all) =
             (Arc::clone(&own.id), own.attached_in, own.taken, std::mem::take(&mut own.messages));
-        let (group, mut messages) = (outbox.group_of(&id), Vec::new());
-        let is_crowded = outbox[group].needs_backpressure().then_some(DropReason::NoCapacity);
+        let (group, mut messages) = (self.group_of(&id), Vec::new());
+        let is_crowded = self[group].needs_backpressure().then_some(DropReason::NoCapacity);
         for (position, queued) in &all {
-            outbox.paths.bytes -= queued_message_bytes(queued);
+            self.paths.bytes -= queued_message_bytes(queued);
             // The flush has not waited for the relay queue of a group without a leader.
             let MessageRef { topic, publisher, .. } = queued.message.view();
-            let may_come_again = !outbox[SessionGroup::for_key(publisher, outbox.is_divided())].is_ready();
-            match outbox[group].refusal_reason(topic).or(is_crowded).or(may_come_again.then_some(DropReason::NoQuorum))
-            {
-                Some(reason) => outbox.count_missed(&id, reason),
+            let may_come_again = !self[SessionGroup::for_key(publisher, self.is_divided())].is_ready();
+            match self[group].refusal_reason(topic).or(is_crowded).or(may_come_again.then_some(DropReason::NoQuorum)) {
+                Some(reason) => self.count_missed(&id, reason),
                 None => messages.push((*position, queued.options, CheckedMessageBytes(queued.message.as_bytes()))),
             }
         }
-        outbox.push_extension(group, &Extension::MissedQos0(MissedMessages { id: &id, attached_in, taken, messages }));
-        let (batch, serial, until) = (outbox.next_batch(), self.clients.next_serial(), now.plus(SHORT_WAIT_MS));
-        outbox.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
+        self.push_extension(group, &Extension::MissedQos0(MissedMessages { id: &id, attached_in, taken, messages }));
+        let (batch, serial, until) = (self.next_batch(), clients.next_serial(), now.plus(SHORT_WAIT_MS));
+        self.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
         let then = AfterCommit::Release(id);
-        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
-    }
-
-    /// Drops the messages that a stand-in still has, and lets the next CONNECT go on.
-    pub(in crate::sessions) fn end_stand_in(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let outbox = &mut self.sessions.outbox;
-        let Some(StandIn { id, subscriptions, messages, .. }) = outbox.paths.stand_ins.remove(&slot) else {
-            return;
-        };
-        outbox.paths.ids.remove(&id);
-        subscriptions.into_iter().for_each(|ended| self.subscriptions.remove_stand_in(slot, ended, fx));
-        // The queue may have these messages, so they do not count as dropped.
-        outbox.paths.bytes -= messages.iter().map(|(_, queued)| queued_message_bytes(queued)).sum::<usize>();
-        if outbox.releasing.get(&id).is_some_and(|release| release.is_over()) {
-            self.release_claim(self.sessions.outbox.group_of(&id), &id, 0, fx);
-        }
-        let is_attaching =
-            |slot: &u32| matches!(self.clients[*slot].state.transit(), Some(Transit::Attaching(it)) if it.is_deferred);
-        if let Some(slot) = self.clients.find(&id).filter(is_attaching) {
-            self.send_attach_request(slot, now, fx);
-        }
+        self.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
     }
 }
 

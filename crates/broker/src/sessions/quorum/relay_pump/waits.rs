@@ -54,7 +54,7 @@ impl Shard {
             None => self.sessions.outbox.resume(serial, source, number),
         }
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
-            self.pause_until_applied_in(slot, barriers, now, fx);
+            self.sessions.outbox.pause_until_applied_in(slot, barriers, now, &mut self.clients, fx);
             self.resume_after_ack(slot, conn, now, fx);
         }
     }
@@ -83,7 +83,7 @@ impl Shard {
         let is_taken = outbox.publish(by, mark);
         if !is_taken {
             outbox.discard_staged();
-            self.record_drops(Some(slot), 1, DropReason::NoCapacity, fx);
+            self.reporter().record_drops(Some(slot), 1, DropReason::NoCapacity, fx);
         } else {
             outbox.slow_down(serial);
             let groups = outbox.groups_since(mark);

@@ -63,7 +63,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(node: usize, interest: Interest) -> Driver {
+    pub fn new(node: usize, interest: Interest) -> Driver {
         Driver {
             interest,
             outs: BTreeMap::new(),

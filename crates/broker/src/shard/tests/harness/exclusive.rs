@@ -22,7 +22,7 @@ impl Harness {
                 Effect::Round(round) => self.rounds.push_back((node, round)),
                 Effect::Answer { asker, granted } => {
                     let m = self.machines.iter_mut().find(shard(asker)).unwrap();
-                    m.shard.exclusive_answered(asker.ticket, &granted, now, &mut m.driver);
+                    m.shard.on_exclusive_answered(asker.ticket, &granted, now, &mut m.driver);
                 }
                 Effect::End { asker, filter } => {
                     let m = self.machines.iter_mut().find(shard(asker)).unwrap();
@@ -37,8 +37,11 @@ impl Harness {
         let text = |node: usize| move |(f, c): (&str, &str)| (node, f.to_owned(), c.to_owned());
         let mut held: Vec<_> =
             self.exclusive.iter().enumerate().flat_map(|(n, node)| node.held_claims().map(text(n))).collect();
-        let mut had: Vec<_> =
-            self.machines.iter().flat_map(|m| m.shard.exclusive_filters().map(text(m.node))).collect();
+        let mut had: Vec<_> = self
+            .machines
+            .iter()
+            .flat_map(|m| m.shard.subscriptions().exclusive_holders(m.shard.directory()).map(text(m.node)))
+            .collect();
         held.sort();
         had.sort();
         assert_eq!(held, had);

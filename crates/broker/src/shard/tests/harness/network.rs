@@ -136,7 +136,7 @@ impl Harness {
             self.late_handoffs.extend((!self.masked.contains_key(&pair)).then_some((from, to, bytes)));
         } else if self.machines[to].up {
             let (back, m) = (self.destination(to, from), &mut self.machines[to]);
-            m.shard.receive_handoff(back, &bytes, Now(self.now), &mut m.driver);
+            m.shard.handle_handoff(back, &bytes, Now(self.now), &mut m.driver);
         }
     }
 
@@ -145,7 +145,7 @@ impl Harness {
             return self.late_forwards.push((from, to, bytes));
         }
         let (back, m) = (self.destination(to, from), &mut self.machines[to]);
-        m.shard.receive_forwarded(back, &bytes, &mut m.driver);
+        m.shard.handle_forwarded(back, &bytes, &mut m.driver);
     }
 
     pub fn destination(&self, from: usize, to: usize) -> Destination {
@@ -178,7 +178,7 @@ impl Harness {
                 moved = true;
             }
             while let Some(ticket) = m.driver.stored.pop_front_if(|_| m.driver.unsynced.is_none()) {
-                m.shard.release_hold(ticket, Reason::Success, now, &mut m.driver);
+                m.shard.on_hold_released(ticket, Reason::Success, now, &mut m.driver);
                 moved = true;
             }
             moved |= !self.cut && self.send_all(from);

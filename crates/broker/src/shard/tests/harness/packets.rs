@@ -88,7 +88,7 @@ impl Harness {
         };
         let info = conn_info(id, self.zone.clone(), options.gateway);
         let m = &mut self.machines[at];
-        m.shard.connect(conn, &connect, info, Now(self.now), &mut m.driver);
+        m.shard.handle_connect(conn, &connect, info, Now(self.now), &mut m.driver);
         Conn { at, conn, version: options.version }
     }
 
@@ -206,7 +206,7 @@ impl Harness {
 
     pub fn lose(&mut self, c: Conn) {
         let m = &mut self.machines[c.at];
-        m.shard.on_connection_closed(c.conn, Now(self.now), &mut m.driver);
+        m.shard.handle_connection_closed(c.conn, Now(self.now), &mut m.driver);
         self.settle();
     }
 

@@ -11,11 +11,12 @@ use model::routing::routes::{Change, Destination, GroupCount};
 impl Harness {
     /// Updates the interest of every machine to the current subscriptions of all others.
     pub fn spread_routes(&mut self) {
-        let lasting: Vec<Vec<String>> = self.machines.iter().map(|m| m.shard.persistent_filters()).collect();
+        let lasting: Vec<Vec<String>> =
+            self.machines.iter().map(|m| m.shard.subscriptions().persistent_filters(m.shard.directory())).collect();
         let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> = vec![BTreeMap::new(); self.machines.len()];
         for from in 0..self.machines.len() {
-            let (plain, groups) = self.machines[from].shard.announced_routes();
-            let qos0_only = self.machines[from].shard.qos0_only_routes();
+            let (plain, groups) = self.machines[from].shard.subscriptions().announced_routes();
+            let qos0_only = self.machines[from].shard.subscriptions().qos0_only_routes();
             for (to, wanted) in wanted.iter_mut().enumerate() {
                 let destination = self.destination(to, from);
                 if self.are_separated(from, to) {
