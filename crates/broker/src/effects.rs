@@ -5,21 +5,16 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
+use model::access::{Operation, WillDropCause, WillQuery};
+use model::retained::RetainedSearch;
+use model::routing::routes::{GroupCount, Interest};
+use model::{ConnId, ConnectionEndCause, Destination, DropReason, LoginCondition, SessionChange};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::observers::event::{Event, Profile};
-use crate::observers::review::PostponedMessage;
-use crate::observers::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::sessions::handoff::holders::HolderChange;
-use model::access::{Operation, WillDropCause, WillQuery};
-use model::drops::DropReason;
-use model::ending::{ConnectionEndCause, SessionChange};
-use model::info::ConnId;
-use model::retained::RetainedSearch;
-use model::routing::routes::{Destination, GroupCount, Interest};
-use model::tenant_limits::LoginCondition;
+use crate::{ClientNames, Event, PostponedMessage, Profile, Rewritable, Rewritten};
 
 /// Identifies an asynchronous operation that a shard waits for: a request to its driver, or a delayed acknowledgement in
 /// [`crate::Tickets`]. The driver passes the ticket back with the result.

@@ -23,23 +23,18 @@ pub use effects::{
     Pressure, RouteSyncScope, StorageEffects, Ticket,
 };
 pub use model::access::mountpoint::fill_mountpoint;
-pub use model::collections::byte_chain::ByteChain;
 pub use model::delayed::target_topic as delayed_target;
-pub use model::drops::{DropReason, DropTally, Drops};
-pub use model::ending::{ConnectionEndCause, SessionChange};
-pub use model::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
-pub use model::info::{
-    ClientIdentity, ClientInfo, ClientListFields, ConnId, IncomingDropCounts, MessageCounts, OutgoingDropCounts,
-    SubscriptionInfo,
-};
-pub use model::queue_step::{QueueStep, QueueStepKind};
 pub use model::queue_view;
 pub use model::routing::frame::{
     decode_frame_message as frame_message, has_selected_members as frame_has_picks,
     is_redispatchable as frame_is_regrouped, message_offset as frame_message_offset,
 };
-pub use model::routing::subscription::Options;
-pub use model::tenant_limits::{CountedSession, LoginCondition, QueueLimitSource, TenantQueueLimits};
+pub use model::{
+    ByteChain, ClientIdentity, ClientInfo, ClientListFields, ConnId, ConnectionEndCause, CountedSession,
+    DELIVERY_LIMIT_MS, DropReason, DropTally, Drops, Endpoint, Gateway, IncomingDropCounts, LoginCondition,
+    MessageCounts, Options, OutgoingDropCounts, PING_WAIT_MS, Protocol, ProtocolVersion, QueueLimitSource, QueueStep,
+    QueueStepKind, SessionChange, Settings, SubscriptionInfo, TenantQueueLimits, VersionText,
+};
 pub use model::{access, collections, counters, delayed, retained, settings, stats};
 pub use observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SubscribeDetails};
 pub use observers::profile::OwnedProfile;
@@ -47,8 +42,6 @@ pub use observers::review::{PostponedMessage, ReviewResult};
 pub use observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
 pub use observers::selection::{Selection, Selector, SelectorScope};
 
-pub use model::settings::Settings;
-pub use model::timing::shard::{DELIVERY_LIMIT_MS, PING_WAIT_MS};
 pub use sessions::{
     EvictionOptions, ImportedSession, LogEntry, RemainingClientCounts, SessionMoveCounts, StoredSession,
     StoredSessions, handoff_client_id,

@@ -6,14 +6,13 @@ mod tenants;
 use std::ops::Range;
 
 use config::{AclCacheRules, ReadCheck};
+use model::access::cache::{KnownReads, LocalAnswer, ReadCache};
+use model::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, ReadRules, Verdict};
+use model::{Settings, Stats};
 use mqtt::{Epoch, Now, QoS};
 
 use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
-use model::access::cache::{KnownReads, LocalAnswer, ReadCache};
-use model::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, ReadRules, Verdict};
-use model::settings::Settings;
-use model::stats::Stats;
 
 /// Maximum number of clients whose subscriptions are checked again in one turn of the event loop.
 const RECHECKED_AT_ONCE: u32 = 1024;

@@ -58,18 +58,19 @@ mod zones;
 use std::collections::BTreeMap;
 
 use cluster::earlier;
+use model::access::Access;
+use model::collections::shrink::Shrink;
+use model::routing::groups::Rng;
+use model::routing::subscription::Target;
+use model::{ConnId, Destination, Drops, Gauges, Settings, Stats};
 use mqtt::packet::{Connect, Packet};
 use mqtt::session::{EncodeCache, Request};
 use mqtt::{Message, Now, QoS};
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
 use crate::clients::gateway_clients::GatewayClients;
 use crate::clients::pending::PendingAnswers;
-use crate::clients::pending_conn::{ConnInfo, validate_connect};
-use crate::clients::tickets::Tickets;
-use crate::effects::Effects;
-use crate::observers::event::EventKind;
+use crate::clients::pending_conn::validate_connect;
 use crate::permissions::Permissions;
 use crate::routing::group_backlog::GroupBacklog;
 use crate::routing::lookup::ShardTargetCache;
@@ -77,15 +78,7 @@ use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::{Changed, ShardSessions};
 use crate::shard::events::Reporter;
-use model::access::Access;
-use model::collections::shrink::Shrink;
-use model::drops::Drops;
-use model::info::ConnId;
-use model::routing::groups::Rng;
-use model::routing::routes::Destination;
-use model::routing::subscription::Target;
-use model::settings::Settings;
-use model::stats::{Gauges, Stats};
+use crate::{ConnInfo, Directory, Effects, EventKind, Tickets};
 
 pub use subscribe::check_filter;
 

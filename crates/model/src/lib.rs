@@ -21,3 +21,20 @@ pub mod stats;
 pub mod tenant_limits;
 pub mod timing;
 pub mod will_time;
+
+pub use collections::byte_chain::ByteChain;
+pub use drops::{DropReason, DropTally, Drops};
+pub use ending::{ConnectionEndCause, SessionChange};
+pub use endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
+pub use info::{
+    ClientIdentity, ClientInfo, ClientListFields, ConnId, IncomingDropCounts, MessageCounts, OutgoingDropCounts,
+    SubscriptionInfo,
+};
+pub use queue_step::{QueueStep, QueueStepKind};
+pub use routing::routes::Destination;
+pub use routing::subscription::Options;
+pub use session_group::{SessionGroup, SessionGroups};
+pub use settings::Settings;
+pub use stats::{Gauges, Stats};
+pub use tenant_limits::{CountedSession, LoginCondition, QueueLimitSource, TenantQueueLimits};
+pub use timing::shard::{DELIVERY_LIMIT_MS, PING_WAIT_MS};

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use consensus::Bytes;
+use model::SessionGroup;
+use model::routing::groups::stable_hash;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
 use crate::queues::item::BufferRecordId;
 use crate::records::Buffer;
-use model::routing::groups::stable_hash;
-use model::session_group::SessionGroup;
 
 /// A query about the part of a buffer that one session group has.
 pub struct BufferQuery {

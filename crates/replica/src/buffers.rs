@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::{BlobContents, Bytes, NodeKey, Now};
+use model::SessionGroup;
+use model::routing::groups::stable_hash;
+use model::timing::replica::{NEWS_MS, POLL_MS};
 use mqtt::Epoch;
 
 use crate::buffer_query::{
@@ -22,9 +25,6 @@ use crate::records::{
 };
 use crate::request::{BufferRequest, Extension};
 use crate::sessions::buffers::Lease;
-use model::routing::groups::stable_hash;
-use model::session_group::SessionGroup;
-use model::timing::replica::{NEWS_MS, POLL_MS};
 
 /// Maximum bytes of one read, which its last record may exceed. `RECORD_BYTES` is the consumer's memory overhead per record.
 const READ_BYTES: u64 = 2 << 20;

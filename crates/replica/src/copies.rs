@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::{Blob, BlobContents, NodeKey, Now};
+use model::delayed::{Key, due_time};
+use model::timing::replica::{CANCEL_MS, GONE_MS, INHERIT_ANYWHERE_MS, INHERIT_MS};
 use mqtt::Message;
 
 use crate::instance::{ProposalOrigin, Replica};
@@ -11,8 +13,6 @@ use crate::notice::{Notice, ReplicaMode};
 use crate::remote::state::{Caller, PendingCall};
 use crate::remote::wire::{Call, CopyFlags, CopyLookup, Reply};
 use crate::request::{CheckedMessageBytes, DelayedRequest, Extension, WillRequest};
-use model::delayed::{Key, due_time};
-use model::timing::replica::{CANCEL_MS, GONE_MS, INHERIT_ANYWHERE_MS, INHERIT_MS};
 
 /// Maximum number of keys in one answer. `LOAD_BYTES` is the size at which one load of messages stops.
 const KEYS_MAX: usize = 1_024;

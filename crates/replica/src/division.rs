@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeKey;
+use model::SessionGroup;
 use serde::{Deserialize, Serialize};
-
-use model::session_group::SessionGroup;
 
 /// A request in the Raft log of the undivided group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

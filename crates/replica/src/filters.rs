@@ -6,17 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use model::assignment::is_marker;
+use model::collections::slots::Slots;
+use model::routing::routes::{GroupCount, Table, split_shared_filter};
+use model::routing::subscription::Target;
+use model::{Options, SessionGroup};
 use serde::{Deserialize, Serialize};
 
 use crate::request::Subscription;
 use crate::session::Session;
 use crate::shortage::admission::filter_weight;
-use model::assignment::is_marker;
-use model::collections::slots::Slots;
-use model::routing::routes::{GroupCount, Table, split_shared_filter};
-use model::routing::subscription::Options;
-use model::routing::subscription::Target;
-use model::session_group::SessionGroup;
 
 /// The messages that the subscribers of a filter need in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,9 @@ use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
 use consensus::{Blob, BlobContents, EntryInfo, Fork, NodeKey, PendingPiece};
+use model::SessionGroup;
+use model::routing::groups::group_tag;
+use model::will_time::ConnectionEnd;
 
 use crate::queues::backlog::{Backlog, BlockPool};
 use crate::queues::item::{PRESUMED_WILL, QueueItem, WILL};
@@ -21,9 +24,6 @@ use crate::request::{AdoptedSession, Extension, ImportedSessionState, Recipient,
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::sessions::Sessions;
 use known::{ImportScope, KnownQueue, KnownQueues, QueueName, SurvivingQueues};
-use model::routing::groups::group_tag;
-use model::session_group::SessionGroup;
-use model::will_time::ConnectionEnd;
 use proposal::ImportRecord;
 
 /// Size at which an import proposal is full. Its last message may exceed this size.

@@ -14,6 +14,10 @@ use consensus::{
     Bytes, CommitOutlook, Effect, Ending, Fork, Group, GroupReport, Machine, MemberState, NodeKey, Now, ProposalTag,
     Recovery, Setup,
 };
+use model::SessionGroup;
+use model::collections::shrink::Shrink;
+use model::routing::routes::{Change, RouteKnowledge};
+use model::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 
 use crate::buffers::BufferConsumers;
 use crate::copies::BackupCopyState;
@@ -27,10 +31,6 @@ use crate::route_feed::{self, RouteFeed};
 use crate::sessions::Sessions;
 use crate::shortage::reaction::ShortageState;
 use crate::shortage::rezoning::ZoneLimitUpdater;
-use model::collections::shrink::Shrink;
-use model::routing::routes::{Change, RouteKnowledge};
-use model::session_group::SessionGroup;
-use model::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 
 /// Maximum number of nearly full queues that the metrics name.
 const CROWDED_MAX: usize = 10;

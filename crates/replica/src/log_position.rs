@@ -1,6 +1,6 @@
 //! A point in the requests of a shard, for callers that wait until the requests up to there are committed.
 
-use model::session_group::SessionGroups;
+use model::SessionGroups;
 
 /// The requests of a shard to some session groups, up to a batch. The default value has no requests.
 ///

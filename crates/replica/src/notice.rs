@@ -5,6 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use consensus::{BlobContents, CommitOutlook, NodeKey};
+use model::routing::groups::PassStep;
+use model::routing::routes::RouteKnowledge;
+use model::will_time::ConnectionEnd;
+use model::{ConnectionEndCause, DropReason, QueueStep, SessionChange, SessionGroup};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
@@ -13,14 +17,6 @@ use crate::queues::item::{Delivery, QueueItem};
 use crate::relays::formats::{RelayEnds, RelayLimit, RelayNotice};
 use crate::request::{AttachmentToken, ConnAddress, Subscription};
 use crate::shortage::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
-use model::drops::DropReason;
-use model::ending::ConnectionEndCause;
-use model::ending::SessionChange;
-use model::queue_step::QueueStep;
-use model::routing::groups::PassStep;
-use model::routing::routes::RouteKnowledge;
-use model::session_group::SessionGroup;
-use model::will_time::ConnectionEnd;
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
 pub const UNREAD_DROPS_MAX: usize = 10_000;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use consensus::CommitOutlook;
-use mqtt::Now;
-
 use model::timing::replica::{DOUBT_MS, LONG_WAIT_MS, NODE_LOSS_SETTLE_MS, SHORT_WAIT_MS};
+use mqtt::Now;
 
 /// A shard's view of whether its replica reaches a quorum. It decides how long requests may wait.
 #[derive(Clone, Default)]

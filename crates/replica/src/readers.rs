@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use config::{Zone, Zones};
 use consensus::codec::Raw;
+use model::access::{AclSubject, Grant, ReadRules};
+use model::assignment::{is_marker, parse_marker};
+use model::routing::routes::split_shared_filter;
 
 use crate::request::{ConnectionFacts, Extension};
 use crate::session::Session;
 use crate::sessions::Sessions;
-use model::access::{AclSubject, Grant, ReadRules};
-use model::assignment::{is_marker, parse_marker};
-use model::routing::routes::split_shared_filter;
 
 /// Returns the read rules of a client; `None` if they are unknown. All messages are queued for it then.
 pub type ReadRuleSource = Arc<dyn Fn(&AclSubject<'_>) -> Option<ReadRules> + Send + Sync>;

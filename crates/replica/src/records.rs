@@ -4,13 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use consensus::codec::{self, Raw};
+use model::ending::NEVER;
+use model::{DropReason, Options, SessionGroup};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use crate::request::{CheckedMessageBytes, Request, SessionParameters, SessionRules, SessionUpdate};
-use model::drops::DropReason;
-use model::ending::NEVER;
-use model::routing::subscription::Options;
-use model::session_group::SessionGroup;
 
 /// Id prefixes of the two pseudo-sessions that store a sink buffer. They cannot collide with client ids, which have no
 /// U+0000. [MQTT-1.5.4-2]

@@ -27,6 +27,9 @@ use config::Zones;
 use consensus::{
     Bytes, Capacity, Effect, Machine, MemberState, NodeKey, Now, Placement, ReplicaBudget, Setup, StateSize,
 };
+use model::queue_step::TraceScope;
+use model::routing::routes::Change;
+use model::{QueueLimitSource, SessionGroup, SessionGroups};
 
 use crate::buffer_query::{BufferAnswer, BufferQuery};
 use crate::copies::{DelayedCopyAnswer, DelayedCopyQuery};
@@ -39,10 +42,6 @@ use dividing::LocalDivision;
 use growth::QueueGrowth;
 use imports::PendingImports;
 pub use job::DivisionJob;
-use model::queue_step::TraceScope;
-use model::routing::routes::Change;
-use model::session_group::{SessionGroup, SessionGroups};
-use model::tenant_limits::QueueLimitSource;
 pub use operator::{DivisionRefusal, DivisionStage};
 pub use recoveries::Recoveries;
 use survey::Survey;

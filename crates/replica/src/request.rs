@@ -8,6 +8,9 @@ use std::sync::Arc;
 use config::{OverflowPolicy, Zone};
 use consensus::codec::{self, Raw};
 use consensus::{Blob, JournaledBytes, NodeKey};
+use model::delayed::Key;
+use model::ownership::{OwnerIdentity, TakeoverRestriction};
+use model::{SessionGroup, SessionGroups};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -15,9 +18,6 @@ use crate::division::{DivideStep, DivisionAck};
 use crate::queues::item::{BufferRecordId, JournalMessage};
 use crate::relays::formats::RelayRequest;
 use crate::unreleased::Fingerprint;
-use model::delayed::Key;
-use model::ownership::{OwnerIdentity, TakeoverRestriction};
-use model::session_group::{SessionGroup, SessionGroups};
 
 /// The first byte of an [`Extension`]. No message frame begins with this byte.
 const EXTENSION: u8 = 0xe0;

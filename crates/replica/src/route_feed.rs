@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use consensus::CommitOutlook;
+use model::routing::routes::{Change, RouteKnowledge};
+use model::{Destination, SessionGroup};
 
 use crate::filters::{Demand, RouteChange};
-use model::routing::routes::{Change, Destination, RouteKnowledge};
-use model::session_group::SessionGroup;
 
 /// Maximum number of routes in one batch. The control thread takes some milliseconds to apply them.
 const STEP: usize = 8_192;

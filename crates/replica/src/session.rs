@@ -3,6 +3,10 @@
 use std::borrow::Cow;
 
 use consensus::{EntryInfo, NodeKey, codec};
+use model::assignment::markers_in;
+use model::ending::NEVER;
+use model::timing::replica::NODE_LOSS_SETTLE_MS;
+use model::will_time::ConnectionEnd;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
@@ -13,10 +17,6 @@ use crate::queues::packed::SessionQueue;
 use crate::queues::queue::{Queue, QueueLimits};
 use crate::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
 use crate::unreleased::AwaitingRel;
-use model::assignment::markers_in;
-use model::ending::NEVER;
-use model::timing::replica::NODE_LOSS_SETTLE_MS;
-use model::will_time::ConnectionEnd;
 
 /// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -32,6 +32,10 @@ use std::iter::once;
 use std::sync::Arc;
 
 use consensus::{EntryInfo, JournaledBytes, MACHINE_VERSION_2, NodeKey, WorkSinceCheckpoint};
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Target;
+use model::will_time::ConnectionEnd;
+use model::{QueueStepKind, SessionGroup};
 use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
@@ -47,11 +51,6 @@ use crate::request::{AttachmentToken, SessionUpdate, Subscription};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::table::SessionTable;
 use crate::views::trace::ReplicaTrace;
-use model::queue_step::QueueStepKind;
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Target;
-use model::session_group::SessionGroup;
-use model::will_time::ConnectionEnd;
 use queues::{PinnedAddresses, QueueFill};
 use readers::AbsentReader;
 

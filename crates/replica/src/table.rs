@@ -7,10 +7,10 @@ use std::sync::{Arc, LazyLock};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
+use model::collections::shrink::remove_and_shrink;
 
 use crate::id_filter::IdFilterWriter;
 use crate::session::Session;
-use model::collections::shrink::remove_and_shrink;
 
 /// Sessions per page. With its two reference counts a page just fits into 5 KiB, which is a size class of the allocator.
 const PAGE_SLOTS: usize = 30;

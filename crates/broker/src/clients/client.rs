@@ -5,6 +5,13 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
+use model::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
+use model::assignment::LoginDigest;
+use model::collections::timers;
+use model::ending::NEVER;
+use model::routing::routes::Set;
+use model::routing::subscription::Subscription;
+use model::{ConnId, Endpoint, Options, Protocol};
 use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
@@ -14,14 +21,6 @@ use crate::clients::pending_conn::PendingConn;
 use crate::clients::will::Will;
 use crate::routing::targets::RouteCache;
 use crate::sessions::{ArrivingSession, OpaqueDurability, OpaqueTransit};
-use model::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
-use model::assignment::LoginDigest;
-use model::collections::timers;
-use model::ending::NEVER;
-use model::endpoint::{Endpoint, Protocol};
-use model::info::ConnId;
-use model::routing::routes::Set;
-use model::routing::subscription::{Options, Subscription};
 
 /// A client id and everything that belongs to it.
 pub struct Client {

@@ -1,9 +1,7 @@
 //! Packets and messages of a client's latest connection, for operators.
 
+use model::{DropReason, IncomingDropCounts, MessageCounts, OutgoingDropCounts};
 use mqtt::QoS;
-
-use model::drops::DropReason;
-use model::info::{IncomingDropCounts, MessageCounts, OutgoingDropCounts};
 
 /// Packet and message counters of a client. QoS 0 has no counter: its count is the total minus QoS 1 and QoS 2.
 #[derive(Clone, Debug, Default)]

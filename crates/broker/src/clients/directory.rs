@@ -5,14 +5,14 @@ use std::hash::BuildHasher;
 use std::ops::{Index, IndexMut};
 
 use foldhash::fast::FixedState;
+use model::ConnId;
+use model::collections::shrink::{Shrink, remove_and_shrink};
+use model::collections::split_table::SplitTable;
+use model::collections::timers::{self, Timers};
 use mqtt::Now;
 use slab::Slab;
 
 use crate::clients::client::{Client, State};
-use model::collections::shrink::{Shrink, remove_and_shrink};
-use model::collections::split_table::SplitTable;
-use model::collections::timers::{self, Timers};
-use model::info::ConnId;
 
 /// Marks a connection that belongs to no client.
 const NOBODY: u32 = u32::MAX;

@@ -3,8 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::clients::directory::Directory;
-use crate::clients::pending_conn::ConnInfo;
+use crate::{ConnInfo, Directory};
 
 /// Maximum number of gateway clients that cache the routes of their last topic.
 pub(crate) const GATEWAY_PUBLISHERS_MAX: usize = 1024;

@@ -1,7 +1,8 @@
 //! Describes a client of the shard for operators.
 
+use model::{ClientIdentity, ClientInfo, ClientListFields};
+
 use crate::clients::client::{Client, State};
-use model::info::{ClientIdentity, ClientInfo, ClientListFields};
 
 impl Client {
     pub(crate) fn list_fields(&self) -> ClientListFields<'_> {

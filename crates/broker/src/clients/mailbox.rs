@@ -8,13 +8,12 @@ mod wills;
 use std::collections::{BTreeSet, VecDeque};
 
 use config::{DefaultPriority, Zone};
+use model::Options;
+use model::routing::frame::PublicationId;
 use mqtt::Message;
 use queue::Queue;
 pub(crate) use wills::ANY_CLIENT;
 use wills::QueuedWills;
-
-use model::routing::frame::PublicationId;
-use model::routing::subscription::Options;
 
 /// Number of messages that a priority queue may send, per unit of its priority, before the next queue is served.
 const TURN: u32 = 10;

@@ -1,10 +1,11 @@
 //! Finds the [`OwnerIdentity`] of a login and of a client of the shard.
 
+use model::access::Grant;
+use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
+use model::{Endpoint, Gateway};
+
 use crate::clients::client::{Client, LoginAttributes};
 use crate::clients::pending_conn::PendingConn;
-use model::access::Grant;
-use model::endpoint::{Endpoint, Gateway};
-use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 
 impl PendingConn {
     /// Calls `judge` with this login as a claimant that only other mountpoints limit.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use model::Options;
+use model::collections::shrink::Shrink;
 use mqtt::packet::RetainHandling;
 
-use crate::effects::Ticket;
+use crate::Ticket;
 use crate::sessions::OpaqueStep;
-use model::collections::shrink::Shrink;
-use model::routing::subscription::Options;
 
 /// The step to take when the driver answers a request. `serial` identifies the connection (see
 /// [`crate::clients::client::Client::serial`]), as the client may have reconnected by then.

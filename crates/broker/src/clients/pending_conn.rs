@@ -5,6 +5,11 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
+use model::access::mountpoint::fill_percent_forms;
+use model::access::{AclSubject, Grant};
+use model::ending::zone_expiry_secs;
+use model::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
+use model::{ConnId, Endpoint};
 use mqtt::packet::{Connect, OwnedConnect};
 use mqtt::session::{self, ConnackParams, InflightState, OutputBuffer, Session};
 use mqtt::topic::has_wildcard;
@@ -13,12 +18,6 @@ use mqtt::{Epoch, Now, Reason};
 use crate::clients::client::{LatestConnection, LoginAttributes};
 use crate::clients::counts::Counts;
 use crate::clients::will::Will;
-use model::access::mountpoint::fill_percent_forms;
-use model::access::{AclSubject, Grant};
-use model::ending::zone_expiry_secs;
-use model::endpoint::Endpoint;
-use model::info::ConnId;
-use model::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]

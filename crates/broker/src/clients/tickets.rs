@@ -4,12 +4,12 @@
 //!
 //! One ticket stands for a message, for a burst, or for all answers of a turn that changed sessions on the local disk.
 
+use model::collections::shrink::Shrink;
 use mqtt::Reason;
 use mqtt::session::{AckTicket, Session};
 use slab::Slab;
 
-use crate::effects::Ticket;
-use model::collections::shrink::Shrink;
+use crate::Ticket;
 
 /// A PUBACK or PUBREC that is delayed until all operations of its ticket (disk writes, Raft commits) have finished.
 #[derive(Clone, Copy)]

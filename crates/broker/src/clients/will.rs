@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
+use model::Settings;
+use model::access::{Operation, Verdict};
 use mqtt::message::is_forwarded;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
-
-use model::access::{Operation, Verdict};
-use model::settings::Settings;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Will {

@@ -3,20 +3,15 @@
 use std::net::SocketAddr;
 
 use config::Zone;
+use model::access::{AclDecider, Attributes, Operation, Verdict};
+use model::{ClientIdentity, ConnectionEndCause, DropReason, Gateway, Options, Protocol, QueueStep, SessionChange};
 use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
 use mqtt::session::DeliveryOptions;
 use mqtt::{MessageRef, Properties, QoS, Reason, Version};
+use replica::RecordTrigger;
 
 use crate::clients::pending_conn::expiry_secs;
 pub use crate::observers::profile::Profile;
-use model::access::{AclDecider, Attributes, Operation, Verdict};
-use model::drops::DropReason;
-use model::ending::{ConnectionEndCause, SessionChange};
-use model::endpoint::{Gateway, Protocol};
-use model::info::ClientIdentity;
-use model::queue_step::QueueStep;
-use model::routing::subscription::Options;
-use replica::RecordTrigger;
 
 /// Declares [`Event`] and [`EventKind`].
 macro_rules! events {

@@ -5,14 +5,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 use config::Zone;
+use model::access::{AclSubject, Attributes, Grant};
+use model::{ClientIdentity, ClientInfo, Endpoint, Protocol};
 use mqtt::Version;
+use replica::notice::StoredProfile;
 
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
-use model::access::{AclSubject, Attributes, Grant};
-use model::endpoint::{Endpoint, Protocol};
-use model::info::{ClientIdentity, ClientInfo};
-use replica::notice::StoredProfile;
 
 /// The client of an event. The full client information is built only on request.
 #[derive(Clone, Copy)]

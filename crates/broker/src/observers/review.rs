@@ -1,11 +1,10 @@
 //! A *review* is a check of a message that takes time, because another process decides (ADR 0040).
 
+use model::{ConnId, SessionGroups};
 use mqtt::session::AckTicket;
 use mqtt::{Message, QoS};
 
-use crate::observers::profile::OwnedProfile;
-use model::info::ConnId;
-use model::session_group::SessionGroups;
+use crate::OwnedProfile;
 
 /// The decision of an external process about a message that has waited for it.
 #[derive(Debug)]

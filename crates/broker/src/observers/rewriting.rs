@@ -1,6 +1,6 @@
 //! Types for asking observers whether they rewrite a topic or a filter. The ACL has already checked the original.
 
-use crate::observers::event::Profile;
+use crate::Profile;
 
 /// A topic with its mountpoint, or a filter without its mountpoint and its group. Neither has the prefix of the client's tenant.
 #[derive(Clone, Copy, Debug)]

@@ -4,15 +4,15 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use mqtt::MessageRef;
-use smallvec::SmallVec;
-
-use crate::observers::event::EventKind;
-use model::info::ClientIdentity;
+use model::ClientIdentity;
 use model::queue_step::TraceScope;
 use model::routing::routes::{Member, Table};
+use mqtt::MessageRef;
 use replica::Replicas;
 use replica::notice::WantedEvents;
+use smallvec::SmallVec;
+
+use crate::EventKind;
 
 /// The events that one observer wants.
 #[derive(Clone)]

@@ -15,9 +15,9 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::Destination;
 
-use crate::effects::Ticket;
-use model::routing::routes::Destination;
+use crate::Ticket;
 
 /// The requester of an exclusive subscription: a shard of this node, and the ticket of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

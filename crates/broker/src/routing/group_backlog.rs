@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mqtt::{Message, Now};
-
-use model::routing::routes::Destination;
+use model::Destination;
 use model::timing::shard::MEMBER_SEARCH_MS;
+use mqtt::{Message, Now};
 
 /// Maximum number of bytes of the waiting messages of all groups together.
 pub(crate) const BYTES_MAX: usize = 32 << 20;

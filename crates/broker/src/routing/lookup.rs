@@ -3,13 +3,14 @@
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use model::Destination;
+use model::routing::groups::{CandidateDestination, GroupTargets, group_key};
+use model::routing::routes::{DestinationInterest, GroupCount, Interest, split_shared_filter};
+use replica::SessionGroups;
 use smallvec::SmallVec;
 
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
-use model::routing::groups::{CandidateDestination, GroupTargets, group_key};
-use model::routing::routes::{Destination, DestinationInterest, GroupCount, Interest, split_shared_filter};
-use replica::SessionGroups;
 
 /// Maximum number of remote publishers for which the destination of their `sticky` group member is remembered. When there
 /// are more, all entries are dropped and the members are chosen again.

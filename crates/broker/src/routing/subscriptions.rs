@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-
-use crate::clients::client::Client;
-use crate::effects::{Effects, InterestChange, Ticket};
-use crate::observers::selection::Selection;
-use crate::routing::assignments::{Assignments, Via};
-use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
 use model::assignment::parse_marker;
 use model::collections::shrink::Shrink;
 use model::routing::groups::{Group, GroupRules, Groups, shared_key};
-use model::routing::routes::{Destination, FilterId, GroupCount, Member, Set, Table, split_shared_filter};
-use model::routing::subscription::{Options, Subscription, Target};
+use model::routing::routes::{FilterId, GroupCount, Member, Set, Table, split_shared_filter};
+use model::routing::subscription::{Subscription, Target};
+use model::{Destination, Options};
+
+use crate::clients::client::Client;
+use crate::routing::assignments::{Assignments, Via};
+use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
+use crate::{Effects, InterestChange, Selection, Ticket};
 
 /// The subscriptions of one shard.
 pub struct Subscriptions {

@@ -1,8 +1,8 @@
 //! The targets of a topic, seen from one shard: its sessions, other destinations, and shared groups. Each publisher keeps the targets
 //! of its last topic. `lookup.rs` finds them.
 
+use model::Destination;
 use model::routing::groups::{GroupTargets, LastSelections};
-use model::routing::routes::Destination;
 use model::routing::subscription::Target;
 use replica::SessionGroups;
 use replica::relays::trail::RecentPublishes;

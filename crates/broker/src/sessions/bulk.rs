@@ -2,21 +2,18 @@
 
 use std::ops::Range;
 
+use model::access::WillDropCause;
+use model::tenant_limits::sampled_mean;
+use model::{ClientIdentity, ConnId, ConnectionEndCause, CountedSession, SessionChange};
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::clients::pending_conn::{ConnInfo, WaitingConn};
-use crate::effects::Effects;
+use crate::clients::pending_conn::WaitingConn;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::claims::claim;
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
 use crate::shard::events::Reporter;
-use model::access::WillDropCause;
-use model::ending::{ConnectionEndCause, SessionChange};
-use model::info::{ClientIdentity, ConnId};
-use model::tenant_limits::{CountedSession, sampled_mean};
+use crate::{ConnInfo, Directory, Effects, Shard};
 
 impl Shard {
     /// Ends all connections because the node stops; MQTT 5.0 clients get a DISCONNECT. Sessions that are not on disk end

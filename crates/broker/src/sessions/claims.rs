@@ -4,20 +4,18 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use consensus::codec;
+use model::Settings;
+use model::ending::NEVER;
+use model::ownership::OwnerIdentity;
+use model::timing::shard::SUPERSEDED_MS;
 use mqtt::Now;
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::handoff::owners::AnnouncedOwner;
 use crate::sessions::handoff::registry::ClaimRegistry;
-use crate::shard::Shard;
-use model::ending::NEVER;
-use model::ownership::OwnerIdentity;
-use model::settings::Settings;
-use model::timing::shard::SUPERSEDED_MS;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// True if this node or a reachable peer has the client id.

@@ -7,13 +7,12 @@
 
 use std::sync::Arc;
 
+use model::ConnectionEndCause;
 use mqtt::{Now, Reason};
+use replica::request::{Extension, WillRequest};
 
 use crate::clients::client::State;
-use crate::effects::Effects;
-use crate::shard::Shard;
-use model::ending::ConnectionEndCause;
-use replica::request::{Extension, WillRequest};
+use crate::{Effects, Shard};
 
 /// Parameters for evicting clients to other nodes.
 #[derive(Clone, Debug, Default)]

@@ -41,14 +41,14 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::SessionDurability;
+use model::Destination;
+use model::timing::shard::{FETCH_LIMIT_MS, LEAVING_LIMIT_MS, SLOW_HANDOFF_MS};
 use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
@@ -57,9 +57,7 @@ use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
-use crate::shard::Shard;
-use model::routing::routes::Destination;
-use model::timing::shard::{FETCH_LIMIT_MS, LEAVING_LIMIT_MS, SLOW_HANDOFF_MS};
+use crate::{Directory, Effects, RouteSyncScope, Shard};
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {

@@ -5,16 +5,15 @@ pub(super) mod session_log;
 use std::sync::Arc;
 
 use config::Zone;
+use model::ending::NEVER;
+use model::timing::shard::RESTORE_SETTLE_MS;
 use mqtt::Now;
 
 use crate::clients::client::{Client, State};
 use crate::clients::will::WillPermission;
-use crate::effects::Effects;
 use crate::sessions::claims::claim;
 use crate::sessions::local::session_log::{LogEntry, StoredSession};
-use crate::shard::Shard;
-use model::ending::NEVER;
-use model::timing::shard::RESTORE_SETTLE_MS;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Counts the session changes that must be on disk before clients get their answers. The answers wait until the next

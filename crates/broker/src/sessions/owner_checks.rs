@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use cluster::Stamp;
+use model::ownership::{OwnedSubscriptions, TakeoverDecision};
+use model::{ConnId, Destination, LoginCondition};
 use mqtt::Now;
 
 use crate::clients::pending_conn::WaitingConn;
-use model::info::ConnId;
-use model::ownership::{OwnedSubscriptions, TakeoverDecision};
-use model::routing::routes::Destination;
-use model::tenant_limits::LoginCondition;
 
 /// The connections that wait to learn the owner of their client id. They are not in the directory, so they block no other
 /// client.

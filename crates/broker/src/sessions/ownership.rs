@@ -9,26 +9,23 @@ use std::sync::Arc;
 use cluster::Stamp;
 use config::SessionOwner;
 use consensus::codec;
+use model::access::{AclAnswer, Verdict, WillQuery};
+use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
+use model::timing::shard::FETCH_LIMIT_MS;
+use model::{Destination, LoginCondition, Settings};
 use mqtt::{Now, Reason};
+use replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
 
 use crate::clients::client::{Client, LoginAttributes};
 use crate::clients::ownership::identity_of_login;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::Effects;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
 use crate::sessions::resumed_rights::LoginChange;
 use crate::sessions::transit::SessionRequest;
-use crate::shard::Shard;
-use model::access::{AclAnswer, Verdict, WillQuery};
-use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
-use model::routing::routes::Destination;
-use model::settings::Settings;
-use model::tenant_limits::LoginCondition;
-use model::timing::shard::FETCH_LIMIT_MS;
-use replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
+use crate::{Effects, Shard};
 
 /// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;

@@ -1,13 +1,12 @@
 //! Puts messages into the mailbox of a session, within the limits for its durability.
 
 use config::{OverflowPolicy, SessionDurability};
+use model::DropReason;
 
 use crate::clients::client::Client;
 use crate::clients::mailbox::{PushOutcome, QueuedMessage};
-use crate::effects::Effects;
 use crate::sessions::calls::changes::Changed;
-use crate::shard::Shard;
-use model::drops::DropReason;
+use crate::{Effects, Shard};
 
 /// Maximum bytes in the mailbox of a clean session, in zones where `max_mqueue_bytes` is meant for queues on disk.
 const CLEAN_BYTES_MAX: u64 = 64 << 20;

@@ -3,19 +3,18 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume};
+use model::routing::groups::stable_hash;
 use mqtt::Message;
 use mqtt::session::InflightEntry;
+use replica::queues::queue::position_of;
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::group_backlog;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::shard::Shard;
-use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, Unsent, resume};
-use model::routing::groups::stable_hash;
-use replica::queues::queue::position_of;
+use crate::{Directory, Shard};
 
 /// Number of items in a chunk of a list that has no chunks of its own.
 const CHUNK: usize = 64;

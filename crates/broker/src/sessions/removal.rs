@@ -1,16 +1,14 @@
 //! An operator gives up a message in flight, on which its client has stalled.
 
+use model::queue_view::checksum;
 use mqtt::packet::{Ack, AckKind};
 use mqtt::{Now, QoS, Reason};
 
 use super::queue_view::inflight;
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::sessions::Changed;
 use crate::sessions::ShardSessions;
-use crate::shard::Shard;
-use model::queue_view::checksum;
+use crate::{Directory, Effects, Shard};
 
 /// Number of removals that a shard remembers.
 const GIVEN_UP_MAX: usize = 32;

@@ -5,22 +5,20 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use config::ReadCheck;
+use model::Options;
+use model::access::{Grant, Operation, SessionRights, WillQuery, WillQueryKind};
+use model::assignment::{is_marker, parse_marker};
+use model::ownership::OwnedSubscriptions;
+use model::routing::routes::split_shared_filter;
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::pending_conn::WaitingConn;
-use crate::effects::Effects;
-use crate::observers::event::Profile;
 use crate::permissions::Permissions;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::transit::Transit;
-use model::access::{Grant, Operation, SessionRights, WillQuery, WillQueryKind};
-use model::assignment::{is_marker, parse_marker};
-use model::ownership::OwnedSubscriptions;
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Options;
+use crate::{Directory, Effects, Profile};
 
 /// The difference between a login and the one that has used a session last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

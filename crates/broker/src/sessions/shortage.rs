@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use model::ConnId;
+
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::sessions::allowance::ShortageAllowance;
-use crate::shard::Shard;
 use crate::shard::deliver::OUTPUT_HIGH_BYTES;
-use model::info::ConnId;
+use crate::{Directory, Shard};
 
 impl Shard {
     /// True if a consumer may publish although memory is short: a few messages, and one more for each message that it

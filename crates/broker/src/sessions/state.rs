@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::earlier;
+use model::{Destination, Drops, Gauges};
 use mqtt::Now;
 
 use crate::sessions::allowance::ShortageAllowance;
@@ -16,9 +17,6 @@ use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::sessions::will_rights::checks::WillChecks;
-use model::drops::Drops;
-use model::routing::routes::Destination;
-use model::stats::Gauges;
 
 /// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
 pub(crate) struct ShardSessions {

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::{ConnectionEndCause, SessionChange};
 use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
 use crate::clients::client::{Client, State};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::Effects;
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
-use model::ending::{ConnectionEndCause, SessionChange};
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Gives a connection the session of its client id, wherever that is, or a new one.

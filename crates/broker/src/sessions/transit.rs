@@ -3,15 +3,15 @@
 use std::collections::VecDeque;
 
 use cluster::Stamp;
+use model::Destination;
+use model::ownership::TakeoverRestriction;
 use mqtt::Now;
 use mqtt::session::InflightState;
+use replica::request::SessionProbe;
 
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::WaitingConn;
-use model::ownership::TakeoverRestriction;
-use model::routing::routes::Destination;
-use replica::request::SessionProbe;
 
 /// A [`Transit`] that only `sessions` can open. The box keeps [`State`] at two words.
 pub(crate) struct OpaqueTransit(Box<Transit>);

@@ -5,14 +5,19 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::access::WillDropCause;
+use model::routing::frame::{HOPS_MAX, PublicationId};
+use model::routing::groups::shared_key;
+use model::timing::replica::RETURN_SECS;
+use model::timing::shard::LATE_WILL_MS;
+use model::will_time::{ConnectionEnd, is_will_stamp, writer_node};
+use model::{Destination, DropReason};
 use mqtt::{MessageRef, Now};
+use replica::notice::LoggedWill;
+use replica::request::{self, CheckedMessage, Extension, WillRequest};
 
 use crate::clients::client::Client;
-use crate::clients::directory::Directory;
 use crate::clients::will::Will;
-use crate::effects::Effects;
-use crate::observers::event::Profile;
-use crate::observers::profile::OwnedProfile;
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
 use crate::sessions::ShardSessions;
@@ -25,19 +30,9 @@ use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
-use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, value_of_later_connection, will_stamp};
-use model::access::WillDropCause;
-use model::drops::DropReason;
-use model::routing::frame::{HOPS_MAX, PublicationId};
-use model::routing::groups::shared_key;
-use model::routing::routes::Destination;
-use model::timing::replica::RETURN_SECS;
-use model::timing::shard::LATE_WILL_MS;
-use model::will_time::{ConnectionEnd, is_will_stamp, writer_node};
-use replica::notice::LoggedWill;
-use replica::request::{self, CheckedMessage, Extension, WillRequest};
+use crate::{Directory, Effects, OwnedProfile, Profile, Shard};
 
 /// Wills of clients that are still connected.
 impl Shard {

@@ -1,24 +1,19 @@
 //! Checks of permissions: for packets, for wills, and for subscriptions after a change of the rules.
 
 use config::ReadCheck;
-use mqtt::{Message, MessageRef, Now, Packet};
-
-use super::{Shard, check_filter};
-use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind, Profile};
-use crate::permissions::Permissions;
-use crate::routing::subscriptions::Subscriptions;
-use crate::shard::events::Reporter;
 use model::access::{
     Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, WillDropCause,
     is_checked_at_subscribe,
 };
-use model::drops::DropReason;
-use model::info::ConnId;
-use model::settings::Settings;
-use model::stats::Stats;
+use model::{ConnId, DropReason, Settings, Stats};
+use mqtt::{Message, MessageRef, Now, Packet};
+
+use super::check_filter;
+use crate::clients::client::{Client, State};
+use crate::permissions::Permissions;
+use crate::routing::subscriptions::Subscriptions;
+use crate::shard::events::Reporter;
+use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
 
 /// The parts of a shard that decide whether a client may publish, subscribe or receive.
 pub(crate) struct AclCheck<'a> {

@@ -1,14 +1,12 @@
 //! Acknowledges a PUBLISH: at once, or when all waits on its ticket have ended ([`crate::clients::tickets`]).
 
+use model::ConnId;
 use mqtt::Reason;
 use mqtt::session::AckTicket;
 
-use super::Shard;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::clients::tickets::{DeferredAck, Tickets};
-use crate::effects::{AllowedPackets, Effects, Ticket};
-use model::info::ConnId;
+use crate::clients::tickets::DeferredAck;
+use crate::{AllowedPackets, Directory, Effects, Shard, Ticket, Tickets};
 
 impl Shard {
     /// The tickets of deferred acknowledgements, to which the driver can add its own waits.

@@ -3,19 +3,18 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use mqtt::{Now, Reason};
-
-use super::Shard;
-use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::profile::Profile;
-use crate::routing::subscriptions::Subscriptions;
 use model::access::CachedAnswer;
-use model::ending::{ConnectionEndCause, SessionChange};
-use model::info::{ClientIdentity, ClientInfo, ClientListFields, ConnId, SubscriptionInfo};
 use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use model::routing::routes::{GroupCount, split_shared_filter};
+use model::{
+    ClientIdentity, ClientInfo, ClientListFields, ConnId, ConnectionEndCause, SessionChange, SubscriptionInfo,
+};
+use mqtt::{Now, Reason};
+
+use crate::clients::client::{Client, State};
+use crate::observers::profile::Profile;
+use crate::routing::subscriptions::Subscriptions;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// The cached answers of the access rules for a client; `None`: no such client.

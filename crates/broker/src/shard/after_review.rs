@@ -1,19 +1,16 @@
 //! Continues with a message after its review by an external process (`review.rs`), or after its wait for routes.
 
+use model::{ConnId, DropReason};
 use mqtt::topic::valid_name;
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
+use replica::SessionGroups;
 
-use super::Shard;
 use super::dispatch::{DispatchMetadata, Recipients};
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::{AllowedPackets, Effects};
-use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
+use crate::observers::review::{PostponedPacket, UnroutedPublish};
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::{Changed, PublishAnswer};
-use model::drops::DropReason;
-use model::info::ConnId;
-use replica::SessionGroups;
+use crate::{AllowedPackets, Directory, Effects, PostponedMessage, ReviewResult, Shard};
 
 /// Maximum size of payload plus properties that fits into a packet with any topic.
 const PAYLOAD_BYTES_MAX: usize = 255 << 20;

@@ -1,15 +1,13 @@
 //! The answers of the driver, for which a SUBSCRIBE, a PUBLISH or a session has waited.
 
+use model::ConnId;
 use mqtt::{Now, Properties, Reason};
 
-use super::Shard;
 use super::subscribe::should_send_retained;
 use crate::clients::client::State;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
-use crate::effects::{AllowedPackets, Effects, Ticket};
-use crate::observers::event::SubscribeDetails;
 use crate::sessions::Changed;
-use model::info::ConnId;
+use crate::{AllowedPackets, Effects, Shard, SubscribeDetails, Ticket};
 
 impl Shard {
     /// Continues the action that has waited for [`crate::PeerEffects::await_route_sync`] with this ticket.

@@ -1,23 +1,20 @@
 //! A *burst* is a sequence of consecutive messages from one client to one topic. All subscribers get all of them, and every
 //! decision for the first message also applies to the others.
 
+use model::access::Operation;
+use model::routing::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
+use model::routing::subscription::Target;
+use model::{Destination, DropReason};
 use mqtt::session::{AcceptedPublish, Burst, BurstLimits, EncodeCache, Topic, packet_bytes_max};
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES};
 use super::dispatch::{DispatchMetadata, Recipients};
-use super::{PacketInput, Shard};
 use crate::clients::client::State;
-use crate::effects::{Effects, Pressure};
-use crate::observers::event::EventKind;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::BurstDelivery;
-use model::access::Operation;
-use model::drops::DropReason;
-use model::routing::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
-use model::routing::routes::Destination;
-use model::routing::subscription::Target;
+use crate::{Effects, EventKind, PacketInput, Pressure, Shard};
 
 /// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;

@@ -2,22 +2,19 @@
 
 use std::sync::Arc;
 
+use model::SessionChange;
+use model::access::{Attributes, SessionRights};
+use model::collections::timers;
+use model::routing::groups::PassStep;
 use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
-use super::Shard;
 use super::events::report_connack;
 use crate::clients::client::{LatestConnection, State};
-use crate::clients::directory::Directory;
 use crate::clients::pending_conn::PendingConn;
-use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind, Profile};
 use crate::routing::subscriptions::Subscriptions;
 use crate::shard::events::Reporter;
-use model::access::{Attributes, SessionRights};
-use model::collections::timers;
-use model::ending::SessionChange;
-use model::routing::groups::PassStep;
+use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
 
 impl Shard {
     /// Sends the CONNACK and all messages that wait for the client.

@@ -1,24 +1,20 @@
 //! Delivery, the last step of a message: into the window and the output of a connected client, at once or from its mailbox.
 
 use config::{ReadCheck, Zone};
-use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
-use mqtt::{MessageRef, QoS};
-
-use super::Shard;
-use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
-use crate::observers::event::EventKind;
-use crate::routing::assignments::Via;
-use crate::sessions::Changed;
-use crate::shard::events::Reporter;
-use model::drops::DropReason;
 use model::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
 use model::routing::groups::{MemberSelector, PassStep};
 use model::routing::linked;
-use model::routing::subscription::{Options, Target};
-use model::stats::Stats;
+use model::routing::subscription::Target;
+use model::{DropReason, Options, Stats};
+use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
+use mqtt::{MessageRef, QoS};
+
+use crate::clients::client::State;
+use crate::clients::mailbox::QueuedMessage;
+use crate::routing::assignments::Via;
+use crate::sessions::Changed;
+use crate::shard::events::Reporter;
+use crate::{Directory, Effects, EventKind, Shard};
 
 /// Bytes in a connection's output buffer above which the client counts as too slow for more messages.
 pub(crate) const OUTPUT_HIGH_BYTES: usize = 1 << 20;

@@ -2,25 +2,22 @@
 //! frame each.
 
 use cluster::Stamp;
+use model::routing::frame::{FrameHeader, FrameRecipients, HOPS_MAX};
+use model::routing::groups::{SelectionInput, choose_member};
+use model::{Destination, DropReason};
 use mqtt::session::EncodeCache;
 use mqtt::{Message, MessageRef, QoS, Reason};
+use replica::SessionGroups;
 use smallvec::SmallVec;
 
-use super::Shard;
 use super::deliver::MessageOrigin;
 use super::events::report_forwarded;
 use super::send_frames::RemotePicks;
-use crate::effects::Effects;
-use crate::observers::event::NextHop;
 use crate::routing::lookup::ShardTargetCache;
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::shard::Buffers;
-use model::drops::DropReason;
-use model::routing::frame::{FrameHeader, FrameRecipients, HOPS_MAX};
-use model::routing::groups::{SelectionInput, choose_member};
-use model::routing::routes::Destination;
-use replica::SessionGroups;
+use crate::{Effects, NextHop, Shard};
 
 /// Metadata that travels with a message through the dispatch.
 #[derive(Clone, Copy, Default)]

@@ -1,15 +1,12 @@
 //! The end of a connection: by its client, by the node, or by a timeout.
 
+use model::{ConnId, ConnectionEndCause, DropReason};
 use mqtt::packet::{Disconnect, Packet};
 use mqtt::session::CloseCause;
 use mqtt::{Now, Reason};
 
-use super::Shard;
 use crate::clients::client::State;
-use crate::effects::Effects;
-use model::drops::DropReason;
-use model::ending::ConnectionEndCause;
-use model::info::ConnId;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.

@@ -1,27 +1,20 @@
 //! Counts dropped messages, and builds the events for observers. The hot path only tests whether an event is wanted; all
 //! other work is not inlined.
 
+use model::{ConnId, Destination, DropReason, Drops, Options, SessionChange, Stats};
 use mqtt::packet::{Ack, AckKind, Connect, Packet, Publish};
 use mqtt::session::CloseCause;
 use mqtt::{Epoch, MessageRef, QoS, Reason};
+use replica::PublishOrigin;
+use replica::records::RecordingOutcome;
 
-use super::Shard;
 use super::deliver::to_delivery_options;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::clients::pending_conn::ConnInfo;
-use crate::effects::Effects;
-use crate::observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields};
-use crate::observers::profile::OwnedProfile;
-use crate::observers::selection::Selection;
 use crate::routing::subscriptions::Subscriptions;
-use model::drops::{DropReason, Drops};
-use model::ending::SessionChange;
-use model::info::ConnId;
-use model::routing::routes::Destination;
-use model::routing::subscription::Options;
-use model::stats::Stats;
-use replica::records::{PublishOrigin, RecordingOutcome};
+use crate::{
+    ConnInfo, ConnectRequest, Directory, Effects, Event, EventKind, NextHop, OwnedProfile, Profile, Selection,
+    SentPublishFields, Shard,
+};
 
 /// Maximum number of matching filters that are reported for one message.
 const FILTERS_MAX: usize = 20;

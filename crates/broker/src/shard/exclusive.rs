@@ -5,14 +5,11 @@ use std::sync::Arc;
 
 use mqtt::Properties;
 
-use super::Shard;
-use crate::clients::directory::Directory;
 use crate::clients::pending::PendingAnswers;
 use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
-use crate::effects::{Effects, Ticket};
-use crate::observers::event::{Event, Profile};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::Changed;
+use crate::{Directory, Effects, Event, Profile, Shard, Ticket};
 
 impl Shard {
     /// Ends the exclusive subscription that was granted with this ticket, because a client of another node turns out to have

@@ -1,15 +1,14 @@
 //! One QoS 0 message for many sessions. Most of them get a copy of the same packet, and need none of the steps in `deliver.rs`.
 
+use model::routing::subscription::Target;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, QoS};
 
-use super::Shard;
 use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES};
 use crate::clients::client::State;
-use crate::effects::Effects;
 use crate::sessions::BurstDelivery;
 use crate::shard::events::Reporter;
-use model::routing::subscription::Target;
+use crate::{Effects, Shard};
 
 /// Number of targets from which on the call pays off.
 const TARGETS_MIN: usize = 4;

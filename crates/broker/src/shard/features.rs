@@ -3,12 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use model::routing::frame::PublicationId;
 use mqtt::MessageRef;
 use mqtt::topic::ParsedFilter;
 
-use super::Shard;
-use crate::effects::{Completion, Effects, RouteSyncScope, Ticket};
-use model::routing::frame::PublicationId;
+use crate::{Completion, Effects, RouteSyncScope, Shard, Ticket};
 
 /// First slot number for features. Client slots never get this high.
 const FIRST_SLOT: u32 = 1 << 30;

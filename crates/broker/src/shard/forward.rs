@@ -1,23 +1,21 @@
 //! Messages that a sibling shard or a peer node has forwarded. They go to the sessions of this shard and, if they come from
 //! a peer, to sibling shards, but never to another node.
 
+use model::Destination;
+use model::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
+use model::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, PassStep, nth_member, shared_key};
+use model::will_time::is_will_stamp;
 use mqtt::message::EncodedMessage;
 use mqtt::session::EncodeCache;
 use mqtt::{Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
-use super::Shard;
 use super::deliver::MessageOrigin;
 use super::retained_wills::is_outdated_will;
 use super::send_frames::RemotePicks;
-use crate::effects::Effects;
-use crate::observers::event::EventKind;
 use crate::routing::lookup::ShardTargetCache;
 use crate::routing::subscriptions::Subscriptions;
-use model::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
-use model::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, PassStep, nth_member, shared_key};
-use model::routing::routes::Destination;
-use model::will_time::is_will_stamp;
+use crate::{Effects, EventKind, Shard};
 
 impl Shard {
     /// Handles a message frame from a sibling shard or a peer.

@@ -3,24 +3,22 @@
 use std::net::SocketAddr;
 
 use config::ReadCheck;
+use model::access::{AllTopicsVerdicts, Operation, Verdict};
+use model::ending::zone_expiry_secs;
+use model::{ConnId, ConnectionEndCause, DropReason};
 use mqtt::gateway::{Access, Control, EndReason, LossReason};
 use mqtt::packet::{self, Ack, AckKind};
 use mqtt::session::check_will;
 use mqtt::topic::valid_name;
 use mqtt::{MessageRef, Now, Properties, QoS, Reason, Version};
 
-use super::{Shard, check_filter};
+use super::check_filter;
 use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
-use crate::effects::Effects;
-use crate::observers::event::{Event, Profile};
 use crate::sessions::Changed;
 use crate::shard::access::AclCheck;
 use crate::shard::events::Reporter;
-use model::access::{AllTopicsVerdicts, Operation, Verdict};
-use model::drops::DropReason;
-use model::ending::{ConnectionEndCause, zone_expiry_secs};
-use model::info::ConnId;
+use crate::{Effects, Event, Profile, Shard};
 
 impl Shard {
     /// Handles a gateway request, under the same conditions as [`Shard::handle_packet`]. A client that is not behind a gateway is

@@ -1,13 +1,11 @@
 //! A large PUBLISH whose payload the driver reads straight into the buffer of its message (ADR 0050).
 
+use model::ConnId;
 use mqtt::packet::{Packet, Publish};
 use mqtt::{Epoch, Message, Now};
 
-use super::{PacketInput, Shard};
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use model::info::ConnId;
+use crate::{Directory, Effects, PacketInput, Shard};
 
 impl Shard {
     /// Handles a PUBLISH whose payload is already in `message`. Subscribers share that buffer, unless the topic or other

@@ -6,12 +6,9 @@
 use cluster::Stamp;
 use mqtt::Epoch;
 
-use super::Shard;
-use crate::ConnId;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::shard::events::PublishSource;
+use crate::{ConnId, Directory, Effects, Shard};
 
 /// The input that the driver reads from a connection after a pause.
 #[derive(Clone, Copy)]

@@ -2,13 +2,12 @@
 
 use mqtt::session::AckTicket;
 use mqtt::{MessageRef, Now};
+use replica::PublishOrigin;
 
-use super::Shard;
 use super::dispatch::{ObserverOutcome, Recipients};
 use crate::clients::client::State;
-use crate::effects::{Effects, Ticket};
 use crate::sessions::{PublishAnswer, PublishMark};
-use replica::records::PublishOrigin;
+use crate::{Effects, Shard, Ticket};
 
 impl Shard {
     /// Reports a published message to the observers. For a client's message, also publishes the messages derived from it,

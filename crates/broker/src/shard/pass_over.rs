@@ -3,22 +3,21 @@
 
 use std::ops::Range;
 
+use model::DropReason;
+use model::routing::frame::{FrameHeader, FrameRecipients};
+use model::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
+use model::routing::subscription::Target;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
-use super::Shard;
 use super::deliver::delivery_qos;
 use super::send_frames::RemotePicks;
-use crate::effects::Effects;
 use crate::routing::assignments::Via;
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
 use crate::shard::access::AclCheck;
-use model::drops::DropReason;
-use model::routing::frame::{FrameHeader, FrameRecipients};
-use model::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
-use model::routing::subscription::Target;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Returns a member on this shard that may receive the message in place of `denied`. If there is none, the message goes

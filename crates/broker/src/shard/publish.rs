@@ -3,28 +3,26 @@
 
 use cluster::Stamp;
 use config::DenyAction;
+use model::access::{Operation, Verdict};
+use model::delayed;
+use model::will_time::ConnectionEnd;
+use model::{ConnId, DropReason};
 use mqtt::session::{AcceptedPublish, AckTicket, EncodeCache};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::MessageOrigin;
 use super::dispatch::{DispatchMetadata, ObserverOutcome};
 use super::retained_wills::will_stamp;
-use super::{PacketInput, Shard};
 use crate::clients::client::{PublisherCache, State};
-use crate::clients::directory::Directory;
-use crate::effects::{Completion, Effects, Pressure, Ticket};
-use crate::observers::event::{Event, EventKind, Profile};
-use crate::observers::rewriting::{InvalidRewrite, Rewritten};
 use crate::routing::lookup::ShardTargetCache;
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::RouteCache;
 use crate::sessions::PublishAnswer;
 use crate::shard::events::Reporter;
-use model::access::{Operation, Verdict};
-use model::delayed;
-use model::drops::DropReason;
-use model::info::ConnId;
-use model::will_time::ConnectionEnd;
+use crate::{
+    Completion, Directory, Effects, Event, EventKind, InvalidRewrite, PacketInput, Pressure, Profile, Rewritten, Shard,
+    Ticket,
+};
 
 impl Shard {
     /// Publishes the message of a client. Returns the number of input bytes after the packet that were handled in the same

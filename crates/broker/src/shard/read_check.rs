@@ -1,19 +1,17 @@
 //! The ACL at delivery (`acl_read_check`, ADR 0094). Each message is checked before it is sent, and before it is queued where
 //! the client's login is known.
 
+use model::DropReason;
+use model::routing::groups::PassStep;
 use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{MessageRef, QoS};
 
-use super::Shard;
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::permissions::Permissions;
 use crate::routing::assignments::Via;
 use crate::shard::access::AclCheck;
 use crate::shard::events::Reporter;
-use model::drops::DropReason;
-use model::routing::groups::PassStep;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Handles a message that has left the queue of a client that may not receive it. A message of a shared group goes to the

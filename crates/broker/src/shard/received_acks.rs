@@ -1,12 +1,12 @@
 //! Acknowledgements from clients: PUBACK, PUBREC, PUBREL and PUBCOMP.
 
+use model::Stats;
 use mqtt::packet::{Ack, AckKind};
 use mqtt::session::Request;
 use mqtt::{Now, Reason};
 
+use crate::Effects;
 use crate::clients::client::{Client, State};
-use crate::effects::Effects;
-use model::stats::Stats;
 
 /// Passes an acknowledgement to the protocol state of a client, and also those of the same kind at the start of `rest`. Returns
 /// the length of the latter, and whether queued messages may be sent now.

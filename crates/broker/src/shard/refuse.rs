@@ -1,16 +1,14 @@
 //! Refuses a CONNECT, at once or after it has waited for its session.
 
+use model::{ConnId, ConnectionEndCause};
 use mqtt::Reason;
 use mqtt::packet::Connect;
 use mqtt::session::refuse_connect;
 
-use super::Shard;
 use super::events::report_connack;
-use crate::clients::pending_conn::{ConnInfo, WaitingConn};
-use crate::effects::Effects;
+use crate::clients::pending_conn::WaitingConn;
 use crate::shard::events::Reporter;
-use model::ending::ConnectionEndCause;
-use model::info::ConnId;
+use crate::{ConnInfo, Effects, Shard};
 
 impl Shard {
     /// Counts a client that the driver has refused for this reason.

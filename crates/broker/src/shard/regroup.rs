@@ -1,22 +1,19 @@
 //! Messages of shared groups whose member has gone or cannot be reached: they go to another member, or wait for one.
 
+use model::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
+use model::routing::groups::{CandidateDestination, GroupTargets, SelectionInput, choose_member, shared_key};
+use model::{Destination, DropReason};
 use mqtt::message::EncodedMessage;
 use mqtt::session::EncodeCache;
 use mqtt::{Message, MessageRef, Now, QoS};
 
-use super::Shard;
 use super::send_frames::RemotePicks;
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::routing::group_backlog::GroupBacklog;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::Changed;
 use crate::sessions::ShardSessions;
-use model::drops::DropReason;
-use model::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
-use model::routing::groups::{CandidateDestination, GroupTargets, SelectionInput, choose_member, shared_key};
-use model::routing::routes::Destination;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Gives a message whose shared group member has gone to another member, if there is any. `hops_left` limits how often

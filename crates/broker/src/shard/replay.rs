@@ -1,16 +1,13 @@
 //! Retained messages for new subscriptions. They are fetched in batches, so that few are in memory while a client reads
 //! slowly, and one client cannot take up a whole turn of the event loop.
 
-use super::Shard;
-use super::deliver::delivery_qos;
-use crate::clients::directory::Directory;
-use crate::clients::mailbox::RetainedReplay;
-use crate::effects::Effects;
-use model::drops::DropReason;
 use model::retained::RetainedSearch;
 use model::routing::linked;
-use model::routing::subscription::Options;
-use model::settings::Settings;
+use model::{DropReason, Options, Settings};
+
+use super::deliver::delivery_qos;
+use crate::clients::mailbox::RetainedReplay;
+use crate::{Directory, Effects, Shard};
 
 /// Number of retained messages that are fetched at a time for a new subscription.
 const REPLAY_BATCH: usize = 64;

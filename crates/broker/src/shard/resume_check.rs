@@ -1,18 +1,15 @@
 //! The check of the messages that have waited for a session, when a client resumes it: their publisher may be banned by now
 //! (ADR 0102), or they were queued for a login with other rights (ADR 0103).
 
+use model::access::SessionRights;
+use model::routing::subscription::Subscription;
+use model::{DropReason, Options, Settings};
 use mqtt::{Message, QoS};
 
-use super::Shard;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::routing::assignments::Via;
-use model::access::SessionRights;
-use model::drops::DropReason;
-use model::routing::subscription::{Options, Subscription};
-use model::settings::Settings;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Returns the reason why a client must not get a message that has waited for it with this QoS.

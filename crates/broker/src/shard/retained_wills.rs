@@ -1,12 +1,12 @@
 //! The place of a retained will among the retained values of its topic (ADR 0062).
 
 use cluster::Stamp;
-use mqtt::MessageRef;
-
-use crate::effects::Effects;
-use crate::sessions::handoff::registry::ClaimRegistry;
 use model::retained::RetainedSearch;
 use model::will_time::{ConnectionEnd, is_will_stamp};
+use mqtt::MessageRef;
+
+use crate::Effects;
+use crate::sessions::handoff::registry::ClaimRegistry;
 
 /// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
 pub(crate) fn will_stamp(will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {

@@ -1,19 +1,16 @@
 //! Messages that wait for a review by an external process, see [`crate::ObserverEffects::review`]. A delayed message is reviewed when it is
 //! due.
 
+use model::ConnId;
+use model::will_time::ConnectionEnd;
 use mqtt::session::AckTicket;
 use mqtt::{MessageRef, Now};
-
-use super::Shard;
-use crate::clients::client::State;
-use crate::effects::Effects;
-use crate::observers::event::{EventKind, Profile};
-use crate::observers::profile::OwnedProfile;
-use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult, UnroutedPublish};
-use crate::routing::targets::Targets;
-use model::info::ConnId;
-use model::will_time::ConnectionEnd;
 use replica::SessionGroups;
+
+use crate::clients::client::State;
+use crate::observers::review::{PostponedPacket, UnroutedPublish};
+use crate::routing::targets::Targets;
+use crate::{Effects, EventKind, OwnedProfile, PostponedMessage, Profile, ReviewResult, Shard};
 
 impl Shard {
     /// False if no observer can want an external process to check this message before it is published.

@@ -1,18 +1,13 @@
 //! Topics and filters that observers replace, see [`crate::ObserverEffects::rewrite`].
 
+use model::{ConnId, DropReason};
 use mqtt::packet::Publish;
 use mqtt::topic::{ParsedFilter, valid_name};
 use mqtt::{Message, MessageRef, tenant};
 
-use super::Shard;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::event::{EventKind, Profile};
-use crate::observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
 use crate::routing::subscriptions::Subscriptions;
-use model::drops::DropReason;
-use model::info::ConnId;
+use crate::{ClientNames, Directory, Effects, EventKind, InvalidRewrite, Profile, Rewritable, Rewritten, Shard};
 
 const TEXT_BYTES_MAX: usize = u16::MAX as usize;
 

@@ -1,16 +1,15 @@
 //! Frames for other destinations: sibling shards, peers and Raft logs.
 
+use model::Destination;
+use model::routing::frame::{self, FrameHeader};
+use model::routing::groups::{GroupTargets, MemberSelector};
 use mqtt::MessageRef;
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::EncodeCache;
+use replica::SessionGroups;
 use smallvec::SmallVec;
 
-use super::Shard;
-use crate::effects::Effects;
-use model::routing::frame::{self, FrameHeader};
-use model::routing::groups::{GroupTargets, MemberSelector};
-use model::routing::routes::Destination;
-use replica::SessionGroups;
+use crate::{Effects, Shard};
 
 /// Minimum payload size that a sibling shard gets by reference. The sibling would allocate a buffer for such a message
 /// anyway.

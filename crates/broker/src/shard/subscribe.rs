@@ -4,26 +4,25 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use config::{DenyAction, Zone};
+use model::access::{Operation, Verdict, is_checked_at_subscribe};
+use model::assignment::ASSIGNED_BYTES_MAX;
+use model::routing::groups::shared_key;
+use model::{ConnId, Options};
 use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions};
 use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{Now, Properties, Reason, Version};
 
-use super::Shard;
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::pending::PendingAnswers;
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
-use crate::effects::{AllowedPackets, Completion, Effects, Pressure, RouteSyncScope};
-use crate::observers::event::{Event, EventKind, Profile, SubscribeDetails};
 use crate::routing::subscriptions::AddOutcome;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::{Changed, HeldAnswer};
 use crate::shard::access::AclCheck;
-use model::access::{Operation, Verdict, is_checked_at_subscribe};
-use model::assignment::ASSIGNED_BYTES_MAX;
-use model::info::ConnId;
-use model::routing::groups::shared_key;
-use model::routing::subscription::Options;
+use crate::{
+    AllowedPackets, Completion, Directory, Effects, Event, EventKind, Pressure, Profile, RouteSyncScope, Shard,
+    SubscribeDetails,
+};
 
 /// The events of a SUBSCRIBE. They are reported after all filters are checked, as the first event lists all allowed filters.
 #[derive(Default)]

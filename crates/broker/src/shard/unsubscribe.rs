@@ -1,23 +1,19 @@
 //! The end of subscriptions: by UNSUBSCRIBE, by an operator, or because the ACL no longer allows them.
 
+use model::assignment::ASSIGNED_BYTES_MAX;
+use model::routing::routes::Member;
+use model::routing::subscription::Subscription;
+use model::{ConnId, Stats};
 use mqtt::packet::Unsubscribe;
 use mqtt::topic::ParsedFilter;
 use mqtt::{Now, Properties, Reason};
 
-use super::Shard;
 use super::subscribe::filter_for_event;
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind, Profile};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::{Changed, HeldAnswer};
-use model::assignment::ASSIGNED_BYTES_MAX;
-use model::info::ConnId;
-use model::routing::routes::Member;
-use model::routing::subscription::Subscription;
-use model::stats::Stats;
+use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
 
 impl Shard {
     pub(super) fn handle_unsubscribe(

@@ -1,12 +1,10 @@
 //! A PINGREQ overtakes packets that have waited for [`crate::PING_WAIT_MS`], as its client would otherwise disconnect.
 
+use model::ConnId;
 use mqtt::Now;
 use mqtt::packet::{Packet, kind};
 
-use super::Shard;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use model::info::ConnId;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Answers the PINGREQs in the waiting input of a connection, which begins with a packet. Returns the other bytes.

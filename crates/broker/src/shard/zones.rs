@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use config::Zone;
+use model::ConnId;
 
-use super::Shard;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::Changed;
 use crate::sessions::ShardSessions;
-use model::info::ConnId;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Replaces the zone of a connection by one from [`Zone::for_connection`]. Cached ACL verdicts stay until

@@ -1,6 +1,7 @@
 //! The status and the lease of a buffer, as one node sees them. Only nodes with a replica of its group take the lease.
 
 use consensus::{Blob, NodeKey, Now, codec};
+use model::timing::replica::{LEASE_MS, LEASE_OF_DOWN_MS, PREFERENCE_MS, RENEW_MS};
 use mqtt::Epoch;
 
 use super::BufferConsumer;
@@ -10,7 +11,6 @@ use crate::notice::ReplicaMode;
 use crate::records::Buffer;
 use crate::request::{BufferRequest, Extension};
 use crate::sessions::buffers::{Inheritance, Lease};
-use model::timing::replica::{LEASE_MS, LEASE_OF_DOWN_MS, PREFERENCE_MS, RENEW_MS};
 
 impl Replica {
     /// Returns the status of a buffer, with the slot and the lease of the session that stores its records.

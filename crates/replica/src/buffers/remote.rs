@@ -2,6 +2,7 @@
 
 use consensus::codec::{self, Raw};
 use consensus::{Bytes, NodeKey, Now};
+use model::timing::replica::QUERY_MS;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,6 @@ use crate::instance::Replica;
 use crate::notice::ReplicaMode;
 use crate::queues::item::BufferRecordId;
 use crate::records::Buffer;
-use model::timing::replica::QUERY_MS;
 
 /// Maximum number of unanswered queries of a guest, and of the disk reads at which an upstream ignores further queries.
 const OPEN_MAX: usize = 4_096;

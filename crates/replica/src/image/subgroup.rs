@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consensus::{Blob, NodeKey};
+use model::SessionGroup;
+use model::delayed::group_of;
 
 use super::{ImageRecord, SessionsImage};
 use crate::division::DivisionProgress;
@@ -16,8 +18,6 @@ use crate::sessions::delayed::{DelayedRecord, MapByOwner};
 use crate::sessions::wills::{WillCopy, WillRecord};
 use crate::sessions::{Counters, Sessions};
 use crate::table::SessionPages;
-use model::delayed::group_of;
-use model::session_group::SessionGroup;
 
 /// The last state of the undivided group. It shares its pages with that state, so it is taken at once.
 pub(crate) struct FinalState {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::NodeKey;
+use model::SessionGroup;
 use serde::{Deserialize, Serialize};
 
 use crate::queues::queue::Queue;
 use crate::queues::walk::QueueWalk;
 use crate::session::Session;
 use crate::sessions::Sessions;
-use model::session_group::SessionGroup;
 
 /// A session or the work queue of a shared group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

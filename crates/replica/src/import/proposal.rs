@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use consensus::codec::{self, Raw};
+use model::routing::frame;
+use model::{SessionGroup, SessionGroups};
 use serde::{Deserialize, Serialize};
 
 use crate::request::{CheckedMessageBytes, Extension, Publisher, Recipient, Request, WillRequest};
-use model::routing::frame;
-use model::session_group::{SessionGroup, SessionGroups};
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum ImportRecord<'a> {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use model::SessionGroup;
+
 use super::{DivergedState, Import, QueueToImport};
 use crate::queues::backlog::Backlog;
 use crate::relays::formats::{RelayRecipients, history_of, queue_id};
-use model::session_group::SessionGroup;
 
 impl DivergedState {
     pub fn is_of_subgroup(&self) -> bool {

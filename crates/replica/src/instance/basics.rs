@@ -1,13 +1,13 @@
 //! Accessors and small actions of a [`Replica`], which its other files use.
 
 use consensus::{Capacity, Effect, NodeKey, Now, codec};
+use model::SessionGroup;
 
 use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::{Notice, ReplicaMode};
 use crate::remote::wire::{GroupTotals, buffer_frame};
 use crate::request::Request;
 use crate::sessions::Sessions;
-use model::session_group::SessionGroup;
 
 impl Replica {
     pub fn sessions(&self) -> &Sessions {

@@ -2,10 +2,10 @@
 //! without that voter. So publishers have to be slowed down, or the clients of that node would get their messages ever later.
 
 use consensus::Now;
+use model::timing::replica::AFTERMATH_MS;
 
 use crate::instance::Replica;
 use crate::notice::Notice;
-use model::timing::replica::AFTERMATH_MS;
 
 #[derive(Default)]
 pub(super) struct VoterLag {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use consensus::{Blob, BlobContents, NodeKey, Now, codec};
+use model::delayed::Key;
+use model::ownership::OwnedSubscriptions;
 use mqtt::Epoch;
 
 use crate::copies::DelayedCopyAnswer;
@@ -12,8 +14,6 @@ use crate::remote::state::{Caller, PendingCall};
 use crate::remote::wire::{Call, Reply};
 use crate::request::{ConnAddress, ConnectionFacts, SessionProbe};
 use crate::session::{Session, connected_at};
-use model::delayed::Key;
-use model::ownership::OwnedSubscriptions;
 
 impl Replica {
     /// False if a client id surely has no session in this group.

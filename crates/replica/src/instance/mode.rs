@@ -1,11 +1,11 @@
 //! The mode of a replica: whether it is starting, follows the leader, or lags, and so whether clients may rely on it.
 
 use consensus::{CommitOutlook, Now};
+use model::routing::routes::RouteKnowledge;
+use model::timing::replica::{ABANDONED_MS, BEHIND_MS, LEFT_OUT_MS, LONG_WAIT_MS, START_MS, UNSERVED_MS};
 
 use crate::instance::Replica;
 use crate::notice::{Notice, ReplicaMode};
-use model::routing::routes::RouteKnowledge;
-use model::timing::replica::{ABANDONED_MS, BEHIND_MS, LEFT_OUT_MS, LONG_WAIT_MS, START_MS, UNSERVED_MS};
 
 impl Replica {
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.

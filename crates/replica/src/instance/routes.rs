@@ -1,10 +1,10 @@
 //! Gives the routes of a participant to `Interest`, and tells the shards when all nodes have the routes of their requests.
 
 use consensus::{MarkedEntryProgress, Now};
+use model::routing::routes::{Change, RouteKnowledge};
 
 use crate::instance::Replica;
 use crate::notice::{Notice, ReplicaMode};
-use model::routing::routes::{Change, RouteKnowledge};
 
 impl Replica {
     /// Reports that all shards see the last [`super::ReplicaOutput::routes`].

@@ -4,11 +4,10 @@ use std::cell::OnceCell;
 use std::num::NonZeroU64;
 
 use consensus::Blob;
+use model::Options;
 use mqtt::message::EncodedMessage;
 use mqtt::{Message, MessageRef};
 use serde::{Deserialize, Serialize};
-
-use model::routing::subscription::Options;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueItem {

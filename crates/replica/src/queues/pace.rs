@@ -2,9 +2,8 @@
 //! just acknowledged. So a fast client does not wait for commits, a slow client prefetches little, and all together hold no
 //! more than the nodes deliver in a moment.
 
-use serde::{Deserialize, Serialize};
-
 use model::timing::replica::RATE_PERIOD_MS;
+use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeliveryRate {

@@ -2,12 +2,12 @@
 //! reads all messages from disk, so that damage is repaired while another node still has a good copy.
 
 use consensus::{Blob, Now};
+use model::timing::replica::{EXPIRY_MS, SCRUB_FIRST_MS, SCRUB_PAUSE_MS};
 
 use crate::queues::queue::Queue;
 use crate::queues::walk::QueueOwner;
 use crate::request::Extension;
 use crate::sessions::Sessions;
-use model::timing::replica::{EXPIRY_MS, SCRUB_FIRST_MS, SCRUB_PAUSE_MS};
 
 /// Number of queues that one step of a sweep visits.
 const STEP_QUEUES: usize = 8_192;

@@ -2,14 +2,14 @@
 //! targets (ADR 0090). Each offer begins at the head of its queue, so a lost or repeated offer leaves no gap.
 
 use consensus::Now;
+use model::timing::replica::{LAG_MS, RELAY_RETRY_MS};
+use model::{SessionGroup, SessionGroups};
 
 use crate::instance::Replica;
 use crate::notice::Notice;
 use crate::queues::item::{Delivery, QueueItem};
 use crate::relays::formats::{OfferedItems, RelayNotice, RelayOffer, history_of};
 use crate::sessions::Sessions;
-use model::session_group::{SessionGroup, SessionGroups};
-use model::timing::replica::{LAG_MS, RELAY_RETRY_MS};
 
 /// Maximum number of items in an offer, and the bytes at which an offer is full.
 const OFFER_ITEMS_MAX: usize = 2_048;

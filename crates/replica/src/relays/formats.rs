@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use consensus::NodeKey;
 use consensus::codec::Raw;
+use model::routing::groups::MemberSelector;
+use model::{SessionGroup, SessionGroups};
 use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::queues::item::{Delivery, QueueItem};
-use model::routing::groups::MemberSelector;
-use model::session_group::{SessionGroup, SessionGroups};
 
 /// A number for each session group, by [`SessionGroup::index`].
 pub(crate) type ByGroup = [u64; SessionGroup::SUBGROUPS + 1];

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
+use model::SessionGroups;
+use model::timing::replica::{LAG_MS, RECENT_PUBLISH_MS};
+use model::will_time::client_hash;
 use mqtt::{Epoch, MessageRef, Now};
 
 use crate::log_position::LogPosition;
-use model::session_group::SessionGroups;
-use model::timing::replica::{LAG_MS, RECENT_PUBLISH_MS};
-use model::will_time::client_hash;
 
 /// The recent messages of one publisher in the Raft log, which its later QoS 0 messages must not overtake.
 #[derive(Debug, Default)]

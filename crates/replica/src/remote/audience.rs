@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use consensus::{Blob, EntryInfo, NodeKey, Position};
+use model::timing::replica::RECENT_MS;
 
 use super::feed::Feed;
 use super::notices::WireWill;
@@ -13,7 +14,6 @@ use crate::buffer_query::BufferSizes;
 use crate::id_filter::portable_hash;
 use crate::notice::LoggedWill;
 use crate::queues::item::QueueItem;
-use model::timing::replica::RECENT_MS;
 
 /// Maximum memory for the wills and read tasks of the last [`RECENT_MS`].
 const RECENT_BYTES_MAX: usize = 16 << 20;

@@ -3,13 +3,13 @@
 
 use consensus::codec::Raw;
 use consensus::{Blob, BlobContents, Bytes, Now};
+use model::timing::replica::{HEARTBEAT_MS, OWNER_MS, PROBE_MS, QUERY_MS};
 
 use super::audience::{Guest, GuestStage};
 use super::feed::CONFIRM_BYTES;
 use super::state::{Caller, GuestLoad, GuestState, PendingCall};
 use super::wire::{CALL_BLOBS_MAX, CALLS_MAX, Call, FeedItem, Frame, Reply};
 use crate::instance::Replica;
-use model::timing::replica::{HEARTBEAT_MS, OWNER_MS, PROBE_MS, QUERY_MS};
 
 /// Bytes of running reads and unsent frames of one guest, above which its next read waits.
 const LOADING_BYTES: u64 = 8 << 20;

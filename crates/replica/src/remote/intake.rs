@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use consensus::{Blob, Bytes, Continuity, NodeKey, Now, Position, codec};
+use model::routing::routes::GroupCount;
 use mqtt::Message;
 
 use super::notices::CommonNotice;
@@ -13,7 +14,6 @@ use crate::id_filter::IdFilterWriter;
 use crate::instance::Replica;
 use crate::notice::Notice;
 use crate::queues::item::{Delivery, JournalMessage, QueueItem};
-use model::routing::routes::GroupCount;
 
 impl Replica {
     /// Takes a frame that begins with [`super::wire::FIRST_BYTE`]. Malformed frames are dropped.

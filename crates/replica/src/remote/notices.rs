@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::NodeKey;
+use model::will_time::ConnectionEnd;
+use model::{ConnectionEndCause, SessionChange};
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
@@ -13,9 +15,6 @@ use crate::notice::{
 use crate::queues::item::QueueItem;
 use crate::request::{CheckedMessage, ConnAddress, Subscription};
 use crate::shortage::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
-use model::ending::ConnectionEndCause;
-use model::ending::SessionChange;
-use model::will_time::ConnectionEnd;
 
 /// A notice for one shard.
 #[derive(Serialize, Deserialize)]

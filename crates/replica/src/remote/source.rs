@@ -4,15 +4,15 @@
 use std::cmp::Reverse;
 
 use consensus::{Continuity, Now, Position, ReplicaView};
+use model::timing::replica::{
+    FEED_STEP_MS, FIRST_FRAME_MS, RESUBSCRIBE_MS, SWITCH_MS, UPSTREAM_LAG_MS, UPSTREAM_SILENCE_MS, UPSTREAM_UNFIT_MS,
+};
 
 use super::audience::RecentNotice;
 use super::state::{GuestState, UpstreamLink};
 use super::wire::{Frame, GuestSettings, RecentKey, Subscribe};
 use crate::instance::Replica;
 use crate::notice::{LoggedWill, Notice};
-use model::timing::replica::{
-    FEED_STEP_MS, FIRST_FRAME_MS, RESUBSCRIBE_MS, SWITCH_MS, UPSTREAM_LAG_MS, UPSTREAM_SILENCE_MS, UPSTREAM_UNFIT_MS,
-};
 
 impl Replica {
     /// Returns true once in each [`FEED_STEP_MS`], when the periodic work is due.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use consensus::{Effect, NodeKey, Position};
+use model::delayed::Key;
 
 use super::wire::{Call, CopyFlags, Frame, GroupTotals, GuestSettings, RecentKey};
 use crate::filters::RouteChange;
 use crate::id_filter::IdFilterWriter;
 use crate::notice::ResyncedSession;
 use crate::request::ConnAddress;
-use model::delayed::Key;
 
 pub(crate) struct Remote {
     /// The number of this process, see [`consensus::Setup::run`].

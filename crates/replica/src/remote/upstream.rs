@@ -2,6 +2,7 @@
 
 use consensus::codec::Raw;
 use consensus::{Effect, NodeKey, Now, Position};
+use model::timing::replica::{GUEST_SILENCE_MS, HEARTBEAT_MS};
 
 use super::audience::{Guest, GuestStage};
 use super::feed::Feed;
@@ -11,7 +12,6 @@ use crate::id_filter::{capacity_for, portable_hash};
 use crate::instance::Replica;
 use crate::notice::Notice;
 use crate::sessions::Sessions;
-use model::timing::replica::{GUEST_SILENCE_MS, HEARTBEAT_MS};
 
 impl Replica {
     pub(super) fn accept_subscription(&mut self, node: NodeKey, subscription: Subscribe, now: Now) {

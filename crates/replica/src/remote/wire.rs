@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 
 use consensus::codec::{self, Raw};
 use consensus::{Blob, NodeKey, Position};
+use model::delayed::Key;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::notices::{CommonNotice, ShardNotice, WireWill};
@@ -12,7 +13,6 @@ use crate::filters::Demand;
 use crate::notice::ResyncedSession;
 use crate::queues::item::{JournalMessage, QueueItem};
 use crate::request::{ConnAddress, QueueRules, SessionProbe};
-use model::delayed::Key;
 
 /// The first byte of these frames. No frame of `consensus` begins with it.
 pub(crate) const FIRST_BYTE: u8 = 0xfe;

@@ -10,6 +10,9 @@
 use std::collections::VecDeque;
 
 use consensus::{Bytes, Effect, Ending, NodeKey, Now, Recovery};
+use model::routing::routes::{Change, RouteKnowledge};
+use model::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, TELL_MS};
+use model::{SessionGroup, SessionGroups};
 
 use super::first_copies::FirstCopies;
 use super::job::DivisionJob;
@@ -23,9 +26,6 @@ use crate::notice::{Notice, Notices, ReplicaMode};
 use crate::request::{Extension, Request, RequestBatch};
 use crate::route_feed::forget_routes;
 use crate::sessions::Sessions;
-use model::routing::routes::{Change, RouteKnowledge};
-use model::session_group::{SessionGroup, SessionGroups};
-use model::timing::replica::{CLOSE_MS, LATE_OPENING_MS, OLD_ROUTES_MS, TELL_MS};
 
 /// Maximum bytes of the frames for subgroups that arrive before this node has opened them. They are kept because a lost request
 /// for votes would cost a second election.

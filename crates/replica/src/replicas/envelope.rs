@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use consensus::codec::{self, Raw};
 use consensus::{Bytes, Effect, NodeKey};
-
-use model::session_group::SessionGroup;
+use model::SessionGroup;
 
 /// No frame of the undivided group begins with this byte.
 const FIRST_BYTE: u8 = 0xfd;

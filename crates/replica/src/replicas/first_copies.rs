@@ -2,9 +2,9 @@
 //! once as a guest, but operators stop the next node as soon as this one is ready.
 
 use consensus::Now;
+use model::timing::replica::{CHOICE_MS, FIRST_COPIES_MS};
 
 use crate::instance::Replica;
-use model::timing::replica::{CHOICE_MS, FIRST_COPIES_MS};
 
 #[derive(Clone, Copy)]
 pub(super) struct FirstCopies {

@@ -2,9 +2,9 @@
 //! messages (ADR 0096), because the use of memory or disk also rises with a start, a snapshot or another program.
 
 use consensus::{Capacity, Machine, StateSize};
+use model::SessionGroup;
 
 use crate::instance::Replica;
-use model::session_group::SessionGroup;
 
 /// The queues may grow by these fractions (1/N) of the reserves before they are cut. That carries ordinary traffic through a
 /// passing peak.

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
+use model::{SessionGroup, SessionGroups};
+
 use super::Replicas;
 use crate::import::proposal::requests_by_group;
-use model::session_group::{SessionGroup, SessionGroups};
 
 /// The proposals of [`Replicas::import`] that are not applied yet, in their order. The importer limits their number.
 #[derive(Default)]

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use consensus::{CheckpointStep, Division};
+use model::SessionGroup;
 
 use crate::image::subgroup::FinalState;
 use crate::sessions::Sessions;
-use model::session_group::SessionGroup;
 
 /// The work of a driver at the division. It may run on any thread, and may be repeated after an error.
 #[derive(Clone)]

@@ -1,14 +1,14 @@
 //! Creates the participants of a node from its journals at a start, and ends them at a wipe.
 
 use consensus::{Effect, Fork, Machine, Now, Recovery, Setup};
+use model::routing::routes::{Change, RouteKnowledge};
+use model::{SessionGroup, SessionGroups};
 
 use super::{LayoutChange, Replicas, ReplicasOutput};
 use crate::import::proposal::sort_into_parts;
 use crate::instance::{Replica, ReplicaOutput};
 use crate::notice::Notice;
 use crate::sessions::Sessions;
-use model::routing::routes::{Change, RouteKnowledge};
-use model::session_group::{SessionGroup, SessionGroups};
 
 /// The Raft log of a subgroup may have this share of [`Setup::log_bytes`]. A node of a larger cluster has about four subgroups.
 const LOGS_PER_NODE: u64 = 4;

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use consensus::{NodeKey, Now, codec};
+use model::timing::replica::{SURVEY_IDLE_MS, SURVEY_RETRY_MS};
+use model::{SessionGroup, SessionGroups};
 use serde::{Deserialize, Serialize};
 
 use super::Replicas;
 use super::envelope::Envelopes;
 use crate::import::known::{ImportScope, KnownQueue, QueueName, SurvivingQueues};
 use crate::queues::walk::QueueWalk;
-use model::session_group::{SessionGroup, SessionGroups};
-use model::timing::replica::{SURVEY_IDLE_MS, SURVEY_RETRY_MS};
 
 /// Maximum number of queues in one request, and of checksums in one answer.
 const NAMES_MAX: usize = 128;

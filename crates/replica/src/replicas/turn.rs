@@ -1,6 +1,8 @@
 //! One turn of [`Replicas`]: passes frames to the participants, runs each that has work, and collects their output.
 
 use consensus::{Bytes, Capacity, Effect, Event, NodeKey, Now, ReplicaBudget, Transfers};
+use model::routing::routes::Change;
+use model::{SessionGroup, SessionGroups};
 
 use super::envelope::{self, Envelopes};
 use super::{Replicas, ReplicasOutput, position};
@@ -8,8 +10,6 @@ use crate::buffers::share_buffer_sizes;
 use crate::instance::{Replica, ReplicaOutput};
 use crate::shortage::census::Census;
 use crate::shortage::reaction::{ParticipantLoad, resource_index};
-use model::routing::routes::Change;
-use model::session_group::{SessionGroup, SessionGroups};
 
 /// The inputs of a subgroup since its last turn.
 #[derive(Default)]

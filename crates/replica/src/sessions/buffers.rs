@@ -3,6 +3,7 @@
 use std::iter::{from_fn, once};
 
 use consensus::{NodeKey, codec};
+use model::SessionGroup;
 use mqtt::message::EncodedMessage;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,6 @@ use crate::records::RECORDS;
 use crate::request::{BufferRequest, CheckedMessageBytes};
 use crate::run::RequestReader;
 use crate::session::Session;
-use model::session_group::SessionGroup;
 
 /// Maximum number of records that are queued in one step.
 const RUN_MAX: usize = 256;

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use consensus::{Blob, JournaledBytes, NodeKey, StateSize};
+use model::delayed::{Key, due_time};
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
 use crate::paged::{PagedKey, PagedMap};
 use crate::request::{CheckedMessageBytes, DelayedRequest};
-use model::delayed::{Key, due_time};
 
 /// Approximate bytes of a copy without its message, in a snapshot and in memory.
 const IMAGE_BYTES: u64 = 44;

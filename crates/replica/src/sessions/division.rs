@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use consensus::NodeKey;
+use model::SessionGroup;
 
 use super::Sessions;
 use crate::division::{DivideStep, DivisionProgress};
-use model::session_group::SessionGroup;
 
 impl Sessions {
     pub(super) fn apply_divide_step(&mut self, from: NodeKey, step: DivideStep) {

@@ -2,16 +2,14 @@
 //! no replicated state.
 
 use consensus::{NodeKey, codec};
+use model::assignment::is_marker;
+use model::{DropReason, QueueStepKind, SessionChange};
 
 use super::Sessions;
 use crate::notice::{FetchPurpose, Notice, SessionEvent, StoredProfile, UNREAD_DROPS_MAX};
 use crate::queues::item::QueueItem;
 use crate::request::{ConnectionFacts, SessionUpdate};
 use crate::session::Session;
-use model::assignment::is_marker;
-use model::drops::DropReason;
-use model::ending::SessionChange;
-use model::queue_step::QueueStepKind;
 
 impl Sessions {
     /// Reports a session change to a shard of this node. A session with expiry 0 is skipped, as the shard of its connection

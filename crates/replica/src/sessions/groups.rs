@@ -6,6 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consensus::NodeKey;
+use model::routing::frame::{FrameRecipients, HOPS_MAX};
+use model::routing::groups::{MemberSelector, PassStep, group_tag};
+use model::routing::subscription::Target;
+use model::timing::replica::NEW_MEMBER_MS;
+use model::{DropReason, QueueStepKind, SessionGroup};
 use mqtt::Message;
 
 use super::Sessions;
@@ -18,13 +23,6 @@ use crate::queues::item::{ArrivingMessage, Delivery, JournalMessage, QueueItem};
 use crate::queues::queue::AHEAD;
 use crate::relays::formats::{RelayLimit, RelayNotice, RelayRecipients};
 use crate::session::{Session, connected_at};
-use model::drops::DropReason;
-use model::queue_step::QueueStepKind;
-use model::routing::frame::{FrameRecipients, HOPS_MAX};
-use model::routing::groups::{MemberSelector, PassStep, group_tag};
-use model::routing::subscription::Target;
-use model::session_group::SessionGroup;
-use model::timing::replica::NEW_MEMBER_MS;
 
 /// Upper bound for the inflight limit from which a shared group member's capacity is computed. A member gets twice its
 /// inflight limit, and more if it acknowledges quickly.

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::iter::{from_fn, once};
 
 use consensus::{AddressMap, Blob, EntryInfo, Fork, JournaledBytes, Machine, NodeKey, StateSize, WorkSinceCheckpoint};
+use model::ConnectionEndCause;
+use model::timing::replica::SHARD_LAG_MS;
+use model::will_time::ConnectionEnd;
 use mqtt::Epoch;
 
 use super::{ITEM_BYTES, MEMORY_PER_IMAGE, QUEUE_MEMORY_BYTES, Sessions, Timer};
@@ -14,9 +17,6 @@ use crate::queues::queue::PACKET_IDS;
 use crate::request::{Extension, Request, SessionUpdate, WillRequest};
 use crate::run::RequestReader;
 use crate::session::DetachReason;
-use model::ending::ConnectionEndCause;
-use model::timing::replica::SHARD_LAG_MS;
-use model::will_time::ConnectionEnd;
 
 /// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
 const DUE_MAX: usize = 1_000;

@@ -3,6 +3,9 @@
 //! idempotent.
 
 use consensus::{EntryInfo, JournaledBytes, NodeKey};
+use model::routing::frame::{FrameRecipients, HOPS_MAX};
+use model::routing::groups::MemberSelector;
+use model::{ConnectionEndCause, Options};
 
 use super::Sessions;
 use super::adoption::adopted_items;
@@ -12,10 +15,6 @@ use crate::queues::queue::{FlowControl, packet_id, position_of};
 use crate::request::{AdoptedSession, ImportedSessionState, Recipient, SessionParameters, Subscription, Will};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::unreleased::AwaitingRel;
-use model::ending::ConnectionEndCause;
-use model::routing::frame::{FrameRecipients, HOPS_MAX};
-use model::routing::groups::MemberSelector;
-use model::routing::subscription::Options;
 
 /// The requests that import one session.
 pub(super) struct SessionImport<'a> {

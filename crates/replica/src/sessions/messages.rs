@@ -4,6 +4,13 @@ use std::iter::{from_fn, once};
 use std::sync::Arc;
 
 use consensus::{JournaledBytes, NodeKey};
+use model::routing::frame::{self, FrameRecipients};
+use model::routing::groups::{MemberSelector, shared_key};
+use model::routing::linked;
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Target;
+use model::will_time::{ConnectionEnd, client_hash};
+use model::{DropReason, Options, QueueStepKind, SessionGroup};
 use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef, QoS};
 use smallvec::SmallVec;
@@ -17,16 +24,6 @@ use crate::relays::formats::{OUT_OF_TOUCH, RelayRecipients};
 use crate::request::{CheckedMessageBytes, Publisher};
 use crate::run::RequestReader;
 use crate::session::{DetachReason, Session, SessionPresence};
-use model::drops::DropReason;
-use model::queue_step::QueueStepKind;
-use model::routing::frame::{self, FrameRecipients};
-use model::routing::groups::{MemberSelector, shared_key};
-use model::routing::linked;
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Options;
-use model::routing::subscription::Target;
-use model::session_group::SessionGroup;
-use model::will_time::{ConnectionEnd, client_hash};
 
 /// Maximum number of consecutive similar messages that are queued together.
 const RUN_MAX: usize = 64;

@@ -1,6 +1,10 @@
 //! The life cycle of replicated sessions: creation, attaching and detaching of connections, and expiry.
 
 use consensus::{NodeKey, codec};
+use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
+use model::routing::routes::split_shared_filter;
+use model::will_time::ConnectionEnd;
+use model::{ConnectionEndCause, QueueStepKind, SessionChange};
 use mqtt::Epoch;
 
 use super::Sessions;
@@ -10,12 +14,6 @@ use crate::request::{
     ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionParameters, SessionRules,
 };
 use crate::session::{DetachReason, Session, SessionPresence, connected_at};
-use model::ending::ConnectionEndCause;
-use model::ending::SessionChange;
-use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
-use model::queue_step::QueueStepKind;
-use model::routing::routes::split_shared_filter;
-use model::will_time::ConnectionEnd;
 
 impl Sessions {
     pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: AttachRequest<'_>) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use consensus::{JournaledBytes, NodeKey};
+use model::QueueStepKind;
 use mqtt::message::EncodedMessage;
 
 use super::Sessions;
@@ -11,7 +12,6 @@ use crate::queues::item::{ArrivingMessage, JournalMessage, QueueItem};
 use crate::queues::queue::FlowControl;
 use crate::request::{AttachmentToken, MissedMessages};
 use crate::session::{DetachReason, SessionPresence};
-use model::queue_step::QueueStepKind;
 
 /// Maximum number of queued messages that one request passes, as it is applied in one step. A missed message that belongs
 /// before them is dropped.

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::Blob;
+use model::routing::routes::split_shared_filter;
+use model::{DropReason, QueueStepKind};
 
 use super::Sessions;
 use crate::notice::{Notice, UNREAD_DROPS_MAX};
@@ -16,9 +18,6 @@ use crate::queues::queue::{FlowControl, Queue, QueueLimits};
 use crate::queues::walk::QueueOwner;
 use crate::request::{BacklogSize, ConnAddress};
 use crate::session::Session;
-use model::drops::DropReason;
-use model::queue_step::QueueStepKind;
-use model::routing::routes::split_shared_filter;
 
 /// A queue counts as crowded when it reaches this percentage of its byte limit.
 const CROWDED_PERCENT: u64 = 75;

@@ -1,12 +1,12 @@
 //! The rules that keep denied messages out of the queues of absent sessions (ADR 0094). `replica/readers.rs` requests them.
 
 use consensus::codec::{self, Raw};
+use model::access::{ReadRules, Verdict};
 use mqtt::QoS;
 
 use super::Sessions;
 use crate::request::ConnectionFacts;
 use crate::session::Session;
-use model::access::{ReadRules, Verdict};
 
 /// The number of rules that cost one step of the work budget.
 const RULES_PER_STEP: usize = 16;

@@ -4,6 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::{JournaledBytes, NodeKey};
+use model::routing::frame::{FrameRecipients, HOPS_MAX};
+use model::routing::groups::{MemberSelector, group_tag};
+use model::routing::routes::split_shared_filter;
+use model::routing::subscription::Target;
+use model::{Options, SessionGroup};
 use mqtt::MessageRef;
 use mqtt::message::EncodedMessage;
 
@@ -15,12 +20,6 @@ use crate::relays::ended::EndedSubscription;
 use crate::relays::formats::{AppliedMarks, OUT_OF_TOUCH, RelayRecipients};
 use crate::request::Subscription;
 use crate::session::DetachReason;
-use model::routing::frame::{FrameRecipients, HOPS_MAX};
-use model::routing::groups::{MemberSelector, group_tag};
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Options;
-use model::routing::subscription::Target;
-use model::session_group::SessionGroup;
 
 impl Sessions {
     pub(super) fn deliver_relayed(

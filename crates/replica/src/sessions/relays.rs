@@ -3,6 +3,10 @@
 
 use consensus::codec::Raw;
 use consensus::{JournaledBytes, NodeKey};
+use model::ending::NEVER;
+use model::routing::groups::{MemberSelector, group_tag};
+use model::timing::replica::POSITIONS_PER_MS;
+use model::{DropReason, QueueStepKind, SessionGroup, SessionGroups};
 use mqtt::message::EncodedMessage;
 
 use super::Sessions;
@@ -16,12 +20,6 @@ use crate::relays::formats::{
 };
 use crate::request::{AttachmentToken, SessionParameters, SessionRules};
 use crate::session::DetachReason;
-use model::drops::DropReason;
-use model::ending::NEVER;
-use model::queue_step::QueueStepKind;
-use model::routing::groups::{MemberSelector, group_tag};
-use model::session_group::{SessionGroup, SessionGroups};
-use model::timing::replica::POSITIONS_PER_MS;
 
 /// Number of items, and bytes, above which a relay queue drops new wills. Nobody can refuse or slow a will.
 const WILLS_MAX: u64 = 1 << 20;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeKey;
+use model::routing::groups::group_tag;
 
 use super::Sessions;
 use crate::notice::{FlushBarrier, Notice, OF_RUNNING_NODES};
 use crate::session::{DetachReason, SessionPresence};
-use model::routing::groups::group_tag;
 
 impl Sessions {
     pub(super) fn begin_flush(&mut self, from: NodeKey, shard: u16, round: u64) {

@@ -4,6 +4,8 @@ use std::iter::from_fn;
 
 use consensus::codec::{self, Raw};
 use consensus::{AddressMap, Image as _, LiveBlobSet, Machine};
+use model::routing::frame::{self, FrameHeader, FrameRecipients, PublicationId};
+use model::routing::groups::{MemberSelector, Rng};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::*;
@@ -14,8 +16,6 @@ use crate::request::{
     Publisher, Request, SessionParameters, SessionRules, Will,
 };
 use crate::unreleased::Fingerprint;
-use model::routing::frame::{self, FrameHeader, FrameRecipients, PublicationId};
-use model::routing::groups::{MemberSelector, Rng};
 
 fn one_of<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize]

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use model::queue_step::TraceScope;
+use model::routing::subscription::Target;
+use model::{QueueStep, QueueStepKind};
+
 use super::Sessions;
 use crate::notice::{FetchPurpose, WantedEvents};
 use crate::queues::item::{ArrivingMessage, Delivery, QueueItem};
 use crate::views::trace::ReplicaTrace;
-use model::queue_step::{QueueStep, QueueStepKind, TraceScope};
-use model::routing::subscription::Target;
 
 /// Maximum number of subscribers that one session group names for a message.
 const NAMED_MAX: usize = 20;

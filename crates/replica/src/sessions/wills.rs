@@ -6,6 +6,10 @@ use std::sync::Arc;
 
 use consensus::{Blob, NodeKey};
 use foldhash::fast::FixedState;
+use model::ConnectionEndCause;
+use model::routing::frame;
+use model::timing::replica::{OVERTAKEN_MS, RECONNECT_MARK_MS, RETURN_SECS, WILL_GRACE_ALONE_MS, WILL_GRACE_MS};
+use model::will_time::ConnectionEnd;
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +20,6 @@ use crate::paged::{PagedKey, PagedMap};
 use crate::request::{CheckedMessage, CheckedMessageBytes, Extension, Request, Will, WillRequest};
 use crate::run::RequestReader;
 use crate::session::{DetachReason, Session};
-use model::ending::ConnectionEndCause;
-use model::routing::frame;
-use model::timing::replica::{OVERTAKEN_MS, RECONNECT_MARK_MS, RETURN_SECS, WILL_GRACE_ALONE_MS, WILL_GRACE_MS};
-use model::will_time::ConnectionEnd;
 
 /// Approximate bytes of a will copy in a snapshot, without its client id and its message.
 const COPY_BYTES: usize = 24;

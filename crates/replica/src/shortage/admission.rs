@@ -8,10 +8,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
+use model::SessionGroup;
 use model::routing::routes::{Member, Table};
-use model::session_group::SessionGroup;
+use serde::{Deserialize, Serialize};
 
 /// A filter with fewer subscriptions than this counts as free in admission control, unless it has more than
 /// [`WILDCARDS_FEW`] wildcards. Few filters with few wildcards can match one topic: about the square of the topic's levels.

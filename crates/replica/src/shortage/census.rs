@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::{Now, Shortage};
+use model::timing::replica::{GROWTH_HALF_LIFE_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 use crate::SessionGroup;
 use crate::queues::walk::QueueOwner;
 use crate::sessions::Sessions;
 use crate::shortage::queue_trimming::{FREED_SHARE, LARGE_SHARE, STEP_QUEUES, backlog_usage};
-use model::timing::replica::{GROWTH_HALF_LIFE_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 /// The name of a tenant. It is empty for all queues outside the tenants.
 pub(crate) type TenantName = Box<str>;

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::{Machine, Now, Shortage, StateSize};
+use model::routing::routes::split_shared_filter;
+use model::timing::replica::{EFFECT_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 use crate::queues::backlog::Backlog;
 use crate::queues::queue::{Queue, SHORTENED_MAX};
@@ -16,8 +18,6 @@ use crate::request::{BacklogSize, Extension};
 use crate::sessions::{ITEM_BYTES, Sessions};
 use crate::shortage::admission::{FilterSums, StalledBacklogs};
 use crate::shortage::census::{Causes, TenantName};
-use model::routing::routes::split_shared_filter;
-use model::timing::replica::{EFFECT_MS, QUEUES_PER_MS, TRIM_PAUSE_MS};
 
 /// Shortening the queues during a shortage frees this fraction (1/N) of all backlogs.
 pub(crate) const FREED_SHARE: u64 = 4;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use consensus::{Capacity, DiskUse, Machine, Now, Shortage, StateSize};
+use model::SessionGroup;
+use model::timing::replica::WEIGHTS_PER_MS;
 
 use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::Notice;
@@ -11,8 +13,6 @@ use crate::shortage::admission::{
 };
 use crate::shortage::census::Causes;
 use crate::shortage::queue_trimming::{BacklogItems, QueueTrimming, TrimConditions, after_cut, resource_usage};
-use model::session_group::SessionGroup;
-use model::timing::replica::WEIGHTS_PER_MS;
 
 /// The state of disk and memory shortages, as it was last sent to the shards.
 #[derive(Default)]

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use config::Zones;
 use consensus::{Now, codec};
+use model::ending::zone_expiry_secs;
+use model::{Gateway, QueueLimitSource};
 use mqtt::Version;
 
 use crate::instance::{ProposalOrigin, Replica};
@@ -13,9 +15,6 @@ use crate::notice::ReplicaMode;
 use crate::readers::{ReadRuleSource, ReadRuleUpdater};
 use crate::request::{ConnectionFacts, Extension, QueueRules};
 use crate::session::Session;
-use model::ending::zone_expiry_secs;
-use model::endpoint::Gateway;
-use model::tenant_limits::QueueLimitSource;
 
 /// Maximum number of session slots that one step examines. A step ends earlier when its requests reach `STEP_BYTES`, or when
 /// it has read the ACL for `STEP_READERS` sessions.

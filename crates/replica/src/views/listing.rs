@@ -5,6 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use consensus::{NodeKey, codec};
+use model::assignment::{ASSIGNED_BYTES_MAX, LoginDigest, is_marker, parse_marker};
+use model::routing::groups::shared_key;
+use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
+use model::routing::routes::split_shared_filter;
+use model::tenant_limits::sampled_mean;
+use model::{
+    ClientIdentity, ClientInfo, ClientListFields, CountedSession, Gateway, Gauges, Options, Protocol, SubscriptionInfo,
+};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::topic::ParsedFilter;
 
@@ -13,19 +21,6 @@ use crate::request::{ConnectionFacts, Extension, Request, SessionUpdate, Subscri
 use crate::session::{Session, SessionPresence};
 use crate::sessions::Sessions;
 use crate::{Replica, Replicas, SessionGroup};
-use model::assignment::{ASSIGNED_BYTES_MAX, LoginDigest, is_marker, parse_marker};
-use model::endpoint::Gateway;
-use model::endpoint::Protocol;
-use model::info::ClientIdentity;
-use model::info::ClientInfo;
-use model::info::ClientListFields;
-use model::info::SubscriptionInfo;
-use model::routing::groups::shared_key;
-use model::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Options;
-use model::stats::Gauges;
-use model::tenant_limits::{CountedSession, sampled_mean};
 
 /// Maximum number of sessions that one proposal ends. With the longest client ids such a proposal has 16 MiB.
 const ENDS_A_PROPOSAL: usize = 256;

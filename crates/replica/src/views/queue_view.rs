@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use consensus::Now;
+use model::Options;
+use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, resume};
 
 use crate::Replica;
 use crate::queues::item::QueueItem;
 use crate::queues::queue::Queue;
-use model::queue_view::{Bookmark, Content, Placement, QueueName, QueueRange, QueueSummary, Step, resume};
-use model::routing::subscription::Options;
 
 impl Replica {
     /// Returns the size of the queue of a range; `None` if this replica does not have it.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use model::queue_step::TraceScope;
+use model::{QueueStep, QueueStepKind, SessionGroup};
 use mqtt::Message;
 
 use crate::queues::item::ArrivingMessage;
-use model::queue_step::{QueueStep, QueueStepKind, TraceScope};
-use model::session_group::SessionGroup;
 
 /// Maximum number of messages that are followed. The oldest is forgotten first.
 const MESSAGES_MAX: usize = 1_024;

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use model::will_time::client_hash;
 use mqtt::Message;
 
 use super::{Mailbox, QueuedMessage};
-use model::will_time::client_hash;
 
 /// Wildcard client hash, for a queue whose contents are unknown and may include the will of any client. Only retained
 /// messages wait for such a possible will, because they carry state.

@@ -1,19 +1,17 @@
 //! Calls for changes of a session. Its durability decides where a change is written, and whether an answer waits for that.
 
+use model::Settings;
+use model::access::SessionRights;
+use model::ending::{NEVER, zone_expiry_secs};
 use mqtt::Now;
+use replica::request::{Extension, QueueRules, SessionUpdate, Subscription};
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::state::ShardSessions;
-use crate::shard::Shard;
-use model::access::SessionRights;
-use model::ending::{NEVER, zone_expiry_secs};
-use model::settings::Settings;
-use replica::request::{Extension, QueueRules, SessionUpdate, Subscription};
+use crate::{Directory, Effects, Shard};
 
 /// The part of a session that has changed.
 #[derive(Clone, Copy)]

@@ -2,18 +2,18 @@
 
 use cluster::earlier;
 use config::QueueLimit;
+use model::routing::groups::Group;
+use model::routing::subscription::{Subscription, Target};
 use mqtt::Now;
 use mqtt::session::InflightState;
 
+use crate::Effects;
 use crate::clients::client::{Client, State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
 use crate::clients::pending_conn::WaitingConn;
-use crate::effects::Effects;
 use crate::sessions::durability::Durability;
 use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
 use crate::sessions::transit::Transit;
-use model::routing::groups::Group;
-use model::routing::subscription::{Subscription, Target};
 
 impl Client {
     /// The earliest time at which a timer of the client is due.

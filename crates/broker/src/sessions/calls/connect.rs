@@ -1,16 +1,13 @@
 //! The call for a new connection: it gets the session of its client id, wherever that is, or a new one.
 
+use model::{ConnId, LoginCondition};
 use mqtt::packet::Connect;
 use mqtt::{Now, Reason};
 
-use crate::clients::directory::Directory;
-use crate::clients::pending_conn::{ConnInfo, PendingConn};
-use crate::effects::{Effects, Pressure};
+use crate::clients::pending_conn::PendingConn;
 use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::shard::Shard;
-use model::info::ConnId;
-use model::tenant_limits::LoginCondition;
+use crate::{ConnInfo, Directory, Effects, Pressure, Shard};
 
 impl Shard {
     /// Finds the session for a valid CONNECT. Ends in [`Shard::complete_connect`] or in a refusal, at once or after a wait.

@@ -2,26 +2,22 @@
 
 use std::sync::Arc;
 
+use model::timing::replica::RETURN_SECS;
+use model::will_time::ConnectionEnd;
+use model::will_time::writer_node;
+use model::{ConnId, ConnectionEndCause, SessionChange};
 use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
+use replica::notice::LoggedWill;
 
 use crate::clients::client::{Client, DisconnectedSession, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind, Profile};
 use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::calls::tracing::trace_ended_session;
 use crate::sessions::claims::claim;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
-use model::ending::{ConnectionEndCause, SessionChange};
-use model::info::ConnId;
-use model::timing::replica::RETURN_SECS;
-use model::will_time::ConnectionEnd;
-use model::will_time::writer_node;
-use replica::notice::LoggedWill;
+use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
 
 impl Shard {
     /// The CONNACK of a session is in the output of its new connection.

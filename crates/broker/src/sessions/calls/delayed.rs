@@ -1,16 +1,16 @@
 //! Calls for delayed messages, of which the Raft log gets copies (ADR 0036).
 
 use config::SessionDurability;
-use mqtt::{MessageRef, QoS};
-
-use crate::clients::directory::Directory;
-use crate::sessions::ShardSessions;
-use crate::sessions::quorum::outbox::RaftOutbox;
+use model::Settings;
 use model::delayed::Key;
-use model::settings::Settings;
+use mqtt::{MessageRef, QoS};
 use replica::SessionGroup;
 use replica::request::{CheckedMessageBytes, DelayedRequest, Extension};
 use replica::shortage::admission::ShortageRefusal;
+
+use crate::Directory;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
 
 impl RaftOutbox {
     /// True if the Raft log keeps copies of the delayed messages of this client, or of the node itself if `publisher` is

@@ -1,23 +1,21 @@
 //! Calls for the delivery of a message: whether a session gets it directly or from the Raft log, and what is stored about it.
 
+use model::routing::frame::PublicationId;
+use model::routing::subscription::Target;
+use model::{DropReason, Options};
 use mqtt::session::{DeliveryOutcome, EncodeCache};
 use mqtt::{Message, MessageRef, QoS};
+use replica::queues::queue::packet_id;
 
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
-use crate::effects::Effects;
-use crate::observers::event::EventKind;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::fetch::LIVE;
 use crate::sessions::state::ShardSessions;
 use crate::sessions::transit::{AdoptingSession, Transit};
-use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
-use model::drops::DropReason;
-use model::routing::frame::PublicationId;
-use model::routing::subscription::{Options, Target};
-use replica::queues::queue::packet_id;
+use crate::{Effects, EventKind, Shard};
 
 /// Maximum number of messages that are held for a session during a handoff, unless its mailbox limit is higher.
 const MOVING_MAX: usize = 10_000;

@@ -3,11 +3,9 @@
 use mqtt::Now;
 use mqtt::packet::{Ack, AckKind};
 
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::sessions::ShardSessions;
-use crate::shard::Shard;
 use crate::shard::received_acks::receive_acks;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Handles an acknowledgement, and those of the same kind at the start of `rest`. Returns the length of the latter.

@@ -1,28 +1,24 @@
 //! Calls for an incoming message: its requests to the Raft log, and the time of its acknowledgement.
 
+use model::routing::frame::{self, FrameHeader};
+use model::routing::groups::{GroupTargets, MemberSelector};
+use model::{ConnId, Destination};
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
+use replica::relays::trail::RecentPublishes;
+use replica::request::{CheckedMessage, Extension};
+use replica::unreleased::Fingerprint;
+use replica::{PublishOrigin, SessionGroup, SessionGroups};
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::{Effects, Ticket};
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::handoff::holders::HolderChange;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::state::ShardSessions;
-use crate::shard::Shard;
 use crate::shard::events::PublishSource;
-use model::info::ConnId;
-use model::routing::frame::{self, FrameHeader};
-use model::routing::groups::{GroupTargets, MemberSelector};
-use model::routing::routes::Destination;
-use replica::records::PublishOrigin;
-use replica::relays::trail::RecentPublishes;
-use replica::request::{CheckedMessage, Extension};
-use replica::unreleased::Fingerprint;
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects, Shard, Ticket};
 
 /// Maximum bytes of topics and client ids that one burst writes to the Raft log, where each message repeats them.
 const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;

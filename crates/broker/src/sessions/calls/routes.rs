@@ -3,9 +3,10 @@
 //! does not fit (ADR 0123).
 
 use mqtt::Now;
+use replica::notice::ReplicaMode;
+use replica::request::Extension;
+use replica::{SessionGroup, SessionGroups};
 
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::observers::review::{PostponedPacket, UnroutedPublish};
 use crate::routing::lookup::ShardTargetCache;
 use crate::routing::subscriptions::Subscriptions;
@@ -13,9 +14,7 @@ use crate::routing::targets::Targets;
 use crate::sessions::ShardSessions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::AfterCommit;
-use replica::notice::ReplicaMode;
-use replica::request::Extension;
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects};
 
 /// Number of commits for which one broadcast holds up the others. Wills and QoS 0 do not wait, so it may never fit.
 const TURNS_MAX: u8 = 8;

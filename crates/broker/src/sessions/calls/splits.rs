@@ -1,7 +1,8 @@
 //! The peers that a network split keeps out of reach.
 
+use model::Destination;
+
 use crate::sessions::ShardSessions;
-use model::routing::routes::Destination;
 
 impl ShardSessions {
     /// True if a peer that may still run is unreachable.

@@ -1,15 +1,13 @@
 //! The call for steps that wait for the driver.
 
+use model::timing::shard::{ARRIVING_LIMIT_MS, SHARD_HOP_MS, STORING_NOTICE_MS};
 use mqtt::Now;
 
-use crate::clients::directory::Directory;
 use crate::clients::pending::PendingAction;
-use crate::effects::{Completion, Effects, RouteSyncScope};
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::step::{OpaqueStep, SessionStep};
 use crate::sessions::transit::{ArrivingStep, Transit};
-use crate::shard::Shard;
-use model::timing::shard::{ARRIVING_LIMIT_MS, SHARD_HOP_MS, STORING_NOTICE_MS};
+use crate::{Completion, Directory, Effects, RouteSyncScope, Shard};
 
 impl Shard {
     /// Takes a step whose wait has ended.

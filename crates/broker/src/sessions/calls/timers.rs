@@ -1,17 +1,15 @@
 //! Calls for timers.
 
+use model::timing::shard::STORING_NOTICE_MS;
+use model::{ConnectionEndCause, DropReason, SessionChange};
 use mqtt::{Now, Reason};
+use replica::request::SessionUpdate;
 
 use crate::clients::client::State;
-use crate::effects::Effects;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, Transit};
-use crate::shard::Shard;
-use model::drops::DropReason;
-use model::ending::{ConnectionEndCause, SessionChange};
-use model::timing::shard::STORING_NOTICE_MS;
-use replica::request::SessionUpdate;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Runs the timers that belong to no client of the directory.

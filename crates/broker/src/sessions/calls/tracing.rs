@@ -1,20 +1,16 @@
 //! Steps of a message trace that a shard finds: refusals of the Raft log, and messages that end in a queue (ADR 0139).
 
+use model::{DropReason, QueueStep, QueueStepKind, SessionChange};
 use mqtt::{MessageRef, QoS};
-
-use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::event::{Event, EventKind};
-use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::ShardSessions;
-use crate::sessions::quorum::outbox::RaftOutbox;
-use model::drops::DropReason;
-use model::ending::SessionChange;
-use model::queue_step::{QueueStep, QueueStepKind};
 use replica::SessionGroups;
 use replica::notice::FetchPurpose;
 use replica::queues::item::QueueItem;
+
+use crate::clients::client::{Client, State};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::{Directory, Effects, Event, EventKind};
 
 /// Maximum number of queued messages that an ending session reports. They are the last ones of its mailbox.
 const ENDED_MESSAGES_MAX: usize = 1_000;

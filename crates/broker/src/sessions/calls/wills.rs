@@ -1,15 +1,14 @@
 //! Calls for the will of a connected client, of which the Raft log may have a copy.
 
+use model::access::Verdict;
 use mqtt::Now;
+use replica::request::SessionUpdate;
 
 use crate::clients::will::WillPermission;
-use crate::effects::Effects;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::sessions::state::ShardSessions;
-use crate::shard::Shard;
-use model::access::Verdict;
-use replica::request::SessionUpdate;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// A gateway has replaced or removed the will of its client.

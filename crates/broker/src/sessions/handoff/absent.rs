@@ -1,14 +1,14 @@
 //! Reports to [`crate::sessions::handoff::holders`] while a peer is unreachable: its clients that have connected here, and the bytes buffered
 //! for it.
 
+use model::Settings;
+use model::ownership::TakeoverRestriction;
+
 use crate::clients::client::Client;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::handoff::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
 use crate::sessions::handoff::registry::ClaimRegistry;
-use model::ownership::TakeoverRestriction;
-use model::settings::Settings;
+use crate::{Directory, Effects};
 
 impl ClaimRegistry {
     /// Reports a session that replaces older sessions on unreachable peers, with its subscriptions.

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use model::collections::shrink::Shrink;
+use model::routing::frame::PublicationId;
+use model::timing::shard::{MERGED_MS, PAST_MS};
 use mqtt::Now;
 
 use crate::clients::mailbox::QueuedMessage;
 use crate::routing::publication_marks::is_covered_by_marks;
-use model::collections::shrink::Shrink;
-use model::routing::frame::PublicationId;
-use model::timing::shard::{MERGED_MS, PAST_MS};
 
 /// Maximum number of publication ids that are remembered for one session, and for all sessions of a shard.
 const RECEIPTS_MAX: usize = 10_000;

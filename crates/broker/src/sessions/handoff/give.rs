@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use model::ending::NEVER;
+use model::timing::shard::{LEAVING_LIMIT_MS, SHARD_HOP_MS};
+use model::{ConnectionEndCause, SessionChange};
 use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
@@ -17,9 +18,7 @@ use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{LeavingSession, LeavingStep, SessionRequest, Transit};
-use crate::shard::Shard;
-use model::ending::{ConnectionEndCause, NEVER, SessionChange};
-use model::timing::shard::{LEAVING_LIMIT_MS, SHARD_HOP_MS};
+use crate::{Directory, Effects, RouteSyncScope, Shard};
 
 /// Step 3: the old node gives the session.
 impl Shard {

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::Destination;
 use mqtt::Now;
-
-use model::routing::routes::Destination;
 
 /// Maximum number of wills that a shard accepts from peers. The shard's own wills are bounded by its number of connections.
 const WILLS_MAX: usize = 1 << 20;

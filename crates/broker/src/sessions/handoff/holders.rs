@@ -13,13 +13,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use mqtt::Now;
-
-use absence::PeerHolders;
+use model::Destination;
 use model::collections::sorted::{Keyed, SortedSet};
 use model::routing::frame::ByteReader;
 use model::routing::groups::stable_hash;
-use model::routing::routes::{Change, Destination};
+use model::routing::routes::Change;
+use mqtt::Now;
+
+use absence::PeerHolders;
 
 /// The first byte of each key. It is not valid UTF-8, so earlier releases do not store the entries.
 const KEY_MARK: u8 = 0xff;

@@ -8,13 +8,18 @@
 
 use std::collections::BTreeSet;
 
+use model::Destination;
+use model::access::SessionRights;
+use model::routing::frame::{HOPS_MAX, PublicationId};
+use model::routing::groups::shared_key;
+use model::routing::linked;
+use model::routing::subscription::Subscription;
+use model::timing::shard::{ARRIVING_LIMIT_MS, SLOW_HANDOFF_MS};
 use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
 use crate::clients::client::{State, unacknowledged_messages};
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::dedup::MigrationDedup;
@@ -22,15 +27,8 @@ use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep};
-use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
-use model::access::SessionRights;
-use model::routing::frame::{HOPS_MAX, PublicationId};
-use model::routing::groups::shared_key;
-use model::routing::linked;
-use model::routing::routes::Destination;
-use model::routing::subscription::Subscription;
-use model::timing::shard::{ARRIVING_LIMIT_MS, SLOW_HANDOFF_MS};
+use crate::{Directory, Effects, RouteSyncScope, Shard};
 
 impl Shard {
     /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its

@@ -3,16 +3,14 @@
 //! big endian.
 
 use cluster::Stamp;
-use mqtt::Message;
-
-use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
-use crate::effects::Effects;
-use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, SessionRequest};
-use model::collections::byte_chain::ByteChain;
 use model::ownership::TakeoverDecision;
 use model::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
-use model::routing::routes::Destination;
-use model::routing::subscription::Options;
+use model::{ByteChain, Destination, Options};
+use mqtt::Message;
+
+use crate::Effects;
+use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
+use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, SessionRequest};
 
 const VERSION: u8 = 1;
 const ASK: u8 = 1;

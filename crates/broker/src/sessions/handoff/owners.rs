@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use model::ownership::OwnerIdentity;
+use serde::{Deserialize, Serialize};
 
 /// The encoded owner of each client id of one node.
 pub type OwnerTable = BTreeMap<Arc<str>, Box<[u8]>>;

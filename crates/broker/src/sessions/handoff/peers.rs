@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::timing::shard::RELEASED_MS;
+use model::{ConnectionEndCause, Destination, Settings};
 use mqtt::Now;
 
 use crate::clients::client::Client;
-use crate::effects::Effects;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::owners::OwnerTable;
@@ -14,11 +15,7 @@ use crate::sessions::handoff::registry::AbsenceReason;
 use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingSession, ArrivingStep, LeavingStep, SessionRequest, Transit};
-use crate::shard::Shard;
-use model::ending::ConnectionEndCause;
-use model::routing::routes::Destination;
-use model::settings::Settings;
-use model::timing::shard::RELEASED_MS;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.

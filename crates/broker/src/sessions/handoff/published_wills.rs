@@ -7,9 +7,8 @@ use cluster::Stamp;
 use cluster::replica::SKEW_MAX;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use mqtt::Epoch;
-
 use model::timing::shard::UNNOTICED_MS;
+use mqtt::Epoch;
 
 /// Maximum number of records of each kind.
 const WILLS_MAX: usize = 100_000;

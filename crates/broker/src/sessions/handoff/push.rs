@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
+use model::Destination;
+use model::access::Grant;
+use model::timing::shard::FETCH_LIMIT_MS;
 use mqtt::Now;
 
 use crate::clients::client::{Client, DisconnectedSession, State};
-use crate::clients::directory::Directory;
 use crate::clients::will::WillPermission;
-use crate::effects::Effects;
 use crate::sessions::claims::claim;
 use crate::sessions::handoff::migration::{HandoffMessage, SessionOffer};
 use crate::sessions::handoff::pushes::SessionMoveCounts;
@@ -18,10 +19,7 @@ use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::handoff::registry::claim_for_pushed_session;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::transit::{FetchingSession, Transit};
-use crate::shard::Shard;
-use model::access::Grant;
-use model::routing::routes::Destination;
-use model::timing::shard::FETCH_LIMIT_MS;
+use crate::{Directory, Effects, Shard};
 
 /// Maximum number of client slots that are examined in one step of moving offline sessions to other nodes.
 const SLOTS_A_STEP: usize = 4_096;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use model::Destination;
+use model::timing::shard::PUSH_LIMIT_MS;
 use mqtt::Now;
 
+use crate::Directory;
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::sessions::transit::{LeavingStep, Transit};
-use model::routing::routes::Destination;
-use model::timing::shard::PUSH_LIMIT_MS;
 
 /// Maximum number of offered sessions, and of their bytes, in unfinished handoffs. More would delay the handoffs of
 /// connecting clients.

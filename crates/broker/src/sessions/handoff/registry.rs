@@ -2,6 +2,10 @@
 //! peer are kept, but ignored.
 
 use cluster::Stamp;
+use model::Destination;
+use model::collections::shrink::remove_and_shrink;
+use model::collections::split_table::SplitTable;
+use model::ownership::OwnerIdentity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -10,10 +14,6 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use crate::sessions::handoff::owners::{AnnouncedOwner, OwnerTable};
-use model::collections::shrink::remove_and_shrink;
-use model::collections::split_table::SplitTable;
-use model::ownership::OwnerIdentity;
-use model::routing::routes::Destination;
 
 /// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. For further clients, older sessions on
 /// unreachable nodes live until they expire.

@@ -1,23 +1,21 @@
 //! Session snapshots for a handoff: taken on the old node, and restored on the new node.
 
+use model::Options;
+use model::assignment::is_marker;
+use model::routing::routes::split_shared_filter;
 use mqtt::session::InflightState;
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Now};
 
 use crate::clients::client::{DisconnectedSession, State};
-use crate::clients::directory::Directory;
 use crate::clients::will::{Will, WillPermission};
-use crate::effects::Effects;
 use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::dedup::MigrationDedup;
 use crate::sessions::handoff::migration::MovingSession;
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
-use model::assignment::is_marker;
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Options;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     /// Restores a session from a snapshot, in the disconnected state. Returns its inflight window.

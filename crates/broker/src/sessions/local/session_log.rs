@@ -15,21 +15,21 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use model::Options;
+use model::assignment::LoginDigest;
+use model::collections::shrink::Shrink;
+use model::routing::subscription::Subscription;
 use mqtt::Message;
 use mqtt::session::InflightEntry;
 use record::LogEntryWriter;
 use smallvec::SmallVec;
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::transit::Transit;
-use model::assignment::LoginDigest;
-use model::collections::shrink::Shrink;
-use model::routing::subscription::{Options, Subscription};
+use crate::{Directory, Effects};
 
 pub use imported::ImportedSession;
 pub(crate) use stored::{SessionHeader, encode_header};

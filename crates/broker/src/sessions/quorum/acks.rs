@@ -3,14 +3,13 @@
 use mqtt::Now;
 use mqtt::packet::{Ack, AckKind};
 use mqtt::session::Request;
+use replica::request::SessionUpdate;
 use smallvec::SmallVec;
 
 use crate::clients::client::State;
-use crate::effects::Effects;
 use crate::sessions::quorum::wait::AfterCommit;
-use crate::shard::Shard;
 use crate::shard::received_acks::count_ack;
-use replica::request::SessionUpdate;
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Handles an acknowledgement from a client with a replicated session. After a PUBACK, also handles the PUBACKs at the

@@ -1,15 +1,13 @@
 //! Inputs for features that publish: whether the Raft log accepts their messages, and whether it has committed them.
 
+use model::DropReason;
 use mqtt::{Message, QoS};
+use replica::{LogPosition, SessionGroups};
 
-use crate::effects::{Effects, Ticket};
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
 use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use replica::SessionGroups;
-use replica::log_position::LogPosition;
+use crate::{Effects, Shard, Ticket};
 
 impl Shard {
     /// Publishes messages that [`Shard::rewrite_all`] has prepared. Returns the position of the batches that take some of them

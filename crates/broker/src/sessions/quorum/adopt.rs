@@ -6,23 +6,20 @@
 
 use std::collections::BTreeMap;
 
+use model::timing::replica::LAG_MS;
+use model::{ConnectionEndCause, Options};
 use mqtt::session::InflightEntry;
 use mqtt::{Now, Reason};
+use replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::qos0::state::FlushWaiter;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AdoptingSession, Transit};
-use crate::shard::Shard;
-use model::ending::ConnectionEndCause;
-use model::routing::subscription::Options;
-use model::timing::replica::LAG_MS;
-use replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
+use crate::{Directory, Effects, Shard};
 
 /// Number of client slots that one periodic sweep examines for sessions to move into the Raft log: 10,000 per second.
 const SLOTS_A_SWEEP: u32 = 500;

@@ -7,12 +7,17 @@
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
+use model::access::Grant;
+use model::{ConnId, Settings};
 use mqtt::{Now, Reason};
+use replica::SessionGroup;
+use replica::request::{
+    AttachRequest, ConnAddress, ConnectionFacts, GRANTED_MOUNT_MARK, QueueRules, Request, SessionParameters,
+    SessionProbe, SessionRules, SessionUpdate,
+};
 
 use crate::clients::client::Client;
-use crate::clients::directory::Directory;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::{Effects, Pressure};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::claims::claim;
@@ -20,15 +25,7 @@ use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AttachingSession, SessionRequest, Transit};
-use crate::shard::Shard;
-use model::access::Grant;
-use model::info::ConnId;
-use model::settings::Settings;
-use replica::SessionGroup;
-use replica::request::{
-    AttachRequest, ConnAddress, ConnectionFacts, GRANTED_MOUNT_MARK, QueueRules, Request, SessionParameters,
-    SessionProbe, SessionRules, SessionUpdate,
-};
+use crate::{Directory, Effects, Pressure, Shard};
 
 impl Client {
     pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionParameters<'a> {

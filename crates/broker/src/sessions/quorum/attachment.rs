@@ -1,13 +1,14 @@
 //! The part of a replicated session that a shard has while its client is connected.
 
-use super::feed::DeliveryFeed;
-use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
 use model::access::SessionRights;
 use replica::notice::{AttachedSession, BacklogSummary};
 use replica::queues::item::Delivery;
 use replica::request::AttachmentToken;
 use replica::unreleased::Fingerprint;
 use replica::{SessionGroup, SessionGroups};
+
+use super::feed::DeliveryFeed;
+use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
 
 /// The replicated session of a connected client.
 pub(crate) struct Attachment {

@@ -5,6 +5,10 @@ use std::sync::Arc;
 
 use consensus::{Blob, codec};
 use mqtt::{Message, MessageRef, Now};
+use replica::records::{self};
+use replica::request::{CheckedMessageBytes, ConnAddress, Extension, Request, SessionProbe, SessionUpdate};
+use replica::run::encode_taken_series;
+use replica::{Buffer, LogPosition, RequestBatch, SessionGroup, SessionGroups};
 
 use super::attachment::Attachment;
 use super::feed::FetchRequester;
@@ -12,13 +16,6 @@ use super::group_outbox::GroupOutbox;
 use super::outbox::{RaftOutbox, SlowedUntil};
 use super::wait::{AfterCommit, CommitWait};
 use crate::routing::targets::Targets;
-use replica::log_position::LogPosition;
-use replica::records::{self, Buffer};
-use replica::request::{
-    CheckedMessageBytes, ConnAddress, Extension, Request, RequestBatch, SessionProbe, SessionUpdate,
-};
-use replica::run::encode_taken_series;
-use replica::{SessionGroup, SessionGroups};
 
 /// Requests.
 impl RaftOutbox {

@@ -2,21 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use model::{ConnectionEndCause, DropReason};
 use mqtt::packet::Ack;
 use mqtt::{Now, Reason};
+use replica::notice::AttachAnswer;
+use replica::{SessionGroup, SessionGroups};
 
 use crate::clients::tickets::DeferredAck;
-use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::targets::Targets;
 use crate::sessions::calls::connection::forget_uncommitted_qos2;
 use crate::sessions::quorum::missed::KeptKey;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::step::SessionStep;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use model::ending::ConnectionEndCause;
-use replica::notice::AttachAnswer;
-use replica::{SessionGroup, SessionGroups};
+use crate::{Effects, RouteSyncScope, Shard};
 
 impl Shard {
     pub(super) fn finish_committed_wait(

@@ -7,22 +7,21 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use model::routing::groups::Rng;
 use mqtt::Now;
+use replica::division::DivisionAck;
+use replica::notice::ReplicaMode;
+use replica::request::{Extension, SessionProbe};
+use replica::short_wait_ms;
+use replica::{SessionGroup, SessionGroups};
 
 use super::feed::{FetchRequester, GroupReads};
 use super::order::WaitLimit;
 use super::outbox::RaftOutbox;
 use super::wait::{AfterCommit, CommitWait};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
-use model::routing::groups::Rng;
-use replica::division::DivisionAck;
-use replica::notice::ReplicaMode;
-use replica::request::{Extension, SessionProbe};
-use replica::{SessionGroup, SessionGroups, short_wait_ms};
+use crate::{Directory, Effects, Shard};
 
 /// Number of ended Raft logs whose void batches are remembered. Callers ask about a position only for seconds.
 const VOID_MAX: usize = 4;

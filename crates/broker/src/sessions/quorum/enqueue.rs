@@ -3,15 +3,14 @@
 //! A `mark` is the `staged_count` at the beginning of a PUBLISH. Its answer waits for every group that gets a message or a
 //! record after the mark.
 
+use model::DropReason;
 use mqtt::{Message, QoS};
+use replica::request::Publisher;
+use replica::run;
+use replica::{LogPosition, SessionGroup, SessionGroups};
 
 use super::outbox::{RaftOutbox, SlowedUntil};
 use super::staged_message::StagedMessage;
-use model::drops::DropReason;
-use replica::log_position::LogPosition;
-use replica::request::Publisher;
-use replica::run;
-use replica::{SessionGroup, SessionGroups};
 
 /// Uncommitted bytes of one group above which its messages and CONNECTs are refused.
 const BYTES_MAX: usize = 32 << 20;

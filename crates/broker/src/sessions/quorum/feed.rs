@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use consensus::{Blob, BlobContents};
 use mqtt::{Message, Now};
-
-use super::qos0::state::PathOverlap;
-use crate::clients::mailbox::QueuedMessage;
-use crate::observers::profile::OwnedProfile;
 use replica::SessionGroup;
 use replica::notice::FetchPurpose;
 use replica::queues::item::Delivery;
+
+use super::qos0::state::PathOverlap;
+use crate::OwnedProfile;
+use crate::clients::mailbox::QueuedMessage;
 
 /// Maximum number of bytes that a shard has in running reads from the journal of the undivided group, and from that of one
 /// subgroup.

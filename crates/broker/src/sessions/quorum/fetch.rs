@@ -1,31 +1,26 @@
 //! Delivers messages from the Raft log. A connection that keeps up gets each message when its log entry is applied. A slower
 //! connection gets only disk addresses, and the messages are read from disk as its mailbox empties.
 
-use mqtt::session::InflightEntry;
-
-use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::clients::mailbox::QueuedMessage;
-use crate::effects::{Effects, Pressure};
-use crate::observers::event::EventKind;
-use crate::observers::profile::OwnedProfile;
-use crate::routing::assignments::Via;
-use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
-use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::sessions::quorum::qos0::state::OverlapStep;
-use crate::shard::Shard;
-use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
 use model::access::SessionRights;
-use model::drops::DropReason;
 use model::routing::frame::PublicationId;
 use model::routing::groups::PassStep;
-use model::routing::subscription::Options;
 use model::timing::shard::CLOCK_SKEW_MS;
+use model::{DropReason, Options};
+use mqtt::session::InflightEntry;
 use replica::SessionGroup;
 use replica::notice::{BacklogSummary, FetchPurpose};
 use replica::queues::item::{Delivery, QueueItem};
 use replica::queues::queue::{HORIZON, packet_id, position_of};
 use replica::request::{Extension, SessionUpdate};
+
+use crate::clients::client::State;
+use crate::clients::mailbox::QueuedMessage;
+use crate::routing::assignments::Via;
+use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::qos0::state::OverlapStep;
+use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
+use crate::{Directory, Effects, EventKind, OwnedProfile, Pressure, Shard};
 
 /// Mailbox size in bytes above which further messages stay on disk.
 const MAILBOX_BYTES: usize = 128 << 10;

@@ -4,24 +4,23 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use mqtt::Now;
-
-use super::feed::GroupReads;
-use super::wait::{AfterCommit, CommitWait};
+use model::DropReason;
 use model::collections::shrink::Shrink;
-use model::drops::DropReason;
 use model::routing::routes::{RouteKnowledge, Table};
 use model::routing::subscription::Target;
 use model::timing::replica::LAG_MS;
 use model::timing::shard::{FETCH_LIMIT_MS, LAZY_MS};
-use replica::SessionGroup;
+use mqtt::Now;
 use replica::division::DivisionAck;
 use replica::id_filter::IdFilter;
-use replica::log_position::LogPosition;
 use replica::notice::ReplicaMode;
 use replica::quorum_timeout::QuorumWaitPolicy;
-use replica::request::{RequestBatch, withdraw_refused};
+use replica::request::withdraw_refused;
 use replica::shortage::admission::{DiskShare, FilterSums, ShortageRefusal, WeightLimits};
+use replica::{LogPosition, RequestBatch, SessionGroup};
+
+use super::feed::GroupReads;
+use super::wait::{AfterCommit, CommitWait};
 
 /// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each subgroup has
 /// its own limit, so that a subgroup without a quorum slows down only its own publishers.

@@ -4,17 +4,15 @@
 use std::collections::BTreeMap;
 
 use consensus::BlobContents;
+use model::DropReason;
 use mqtt::Message;
-
-use super::feed::{FetchRequester, fill_in_message};
-use super::outbox::RaftOutbox;
-use crate::effects::Effects;
-use crate::observers::profile::OwnedProfile;
-use crate::shard::Shard;
-use model::drops::DropReason;
 use replica::SessionGroup;
 use replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
 use replica::queues::item::Delivery;
+
+use super::feed::{FetchRequester, fill_in_message};
+use super::outbox::RaftOutbox;
+use crate::{Effects, OwnedProfile, Shard};
 
 impl Shard {
     pub(super) fn run_or_queue_read_task(

@@ -1,13 +1,12 @@
 //! A node without a quorum ends a connection before the other nodes can let its session expire. They may have removed this node, or
 //! a firewall may make it look ended (ADR 0118).
 
+use model::ConnectionEndCause;
 use mqtt::{Now, Reason};
+use replica::SessionGroup;
 
 use crate::clients::client::Client;
-use crate::effects::Effects;
-use crate::shard::Shard;
-use model::ending::ConnectionEndCause;
-use replica::SessionGroup;
+use crate::{Effects, Shard};
 
 impl Shard {
     pub(super) fn end_expired_leases(&mut self, group: SessionGroup, now: Now, fx: &mut impl Effects) {

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use mqtt::{Message, MessageRef};
-
-use crate::clients::tickets::DeferredAck;
-use crate::effects::Ticket;
-use crate::routing::targets::Targets;
 use model::collections::stable_hash::stable_hash;
 use model::routing::groups::shared_key;
+use mqtt::{Message, MessageRef};
 use replica::SessionGroups;
+
+use crate::Ticket;
+use crate::clients::tickets::DeferredAck;
+use crate::routing::targets::Targets;
 
 /// A hash of the publisher and the topic of a message, and its number.
 pub(crate) type KeptKey = (u64, u64);

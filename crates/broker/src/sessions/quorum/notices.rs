@@ -2,24 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use mqtt::{Now, Properties, Reason};
-
-use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::observers::event::{Event, Profile, SubscribeDetails};
-use crate::observers::profile::OwnedProfile;
-use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
-use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use model::ending::ConnectionEndCause;
 use model::routing::groups::Rng;
-use model::routing::subscription::Options;
+use model::{ConnectionEndCause, DropReason, Options};
+use mqtt::{Now, Properties, Reason};
 use replica::notice::{AttachAnswer, CountedSessionEvent, Notice, OF_RUNNING_NODES, ResyncedSession, SessionEvent};
 use replica::queues::queue::packet_id;
 use replica::request::{self, ConnAddress, SessionUpdate};
 use replica::{Notices, SessionGroup, SessionGroups};
+
+use crate::clients::client::State;
+use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::{Directory, Effects, Event, OwnedProfile, Profile, Shard, SubscribeDetails};
 
 impl Shard {
     pub fn handle_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {

@@ -1,13 +1,19 @@
 //! The answer of the Raft log to `attach.rs`: the connection gets its replicated session, a new one in memory, or a refusal.
 
+use model::access::SessionRights;
+use model::assignment::{is_marker, parse_marker};
+use model::routing::routes::split_shared_filter;
+use model::timing::shard::ATTACH_RETRY_MS;
+use model::{Options, Settings};
 use mqtt::session::InflightState;
 use mqtt::{Epoch, Now, Reason};
+use replica::SessionGroup;
+use replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
+use replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
 
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending::PendingAnswers;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::durability::Durability;
@@ -15,16 +21,7 @@ use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::step::SessionStep;
 use crate::sessions::transit::AttachingSession;
-use crate::shard::Shard;
-use model::access::SessionRights;
-use model::assignment::{is_marker, parse_marker};
-use model::routing::routes::split_shared_filter;
-use model::routing::subscription::Options;
-use model::settings::Settings;
-use model::timing::shard::ATTACH_RETRY_MS;
-use replica::SessionGroup;
-use replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
-use replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
+use crate::{Directory, Effects, RouteSyncScope, Shard};
 
 impl Shard {
     /// Gives one connection the session that the Raft log has attached for it. Returns false if no connection waits. One

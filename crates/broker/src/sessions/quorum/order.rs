@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 
+use model::timing::replica::LAG_MS;
 use mqtt::{MessageRef, Now, QoS};
+use replica::relays::trail::{RaftLogProgress, RecentPublishes};
+use replica::request::{ConnAddress, Extension};
+use replica::{LogPosition, SessionGroup, SessionGroups};
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::sessions::handoff::published_wills::PublishedWills;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
-use crate::shard::Shard;
-use model::timing::replica::LAG_MS;
-use replica::log_position::LogPosition;
-use replica::relays::trail::{RaftLogProgress, RecentPublishes};
-use replica::request::{ConnAddress, Extension};
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects, Shard};
 
 /// The time after which a wait for all nodes ends anyway.
 #[derive(Clone, Copy)]

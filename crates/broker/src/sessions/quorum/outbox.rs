@@ -6,7 +6,16 @@ use std::sync::Arc;
 
 use cluster::{Stamp, earlier};
 use config::SessionDurability;
+use model::Drops;
+use model::collections::shrink::Shrink;
+use model::collections::slots::Slots;
+use model::timing::shard::SWEEP_MS;
+use model::will_time::client_hash;
 use mqtt::{MessageRef, Now};
+use replica::id_filter::IdFilter;
+use replica::notice::ReplicaMode;
+use replica::relays::trail::PublishedWills;
+use replica::{LogPosition, SessionGroup, SessionGroups};
 
 use super::attachment::{Attachment, UnopenedSession};
 use super::feed::{DeliveryFeed, MessageFetches};
@@ -18,16 +27,6 @@ use super::switch_back_state::{SwitchBack, SwitchBackStep};
 use super::wait::{CommitWait, DeferredPings, PendingClaimRelease};
 use crate::clients::client::Client;
 use crate::clients::mailbox::Mailbox;
-use model::collections::shrink::Shrink;
-use model::collections::slots::Slots;
-use model::drops::Drops;
-use model::timing::shard::SWEEP_MS;
-use model::will_time::client_hash;
-use replica::id_filter::IdFilter;
-use replica::log_position::LogPosition;
-use replica::notice::ReplicaMode;
-use replica::relays::trail::PublishedWills;
-use replica::{SessionGroup, SessionGroups};
 
 /// Names the copy of a will in the Raft log.
 pub(crate) struct WillCopyKey {

@@ -4,10 +4,9 @@ use mqtt::Now;
 use mqtt::packet::Packet;
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::DeferredPings;
+use crate::{Directory, Effects};
 
 impl RaftOutbox {
     #[cold]

@@ -1,21 +1,19 @@
 //! Sends the messages of clients to the Raft log, and delays their acknowledgements until a quorum has them.
 
+use model::DropReason;
+use model::routing::frame::{self, FrameHeader, FrameRecipients};
 use mqtt::session::{AckTicket, Burst, Session};
 use mqtt::{MessageRef, Now, Reason};
+use replica::SessionGroups;
+use replica::request::{Extension, Publisher};
 
 use crate::clients::client::{Client, State};
-use crate::clients::directory::Directory;
 use crate::clients::tickets::DeferredAck;
-use crate::effects::{Effects, Ticket};
 use crate::sessions::allowance::SPARED_MAX;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_order::encode_publish_once;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use model::routing::frame::{self, FrameHeader, FrameRecipients};
-use replica::SessionGroups;
-use replica::request::{Extension, Publisher};
+use crate::{Directory, Effects, Shard, Ticket};
 
 impl Shard {
     /// Delays the acknowledgement of a PUBLISH if the Raft log has to commit it first, and then returns true. `staged_message` is

@@ -3,16 +3,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use model::DropReason;
 use mqtt::{Now, QoS};
-
-use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use replica::log_position::LogPosition;
 use replica::notice::ReplicaMode;
-use replica::records::{Buffer, PendingRecord, PublishOrigin, RecordTrigger, Records};
+use replica::records::PendingRecord;
 use replica::relays::formats::RelayLimit;
-use replica::{SessionGroup, SessionGroups, short_wait_ms};
+use replica::short_wait_ms;
+use replica::{Buffer, LogPosition, PublishOrigin, RecordTrigger, Records, SessionGroup, SessionGroups};
+
+use crate::Shard;
+use crate::sessions::quorum::outbox::RaftOutbox;
 
 impl Shard {
     /// All records so far with these order keys are in the Raft log once this position

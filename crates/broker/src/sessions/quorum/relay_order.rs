@@ -2,30 +2,25 @@
 //! queues, while its other messages go there directly. This file also decides whether a relay queue admits a message.
 
 use consensus::codec::{self, Raw};
+use model::DropReason;
+use model::routing::frame;
+use model::routing::groups::shared_key;
+use model::timing::replica::LAG_MS;
 use mqtt::{MessageRef, Now, QoS};
+use replica::relays::formats::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
+use replica::relays::trail::RecentPublishes;
+use replica::request::{Extension, Publisher, Request};
+use replica::{Buffer, LogPosition, SessionGroup, SessionGroups};
 
 use super::relay_state::{HeldMessage, RelayWait};
 use super::staged_message::StagedMessage;
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::clients::tickets::Tickets;
-use crate::effects::{Effects, Ticket};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
-use crate::shard::Shard;
 use crate::shard::events::PublishSource;
-use model::drops::DropReason;
-use model::routing::frame;
-use model::routing::groups::shared_key;
-use model::timing::replica::LAG_MS;
-use replica::log_position::LogPosition;
-use replica::records::Buffer;
-use replica::relays::formats::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
-use replica::relays::trail::RecentPublishes;
-use replica::request::{Extension, Publisher, Request};
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects, Shard, Ticket, Tickets};
 
 impl Shard {
     /// Stops reading from a publisher for a while if one of its relay queues is long.

@@ -5,26 +5,23 @@ mod waits;
 use std::collections::BTreeMap;
 
 use consensus::codec::Raw;
+use model::routing::frame::HOPS_MAX;
+use model::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
+use model::{Destination, DropReason};
 use mqtt::{Message, Now};
+use replica::queues::item::Delivery;
+use replica::relays::formats::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
+use replica::shortage::admission::ShortageRefusal;
+use replica::{SessionGroup, SessionGroups};
 
 use super::feed::{FetchRequester, fill_in_message};
 use super::relay_state::{RelayTransfer, TransferStep};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
 use crate::sessions::ShardSessions;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::relay_state::ShardRelays;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use model::routing::frame::HOPS_MAX;
-use model::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
-use model::routing::routes::Destination;
-use replica::queues::item::Delivery;
-use replica::relays::formats::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
-use replica::shortage::admission::ShortageRefusal;
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects, Shard};
 
 /// Number of offers of the same items after which the shard stops waiting: an unreadable message counts as lost, and a shared one is
 /// sent by the known routes. A deposed leader gets no further offer, so it drops nothing.

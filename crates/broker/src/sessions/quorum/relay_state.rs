@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use mqtt::Now;
 use mqtt::session::AckTicket;
-
-use crate::effects::Ticket;
-use replica::log_position::LogPosition;
 use replica::relays::formats::RelayOffer;
 use replica::request::Publisher;
-use replica::{SessionGroup, SessionGroups};
+use replica::{LogPosition, SessionGroup, SessionGroups};
+
+use crate::Ticket;
 
 #[derive(Default)]
 pub(crate) struct ShardRelays {

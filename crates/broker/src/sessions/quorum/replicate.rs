@@ -3,21 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use model::routing::subscription::Subscription;
 use mqtt::session::AckTicket;
 use mqtt::{Now, Reason};
+use replica::{LogPosition, RequestBatch, SessionGroup, SessionGroups};
+use replica::{request, short_wait_ms};
 
 use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::effects::{Effects, Ticket};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::group_outbox::GroupOutbox;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
-use crate::shard::Shard;
-use model::routing::subscription::Subscription;
-use replica::log_position::LogPosition;
-use replica::{RequestBatch, request, short_wait_ms};
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects, Shard, Ticket};
 
 /// Functions that the driver of the shard calls.
 impl Shard {

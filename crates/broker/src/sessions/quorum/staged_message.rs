@@ -2,7 +2,6 @@
 
 use consensus::codec::{self, Raw};
 use mqtt::{Message, MessageRef};
-
 use replica::SessionGroups;
 use replica::request::{Publisher, Request};
 use replica::run;

@@ -16,25 +16,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::SessionDurability;
+use model::routing::subscription::Subscription;
+use model::timing::shard::{FLUSH_LIMIT_MS, SHARD_HOP_MS, SWITCH_BACK_PAUSE_MS};
+use model::{ConnectionEndCause, Options};
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
+use replica::queues::item::QueueItem;
+use replica::request::Extension;
+use replica::{SessionGroup, SessionGroups};
 
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::switch_back_state::{SwitchBackStep, SwitchedSession};
 use crate::sessions::step::SessionStep;
-use crate::shard::Shard;
-use model::ending::ConnectionEndCause;
-use model::routing::subscription::{Options, Subscription};
-use model::timing::shard::{FLUSH_LIMIT_MS, SHARD_HOP_MS, SWITCH_BACK_PAUSE_MS};
-use replica::queues::item::QueueItem;
-use replica::request::Extension;
-use replica::{SessionGroup, SessionGroups};
+use crate::{Directory, Effects, RouteSyncScope, Shard};
 
 /// Maximum number of clients whose sessions move from the Raft log back into memory together, and of slots scanned.
 const CLIENTS_MAX: usize = 1_000;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use consensus::Blob;
 use mqtt::Now;
+use replica::SessionGroups;
 
 use crate::clients::mailbox::QueuedMessage;
-use replica::SessionGroups;
 
 #[derive(Default)]
 pub(crate) struct SwitchBack {

@@ -3,16 +3,16 @@
 //!
 //! That report waits, because after a fork the client may still hold the identifiers that the next messages then get (ADR 0034).
 
+use model::timing::shard::USED_UP_IDS_MS;
 use mqtt::Now;
 use mqtt::session::InflightEntry;
-
-use super::feed::BlockedConnection;
-use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::sessions::quorum::outbox::RaftOutbox;
-use model::timing::shard::USED_UP_IDS_MS;
 use replica::queues::queue::{HORIZON, position_of};
 use replica::request::Extension;
+
+use super::feed::BlockedConnection;
+use crate::Directory;
+use crate::clients::client::State;
+use crate::sessions::quorum::outbox::RaftOutbox;
 
 impl RaftOutbox {
     /// Watches a connection that has been sent all before the position `fed`, if it holds the identifier of the next message.

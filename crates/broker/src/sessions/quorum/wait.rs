@@ -5,14 +5,13 @@ use std::sync::Arc;
 use mqtt::Now;
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
+use replica::{LogPosition, SessionGroup};
 use smallvec::SmallVec;
 
-use crate::effects::Ticket;
+use crate::Ticket;
 use crate::observers::review::UnroutedPublish;
 use crate::sessions::quorum::missed::KeptKey;
 use crate::sessions::transit::SessionRequest;
-use replica::SessionGroup;
-use replica::log_position::LogPosition;
 
 /// An action for a connection that waits until a batch is committed to the Raft log.
 pub(crate) struct CommitWait {

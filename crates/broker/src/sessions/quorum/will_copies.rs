@@ -1,20 +1,18 @@
 //! Sends the wills of connected clients to the session groups of their client ids, in case this node is lost (ADR 0036).
 
 use config::SessionDurability;
+use model::will_time::ConnectionEnd;
 use mqtt::Now;
+use replica::SessionGroup;
+use replica::request::{self, Extension, SessionUpdate, WillRequest};
 
 use super::outbox::{RaftOutbox, WillCopyKey};
 use crate::clients::client::Client;
-use crate::clients::directory::Directory;
 use crate::clients::will::WillPermission;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::routing::targets::Targets;
 use crate::sessions::ShardSessions;
-use crate::shard::Shard;
-use model::will_time::ConnectionEnd;
-use replica::SessionGroup;
-use replica::request::{self, Extension, SessionUpdate, WillRequest};
+use crate::{Directory, Effects, Shard};
 
 /// Maximum number of wills that one sweep sends to all groups together.
 const SWEEP_MAX: usize = 4_096;

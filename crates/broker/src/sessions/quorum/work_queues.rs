@@ -4,33 +4,28 @@
 use std::sync::Arc;
 
 use config::SharedStrategy;
-use mqtt::Now;
-
-use crate::clients::client::State;
-use crate::clients::directory::Directory;
-use crate::clients::mailbox::QueuedMessage;
-use crate::effects::{Effects, Pressure};
-use crate::observers::event::Event;
-use crate::observers::profile::OwnedProfile;
-use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::ShardSessions;
-use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::sessions::quorum::relay_state::ShardRelays;
-use crate::shard::Shard;
-use crate::shard::deliver::delivery_qos;
-use model::drops::DropReason;
 use model::routing::frame::HOPS_MAX;
 use model::routing::groups::Rng;
 use model::routing::groups::{GroupTargets, PassStep};
-use model::routing::routes::{Destination, split_shared_filter};
+use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Target;
 use model::timing::shard::{OFFER_GAP_MS, WORK_WAIT_MS};
-use replica::SessionGroup;
-use replica::log_position::LogPosition;
+use model::{Destination, DropReason};
+use mqtt::Now;
 use replica::notice::FetchPurpose;
 use replica::queues::item::Delivery;
 use replica::relays::formats::RelayRequest;
 use replica::request::{Extension, Request, SessionUpdate};
+use replica::{LogPosition, SessionGroup};
+
+use crate::clients::client::State;
+use crate::clients::mailbox::QueuedMessage;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::ShardSessions;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::relay_state::ShardRelays;
+use crate::shard::deliver::delivery_qos;
+use crate::{Directory, Effects, Event, OwnedProfile, Pressure, Shard};
 
 impl Shard {
     /// Handles the notice that a session group has messages in the work queue of a shared group.

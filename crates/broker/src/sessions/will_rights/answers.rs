@@ -1,14 +1,13 @@
 //! The answers of ACL back ends about wills.
 
+use model::ConnId;
+use model::access::{AclAnswer, Verdict, WillQuery, WillQueryKind};
+use model::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};
 use mqtt::Now;
 
 use super::checks::{DueKey, DueWill};
 use crate::clients::will::WillPermission;
-use crate::effects::Effects;
-use crate::shard::Shard;
-use model::access::{AclAnswer, Verdict, WillQuery, WillQueryKind};
-use model::info::ConnId;
-use model::timing::shard::{DUE_WILL_PAUSE_MS, DUE_WILL_WAIT_MS};
+use crate::{Effects, Shard};
 
 impl Shard {
     /// Takes the answers for [`crate::NodeEffects::ask_about_will`]. Returns a connection for which [`Shard::awaits_will`] may

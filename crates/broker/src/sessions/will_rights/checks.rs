@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster::earlier;
-use mqtt::Now;
-
-use crate::clients::will::Will;
-use crate::observers::profile::OwnedProfile;
-use crate::sessions::transit::SessionRequest;
 use model::access::{WillQuery, WillQueryKind};
 use model::timing::shard::{DUE_INTERVAL_MS, WILL_RETRY_MS};
+use mqtt::Now;
+
+use crate::OwnedProfile;
+use crate::clients::will::Will;
+use crate::sessions::transit::SessionRequest;
 
 /// Maximum number of wills that wait for their verdict in one shard.
 const DUE_MAX: usize = 1 << 18;

@@ -1,26 +1,23 @@
 //! The verdict on a will whose connection has ended. A will that needs an answer leaves its session, and waits in the shard.
 
 use cluster::Stamp;
+use model::Settings;
+use model::access::{Verdict, WillDropCause, WillQueryKind};
+use model::timing::shard::WILL_CHECK_LEAD_MS;
 use mqtt::Now;
+use replica::request::{Request, SessionUpdate};
 
 use super::checks::{DueKey, DueWill};
 use crate::clients::client::{Client, State};
 use crate::clients::will::{Will, WillPermission};
-use crate::effects::Effects;
-use crate::observers::event::Profile;
-use crate::observers::profile::OwnedProfile;
 use crate::permissions::Permissions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::local::session_log::SessionHeader;
 use crate::sessions::quorum::outbox::WillCopyKey;
 use crate::sessions::transit::SessionRequest;
 use crate::sessions::will_rights::checks::WillChecks;
-use crate::shard::Shard;
 use crate::shard::access::AclCheck;
-use model::access::{Verdict, WillDropCause, WillQueryKind};
-use model::settings::Settings;
-use model::timing::shard::WILL_CHECK_LEAD_MS;
-use replica::request::{Request, SessionUpdate};
+use crate::{Effects, OwnedProfile, Profile, Shard};
 
 impl DueWill {
     fn new(will: Will, client: &Client, due_at: Now) -> DueWill {

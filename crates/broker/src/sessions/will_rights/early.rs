@@ -1,18 +1,15 @@
 //! Queries the ACL back ends about a will before it is due. The Raft log, a restart and a stop use this early answer, because
 //! they cannot wait for a back end.
 
+use model::access::{AclAnswer, WillQuery, WillQueryKind};
 use mqtt::Now;
 
 use super::answers::{all_allow, lasting_verdict};
-use crate::clients::directory::Directory;
 use crate::clients::will::WillPermission;
-use crate::effects::Effects;
-use crate::observers::event::Profile;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
-use crate::shard::Shard;
-use model::access::{AclAnswer, WillQuery, WillQueryKind};
+use crate::{Directory, Effects, Profile, Shard};
 
 /// Maximum number of wills that are looked at in one turn.
 const WILLS_A_TURN: usize = 1_024;

@@ -1,11 +1,11 @@
 //! A silent node: messages wait for it only while a session there can still need them, and never hold up the other nodes.
 
+use model::DropReason;
+use model::routing::routes::Change;
 use mqtt::{Now, Reason};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::routing::group_backlog::BYTES_MAX;
-use model::drops::DropReason;
-use model::routing::routes::Change;
 
 const PATIENT: ConnectOptions<'static> = ConnectOptions { keep_alive: 0, ..PERSISTENT };
 

@@ -1,10 +1,10 @@
+use model::routing::groups::Rng;
 use mqtt::codec::frame;
 use mqtt::packet::{Ack, AckKind, Packet, Publish, SubscriptionOptions};
 use mqtt::{Now, Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::PacketInput;
-use model::routing::groups::Rng;
 
 const V3: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
 

@@ -1,10 +1,10 @@
 //! Delayed messages: `$delayed/SECONDS/TOPIC`.
 
+use model::delayed::due_time;
 use mqtt::Version;
 
 use super::harness::{Conn, ConnectOptions, Harness, V5};
 use crate::Settings;
-use model::delayed::due_time;
 
 fn harness() -> (Harness, Conn, Conn) {
     let mut harness = Harness::with(1, 1, Settings { delayed: true, ..Settings::default() });

@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
+use model::access::{Access, AclSubject, Operation, Verdict};
 use mqtt::{Now, Packet, Version};
 
 use super::harness::{Harness, V5};
-use model::access::{Access, AclSubject, Operation, Verdict};
 
 /// A rule that denies, in front of a back end. Another thread deletes it after so many reads.
 struct Vanishing(Cell<u32>);

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use model::Destination;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::*;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{EvictionOptions, SessionMoveCounts, Settings, StoredSessions};
-use model::routing::routes::Destination;
 
 const NOTHING: [&str; 0] = [];
 

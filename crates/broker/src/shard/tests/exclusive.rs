@@ -1,9 +1,9 @@
+use model::Destination;
+use model::access::{Access, AclSubject, Operation, Verdict};
 use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions};
 use mqtt::{Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
-use model::access::{Access, AclSubject, Operation, Verdict};
-use model::routing::routes::Destination;
 
 fn harness(nodes: usize, shards: u16) -> Harness {
     let mut harness = Harness::new(nodes, shards);

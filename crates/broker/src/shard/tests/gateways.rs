@@ -1,6 +1,7 @@
 //! Clients for which a gateway speaks.
 
 use config::gateways::Kind;
+use model::access::{Access, AclAnswer, AclSubject, Operation, Verdict};
 use mqtt::gateway::{self, Control, EndReason, LossReason};
 use mqtt::packet::Will;
 use mqtt::{Now, Packet, Properties, QoS, Reason, Version};
@@ -9,7 +10,6 @@ use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use super::storing::restart;
 use crate::clients::gateway_clients::GATEWAY_PUBLISHERS_MAX;
 use crate::{Completion, ConnectionEndCause, Gateway, PacketInput, Pressure};
-use model::access::{Access, AclAnswer, AclSubject, Operation, Verdict};
 
 const WITH_WILL: ConnectOptions<'_> = ConnectOptions { will: Some(("will", "first", 0)), ..V5 };
 

@@ -20,19 +20,18 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::{SessionDurability, Zone};
+use model::access::AllowAll;
+use model::routing::routes::{Change, GroupCount, Interest};
+use model::{Destination, Settings};
 use mqtt::Now;
 
 pub use driver::Driver;
 pub use packets::{Conn, ConnectOptions, PERSISTENT, V5, q};
 
-use crate::LogEntry;
 use crate::routing::exclusive::{ExclusiveClaims, RoundId};
 use crate::sessions::handoff::holders::{HolderAnnouncement, Holders};
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::shard::{Shard, ShardConfig};
-use model::access::AllowAll;
-use model::routing::routes::{Change, Destination, GroupCount, Interest};
-use model::settings::Settings;
+use crate::{LogEntry, Shard, ShardConfig};
 
 /// A shard with its driver.
 pub struct Machine {

@@ -1,15 +1,15 @@
 //! A shard with an outbox for each session group. The tests take the part of the replicas.
 
 use config::SessionDurability;
+use model::Destination;
+use model::routing::routes::Change;
 use mqtt::{Now, Version};
+use replica::division::DivisionAck;
+use replica::notice::{AttachAnswer, Notice, ReplicaMode};
+use replica::{Notices, RequestBatch, SessionGroup, SessionGroups};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::ConnectionEndCause;
-use model::routing::routes::{Change, Destination};
-use replica::division::DivisionAck;
-use replica::notice::{AttachAnswer, Notice, ReplicaMode};
-use replica::request::RequestBatch;
-use replica::{Notices, SessionGroup, SessionGroups};
 
 const UNDIVIDED: SessionGroup = SessionGroup::UNDIVIDED;
 const A: SessionGroup = SessionGroup::FIRST;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::{Directory, DropReason, Drops, ImportedSession};
 use config::Zone;
 use model::access::{AllowAll, Operation, Verdict};
-use model::routing::routes::{Destination, Interest};
-use model::settings::Settings;
-use model::stats::Stats;
+use model::routing::routes::Interest;
+use model::{Destination, Settings, Stats};
 use mqtt::{Epoch, Now, QoS};
 
 use super::harness::Driver;
@@ -14,7 +14,6 @@ use crate::permissions::Permissions;
 use crate::routing::subscriptions::Subscriptions;
 use crate::shard::access::AclCheck;
 use crate::shard::events::{PublishSource, Reporter};
-use crate::{Directory, DropReason, Drops, Endpoint, ImportedSession};
 
 fn no_subscriptions() -> Subscriptions {
     Subscriptions::new(Destination::shard(0), 1, 2, 3, (&Settings::default()).into())

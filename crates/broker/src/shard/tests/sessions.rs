@@ -2,6 +2,9 @@ use std::time::Duration;
 
 use cluster::Stamp;
 use config::{QueueLimit, SessionDurability};
+use model::Destination;
+use model::access::Verdict;
+use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::{Now, Reason, Version};
 
@@ -9,9 +12,6 @@ use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{Completion, ConnectionEndCause, RouteSyncScope};
-use model::access::Verdict;
-use model::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use model::routing::routes::Destination;
 
 const OLD: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
 

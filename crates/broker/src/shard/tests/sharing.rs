@@ -1,9 +1,9 @@
 use std::collections::BTreeMap;
 
 use config::SharedStrategy;
+use model::Settings;
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use model::settings::Settings;
 
 fn group(harness: &mut Harness, destinations: &[(usize, &str)]) -> Vec<Conn> {
     let members: Vec<Conn> = destinations.iter().map(|(at, id)| harness.connect(*at, id, PERSISTENT)).collect();

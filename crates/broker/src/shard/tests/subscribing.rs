@@ -1,9 +1,9 @@
+use model::Settings;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::{Now, Version};
 
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::Completion;
-use model::settings::Settings;
 
 #[test]
 fn a_message_reaches_every_subscriber_on_every_shard_and_node_once_per_subscription() {

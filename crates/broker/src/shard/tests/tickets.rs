@@ -1,13 +1,14 @@
 //! Acknowledgements that wait for several holds.
 
 use config::SessionDurability;
+use model::Destination;
+use model::routing::routes::Change;
 use mqtt::{Now, Reason, Version};
+use replica::notice::{Notice, ReplicaMode};
+use replica::{Notices, SessionGroup};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::{Completion, ConnectionEndCause, Ticket};
-use model::routing::routes::{Change, Destination};
-use replica::notice::{Notice, ReplicaMode};
-use replica::{Notices, SessionGroup};
 
 const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSISTENT };
 

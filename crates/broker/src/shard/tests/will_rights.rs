@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use model::access::Verdict::{self, Allow, Deny};
+use model::access::{Access, AclAnswer, AclFailure, AclSubject, Operation};
 use mqtt::Now;
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::{Settings, StoredSessions};
-use model::access::Verdict::{self, Allow, Deny};
-use model::access::{Access, AclAnswer, AclFailure, AclSubject, Operation};
 
 const DEVICE: ConnectOptions<'static> = ConnectOptions { keep_alive: 0, will: Some(("will", "gone", 0)), ..V5 };
 const FAILURES: [(Verdict, AclFailure); 3] =

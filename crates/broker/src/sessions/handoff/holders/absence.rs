@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use model::collections::sorted::SortedSet;
+use model::ending::NEVER;
 use mqtt::Now;
 
 use super::{ClientIdHash, ClientMove, HolderEntry, HolderKey, SESSION, SessionLifetime, filter_hash};
-use model::collections::sorted::SortedSet;
-use model::ending::NEVER;
 
 /// After a client of an unreachable node resumes elsewhere, its old routes stay until this many more bytes are buffered for
 /// that node. This covers the time until the client has resubscribed, without displacing the messages of other sessions.

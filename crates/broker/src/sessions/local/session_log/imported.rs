@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
+use model::Options;
 use mqtt::session::{InflightEntry, InflightState};
 use mqtt::{Epoch, Message, Version};
 
@@ -12,7 +13,6 @@ use super::record::LogEntryWriter;
 use super::{CurrentMessage, SessionHeader};
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::clients::mailbox::QueuedMessage;
-use model::routing::subscription::Options;
 
 /// Size at which an entry is full. Its last record may exceed this size.
 const ENTRY_BYTES: usize = 16 << 20;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use model::Options;
+use model::access::Grant;
+use model::routing::frame::{put_bytes, put_text};
 use mqtt::session::InflightEntry;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 
 use super::CurrentMessage;
 use crate::clients::client::Client;
-use model::access::Grant;
-use model::routing::frame::{put_bytes, put_text};
-use model::routing::subscription::Options;
 
 pub(super) const VERSION: u8 = 1;
 

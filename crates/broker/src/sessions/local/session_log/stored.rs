@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
+use model::access::Grant;
+use model::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
+use model::{Endpoint, Options};
 use mqtt::session::{InflightEntry, InflightState};
 use mqtt::{Message, Version};
 
@@ -14,10 +17,6 @@ use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
 use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
 use crate::sessions::handoff::migration::MovingSession;
-use model::access::Grant;
-use model::endpoint::Endpoint;
-use model::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
-use model::routing::subscription::Options;
 
 const DISCARDS_OLDER: u8 = 1;
 const IS_BRIDGE: u8 = 2;

@@ -3,16 +3,14 @@
 use std::collections::btree_map::Entry;
 
 use mqtt::Now;
-
-use super::state::{FlushWaiter, RelayedFlush};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
-use crate::routing::subscriptions::Subscriptions;
-use crate::sessions::quorum::outbox::RaftOutbox;
-use crate::shard::Shard;
 use replica::SessionGroup;
 use replica::relays::formats::RelayRequest;
 use replica::request::Extension;
+
+use super::state::{FlushWaiter, RelayedFlush};
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     pub(in crate::sessions) fn on_paths_flushed(

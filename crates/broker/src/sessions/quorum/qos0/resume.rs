@@ -7,20 +7,18 @@
 //!
 //! If step 3 finds no quorum, the direct copies go on anyway, and the queue loses its new QoS 0 messages.
 
+use model::timing::replica::LAG_MS;
 use mqtt::Now;
+use replica::SessionGroup;
+use replica::notice::OF_RUNNING_NODES;
+use replica::request::Extension;
 
 use super::state::{FlushWaiter, GroupFlush, LoggedMessages, OverlapStep, PathOverlap};
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
-use crate::shard::Shard;
-use model::timing::replica::LAG_MS;
-use replica::SessionGroup;
-use replica::notice::OF_RUNNING_NODES;
-use replica::request::Extension;
+use crate::{Directory, Effects, Shard};
 
 /// The number of messages at the end of a resumed queue whose direct copies may still be in flight.
 const RECENT_MAX: u64 = 4_096;

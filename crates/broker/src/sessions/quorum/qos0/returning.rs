@@ -3,15 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
 use mqtt::Now;
+use replica::SessionGroups;
 
-use crate::clients::directory::Directory;
-use crate::effects::Effects;
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
-use crate::shard::Shard;
-use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
-use replica::SessionGroups;
+use crate::{Directory, Effects, Shard};
 
 impl Shard {
     pub(in crate::sessions) fn release_direct_messages(&mut self, slots: &[u32], serial: u64, fx: &mut impl Effects) {

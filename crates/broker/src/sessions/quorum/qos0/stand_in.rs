@@ -7,13 +7,18 @@
 
 use std::sync::Arc;
 
+use model::routing::frame::PublicationId;
+use model::routing::linked;
+use model::routing::subscription::Target;
+use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
+use model::{DropReason, Options};
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now};
+use replica::SessionGroup;
+use replica::request::{CheckedMessageBytes, Extension, MissedMessages};
 
 use super::state::{FlushWaiter, OverlapStep, STAND_IN_SLOTS, StandIn};
-use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
-use crate::effects::Effects;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 use crate::sessions::handoff::registry::ClaimRegistry;
@@ -23,14 +28,7 @@ use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::state::ShardSessions;
 use crate::sessions::transit::Transit;
-use crate::shard::Shard;
-use model::drops::DropReason;
-use model::routing::frame::PublicationId;
-use model::routing::linked;
-use model::routing::subscription::{Options, Target};
-use model::timing::replica::{LAG_MS, SHORT_WAIT_MS};
-use replica::SessionGroup;
-use replica::request::{CheckedMessageBytes, Extension, MissedMessages};
+use crate::{Directory, Effects, Shard};
 
 /// Maximum bytes of the messages of all stand-ins of a shard. The Raft log gets a copy for each session.
 const BYTES_MAX: usize = 8 << 20;

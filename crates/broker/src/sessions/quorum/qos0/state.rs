@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::Blob;
-use mqtt::{Message, Now};
-
-use crate::clients::mailbox::QueuedMessage;
 use model::collections::stable_hash::stable_hash;
 use model::routing::subscription::Subscription;
+use mqtt::{Message, Now};
 use replica::{SessionGroup, SessionGroups};
+
+use crate::clients::mailbox::QueuedMessage;
 
 /// The first slot of the stand-ins in the subscription index, and their number. Clients have lower slots, features higher ones.
 pub(super) const STAND_IN_SLOTS: u32 = 1 << 29;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use model::DropReason;
 use mqtt::{Now, Reason};
-
-use crate::effects::Effects;
-use crate::sessions::quorum::relay_state::{HeldMessage, RelayWait};
-use crate::shard::Shard;
-use model::drops::DropReason;
 use replica::SessionGroups;
+
+use crate::sessions::quorum::relay_state::{HeldMessage, RelayWait};
+use crate::{Effects, Shard};
 
 impl Shard {
     pub(in crate::sessions::quorum) fn on_relays_drained(&mut self, number: u64, now: Now, fx: &mut impl Effects) {

@@ -4,23 +4,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::access::{Operation, WillQuery};
+use model::delayed::{self, Key};
+use model::retained::{Retained, RetainedSearch};
+use model::routing::routes::Interest;
+use model::{ConnId, ConnectionEndCause, Destination, DropReason};
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::effects::{
-    AllowedPackets, Completion, ConnectionEffects, InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure,
-    RouteSyncScope, StorageEffects, Ticket,
-};
-use crate::observers::event::Event;
 use crate::sessions::handoff::holders::HolderChange;
-use crate::{ByteChain, Profile};
-use model::access::{Operation, WillQuery};
-use model::delayed::{self, Key};
-use model::drops::DropReason;
-use model::ending::ConnectionEndCause;
-use model::info::ConnId;
-use model::retained::{Retained, RetainedSearch};
-use model::routing::routes::{Destination, Interest};
+use crate::{
+    AllowedPackets, ByteChain, Completion, ConnectionEffects, Event, InterestChange, NodeEffects, ObserverEffects,
+    PeerEffects, Pressure, Profile, RouteSyncScope, StorageEffects, Ticket,
+};
 
 pub struct Driver {
     pub interest: Interest,

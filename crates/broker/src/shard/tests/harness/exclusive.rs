@@ -1,12 +1,12 @@
 //! The exclusive claims of each node, and their way to the other nodes.
 
+use model::Destination;
 use mqtt::Now;
 
 use super::driver::ExclusiveEffect;
 use super::{Harness, Machine};
-use crate::effects::NodeEffects;
+use crate::NodeEffects;
 use crate::routing::exclusive::{ClaimRequester, Effect, ExclusiveClaims};
-use model::routing::routes::Destination;
 
 impl Harness {
     /// Gives an input to the exclusive claims of a node, and carries out the effects.

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use model::Destination;
+use model::routing::routes::Change;
 use mqtt::{Now, Reason};
 
 use super::{Harness, peer};
 use crate::sessions::handoff::registry::AbsenceReason;
-use model::routing::routes::{Change, Destination};
 
 impl Harness {
     /// Splits the network: nodes on different sides count as out of reach. Everything that was in flight is delivered before.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::Zone;
+use model::{ConnId, ConnectionEndCause};
 use mqtt::codec::frame;
 use mqtt::packet::{
     Ack, AckKind, Connect, Disconnect, Packet, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe,
@@ -13,8 +14,6 @@ use mqtt::{Now, Properties, Property, QoS, Reason, Version};
 
 use super::Harness;
 use crate::{ConnInfo, Endpoint, Gateway};
-use model::ending::ConnectionEndCause;
-use model::info::ConnId;
 
 /// A connection of a test.
 #[derive(Clone, Copy, Debug)]

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use model::Destination;
+use model::routing::routes::{Change, GroupCount};
 use mqtt::Now;
 
 use super::Harness;
 use crate::sessions::handoff::holders::HolderAnnouncement;
-use model::routing::routes::{Change, Destination, GroupCount};
 
 impl Harness {
     /// Updates the interest of every machine to the current subscriptions of all others.
