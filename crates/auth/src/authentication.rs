@@ -9,7 +9,7 @@ use platform::Clock;
 
 use crate::access_control::AccessControl;
 use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
-use crate::method::{Answer, Callback, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
+use crate::method::{Answer, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
 use crate::methods::built_in::refusal;
 use crate::sources::Sources;
 use crate::worker_pool::{LoginAttempt, LoginCheckJob};
@@ -37,7 +37,7 @@ pub struct SlowCheck {
 }
 
 /// Answer of a [`SlowCheck`], for the next call of [`Sources::decide`].
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct SlowAnswer {
     generation: u32,
     /// Whether the answer comes from an external back end, instead of a comparison with built-in password hashes.
@@ -45,6 +45,8 @@ pub struct SlowAnswer {
     index: usize,
     answer: Answer,
     fallback: Answer,
+    /// Counts and logs a wrong password if the connection ends before this answer is used.
+    attempt: Option<Box<LoginAttempt>>,
 }
 
 impl SlowCheck {
@@ -55,7 +57,14 @@ impl SlowCheck {
         if index < sources.methods.len() {
             work(Box::new(move |answer| drop(reply.send(answer))));
         }
-        Some(SlowAnswer { generation, is_asked: asked.is_some(), index, answer: answer.try_recv().ok()?, fallback })
+        Some(SlowAnswer {
+            generation,
+            is_asked: asked.is_some(),
+            index,
+            answer: answer.try_recv().ok()?,
+            fallback,
+            attempt: None,
+        })
     }
 
     /// Returns whether the check queries an external back end, which has its own time limits.
@@ -93,19 +102,20 @@ impl AccessControl {
     ) -> bool {
         let SlowCheck { generation, index, work, asked, fallback, comparison } = check;
         let is_asked = asked.is_some();
-        let callback: Callback =
-            Box::new(move |answer| done(SlowAnswer { generation, is_asked, index, answer, fallback }));
+        let send = move |answer, attempt| done(SlowAnswer { generation, is_asked, index, answer, fallback, attempt });
         if is_asked {
-            work(callback);
+            work(Box::new(|answer| send(answer, None)));
             return true;
         }
+        let callback = Box::new(|answer, attempt| send(answer, Some(Box::new(attempt))));
         self.workers.submit(LoginCheckJob { attempt, queued: Instant::now(), is_wanted, comparison, work, callback })
     }
 }
 
 impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
-    pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
+    pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, mut earlier: Option<SlowAnswer>) -> Decision {
+        earlier.iter_mut().filter_map(|answer| answer.attempt.take()).for_each(|attempt| attempt.settle());
         let request = &LoginRequest { tenant_field: self.plain_tenant_field(), ..*request };
         match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
             Decision::Deny(Denial::BadUserNameOrPassword) if zone.uniform_login_refusal => {
@@ -545,6 +555,29 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_refusal_counts_as_unsent_until_its_connection_has_used_it() {
+        let deny_later = || {
+            let deny = |callback: crate::method::Callback| callback(Answer::Deny(Denial::BadUserNameOrPassword));
+            CheckOutcome::Slow(Box::new(deny), Comparison::default())
+        };
+        let (sources, request, zone) = (access(&[deny_later]), request(Some(b"x")), zone(AnonymousPolicy::Deny));
+        for is_used in [true, false] {
+            let control = AccessControl::new(Sources::default(), config::Secret::default());
+            let Decision::Later(check) = sources.decide(&request, &zone, None) else { panic!("the check is slow") };
+            let (connection, (sender, answers)) = (Arc::new(()), mpsc::channel());
+            let (attempt, done) = (LoginAttempt::new(request.peer, "c", None), move |it| _ = sender.send(it));
+            assert!(control.start_check(check, attempt, Arc::downgrade(&connection), done));
+            let answer = answers.recv_timeout(Duration::from_secs(30)).expect("an answer");
+            if is_used {
+                assert!(matches!(sources.decide(&request, &zone, Some(answer)), Decision::Deny(_)));
+            } else {
+                drop(answer);
+            }
+            assert_eq!(control.unsent_refusals(), u64::from(!is_used));
+        }
+    }
+
+    #[test]
     fn an_answer_of_replaced_sources_does_not_count() {
         let earlier = SlowAnswer {
             generation: 0,
@@ -552,6 +585,7 @@ pub(crate) mod tests {
             index: 0,
             answer: Answer::Allow(None),
             fallback: Answer::Unknown,
+            attempt: None,
         };
         let replaced = Sources { generation: 1, ..access(&[deny]) };
         let decision = replaced.decide(&request(Some(b"x")), &zone(AnonymousPolicy::Deny), Some(earlier));

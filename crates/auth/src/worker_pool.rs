@@ -89,10 +89,10 @@ fn run_worker(shared: &Arc<SharedJobQueue>) {
             work(Box::new(move |answer| {
                 attempt.has_unsent_refusal = matches!(answer, Answer::Deny(_));
                 if attempt.has_unsent_refusal || comparison.is_right {
-                    let send = Box::new(|| callback(answer));
+                    let send = Box::new(|attempt| callback(answer, attempt));
                     shared.refusals.hold(queued, began, HeldAnswer { attempt, is_wanted, send });
                 } else {
-                    callback(answer);
+                    callback(answer, attempt);
                 }
             }));
         });

@@ -11,13 +11,14 @@ use super::network_of;
 const NAME_CHARS_MAX: usize = 128;
 
 /// The client of a slow check.
+#[derive(Debug)]
 pub struct LoginAttempt {
     pub(super) peer: SocketAddr,
     client_id: String,
     username: String,
     /// Hashes of the client id and of the user name, each with the network. Either name may be that of a user.
     pub(super) names: [u64; 2],
-    /// True from the decision that the password is wrong until the shard gets the refusal.
+    /// True from the decision that the password is wrong until the shard uses the refusal.
     pub(super) has_unsent_refusal: bool,
     /// The counter of the pool that has taken the attempt.
     pub(super) unsent_refusals: Option<Arc<AtomicU64>>,
@@ -31,6 +32,11 @@ impl LoginAttempt {
         let [client_id, username] =
             [client_id, username.unwrap_or("undefined")].map(|name| name.chars().take(NAME_CHARS_MAX).collect());
         LoginAttempt { peer, client_id, username, names, has_unsent_refusal: false, unsent_refusals: None }
+    }
+
+    /// Ends the attempt without a report, as the shard now refuses or admits the client.
+    pub(crate) fn settle(mut self) {
+        self.has_unsent_refusal = false;
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Weak;
 use std::time::Instant;
 
 use super::LoginAttempt;
-use crate::method::{Callback, CheckWork, Comparison};
+use crate::method::{Answer, CheckWork, Comparison};
 
 /// Number of queued checks from which a user gets no second one. At twice that number the queue is full.
 const QUEUE_MAX: usize = 10_000;
@@ -24,7 +24,7 @@ pub struct LoginCheckJob {
     pub is_wanted: Weak<()>,
     pub comparison: Comparison,
     pub work: CheckWork,
-    pub callback: Callback,
+    pub callback: Box<dyn FnOnce(Answer, LoginAttempt) + Send>,
 }
 
 #[derive(Default)]
@@ -165,7 +165,7 @@ mod tests {
             is_wanted,
             comparison,
             work: Box::new(drop),
-            callback: Box::new(drop),
+            callback: Box::new(|_, _| {}),
         }
     }
 

@@ -27,7 +27,7 @@ const HELD_MAX: usize = 100_000;
 pub(super) struct HeldAnswer {
     pub attempt: LoginAttempt,
     pub is_wanted: Weak<()>,
-    pub send: Box<dyn FnOnce() + Send>,
+    pub send: Box<dyn FnOnce(LoginAttempt) + Send>,
 }
 
 pub(super) struct HeldRefusals {
@@ -80,9 +80,8 @@ impl HeldRefusals {
     pub fn release_when_due(&self) {
         let mut schedule = self.schedule.lock();
         loop {
-            if let Some(mut answer) = schedule.take_due(Instant::now()) {
-                answer.attempt.has_unsent_refusal = false;
-                MutexGuard::unlocked(&mut schedule, answer.send);
+            if let Some(HeldAnswer { attempt, send, .. }) = schedule.take_due(Instant::now()) {
+                MutexGuard::unlocked(&mut schedule, || send(attempt));
             } else if let Some(&(due, _)) = schedule.timers.keys().next() {
                 self.added.wait_until(&mut schedule, due);
             } else {
@@ -180,7 +179,7 @@ mod tests {
     fn refusal(host: u8, client_id: &str, username: &str, connection: &Arc<()>) -> HeldAnswer {
         let mut attempt = LoginAttempt::new(([10, 0, 0, host], 1).into(), client_id, Some(username));
         attempt.has_unsent_refusal = true;
-        HeldAnswer { attempt, is_wanted: Arc::downgrade(connection), send: Box::new(|| {}) }
+        HeldAnswer { attempt, is_wanted: Arc::downgrade(connection), send: Box::new(drop) }
     }
 
     /// Returns the number of answers that leave in each second. They arrive `step_ms` apart, and a pause takes a second.
