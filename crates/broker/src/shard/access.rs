@@ -96,6 +96,13 @@ impl Shard {
 }
 
 impl AclCheck<'_> {
+    /// A copy for a cold call. With `self` as its argument, the hot path would have to store all references.
+    #[inline(always)]
+    fn reborrow(&mut self) -> AclCheck<'_> {
+        let AclCheck { clients, permissions, subscriptions, settings, stats } = self;
+        AclCheck { clients, permissions, subscriptions, settings, stats }
+    }
+
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
     #[inline]
     fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
@@ -109,7 +116,7 @@ impl AclCheck<'_> {
             return Verdict::Deny;
         }
         if self.settings.is_delayed(topic) {
-            return self.may_publish_delayed(slot, operation, topic, now);
+            return self.reborrow().may_publish_delayed(slot, operation, topic, now);
         }
         self.check_acl(slot, operation, topic, now)
     }
@@ -125,7 +132,7 @@ impl AclCheck<'_> {
         fx: &mut impl Effects,
     ) -> Verdict {
         if self.subscriptions.wants_event(EventKind::AclChecked) {
-            return self.authorize_observed(slot, operation, topic, now, fx);
+            return self.reborrow().authorize_observed(slot, operation, topic, now, fx);
         }
         self.check_operation(slot, operation, topic, now)
     }

@@ -173,12 +173,14 @@ impl Shard {
         cache.expect_receivers(targets.own.len());
         let mut single = std::mem::take(&mut self.buffers.single);
         single.clear();
+        let is_observed = targets.is_observed;
         for target in &targets.own {
-            let is_unwanted = target.options().no_local && self.clients.is_own_message(target.session(), first.1, from);
-            let may_be_whole = may_be_whole && !is_unwanted;
-            let is_watched = targets.is_observed
-                && self.clients.is_watched(Some(target.session()), Some(first.1), &self.subscriptions);
-            if !may_be_whole || is_watched || !self.deliver_whole_burst(*target, burst, first.1, cache, fx) {
+            let is_whole = may_be_whole
+                && !(target.options().no_local && self.clients.is_own_message(target.session(), first.1, from))
+                && !(is_observed
+                    && self.clients.is_watched(Some(target.session()), Some(first.1), &self.subscriptions))
+                && self.deliver_whole_burst(*target, burst, first.1, cache, fx);
+            if !is_whole {
                 single.push(*target);
             }
         }

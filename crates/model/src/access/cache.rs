@@ -173,6 +173,7 @@ impl AclCache {
         self.local.iter().find(|answer| answer.operation == operation && answer.topic == topic)
     }
 
+    #[inline]
     pub fn find(&self, operation: Operation, topic: &str, now: Now) -> Option<Verdict> {
         let fits = |e: &&AclCacheEntry| e.operation == operation && e.until > now && *e.topic == *topic;
         self.entries.iter().rev().find(fits).map(|e| e.verdict)

@@ -106,6 +106,7 @@ impl Groups {
         self.groups.get(number as usize)
     }
 
+    #[inline]
     pub fn group_mut(&mut self, number: u32) -> Option<&mut Group> {
         self.groups.get_mut(number as usize)
     }

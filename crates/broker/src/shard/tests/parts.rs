@@ -45,7 +45,7 @@ fn a_reporter_counts_a_drop_for_the_node_and_names_its_client() {
     let (subscriptions, source) = (&no_subscriptions(), &PublishSource::default());
     let mut reporter = Reporter { clients: &mut clients, subscriptions, stats: &mut stats, drops: &mut drops, source };
     reporter.record_drops(Some(slot), 3, DropReason::QueueFull, &mut Driver::new(0, Interest::new(1)));
-    assert_eq!(DropReason::QueueFull.count_from_stats(&stats), Some(3));
+    assert_eq!((stats.delivery_dropped, stats.delivery_dropped_queue_full), (3, 3));
     let tallies = Vec::from_iter(drops.iter().map(|(reason, tally)| (reason, tally.top_clients())));
     assert_eq!(tallies, [(DropReason::QueueFull, vec![("device", 3)])]);
 }
