@@ -54,14 +54,6 @@ impl NodeName {
         Ok(Self(text.into()))
     }
 
-    /// Parses the argument of a command: a full name is taken as it is, a short one gets the local host.
-    pub fn parse_with_default_host(argument: &str, local: &NodeName) -> Result<Self, NameError> {
-        match argument.split('@').collect::<Vec<_>>()[..] {
-            [name, host] if !name.is_empty() && !host.is_empty() => Self::parse(argument),
-            _ => Self::parse(&format!("{}@{}", argument.split('@').next().unwrap_or_default(), local.host())),
-        }
-    }
-
     /// The full name.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -166,17 +158,6 @@ mod tests {
             assert_eq!(NodeName::parse(name), Err(error), "{name}");
         }
         assert_eq!(NodeName::parse(&format!("a@{}", "h".repeat(400))), Err(NameError::Length));
-    }
-
-    #[test]
-    fn short_arguments_get_the_local_host() {
-        let local = NodeName::parse("emqx2@10.0.0.5").expect("a name");
-        for (argument, full) in
-            [("emqx1", "emqx1@10.0.0.5"), ("emqx1@", "emqx1@10.0.0.5"), ("emqx@s1.emqx.io", "emqx@s1.emqx.io")]
-        {
-            assert_eq!(NodeName::parse_with_default_host(argument, &local).expect("completes").as_str(), full);
-        }
-        assert!(NodeName::parse_with_default_host("@x", &local).is_err());
     }
 
     #[test]

@@ -94,11 +94,6 @@ fn compile(text: String) -> Arc<RuleFile> {
 }
 
 impl Node {
-    /// Returns the text of the ACL file that is in force.
-    pub fn acl_file_text(&self) -> String {
-        self.access_control().sources().rule_file().text.clone()
-    }
-
     pub fn has_edited_acl_file(&self) -> bool {
         self.records(ACL_FILE).get(ID).is_some()
     }
