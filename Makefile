@@ -123,6 +123,7 @@ fuzz: ## each fuzz target until it has used SECONDS=n of a processor; ONLY="rule
 	@tools/fuzz.sh $(or $(SECONDS),60) $(ONLY)
 
 docs: ## writes the generated reference pages
+	@tools/adr.py write
 	@tools/docs.sh
 
 site: ## the manual as a site with navigation and search, in _rel/site
