@@ -1,5 +1,6 @@
 //! The memory limit of the whole node (`node.max_memory`). As memory use approaches the limit, the node takes increasingly
 //! strong measures: see the levels of [`broker::Pressure`].
+//! See `docs/dev/shortages.md`.
 
 mod budget;
 mod monitor;

@@ -1,4 +1,4 @@
-//! The steps of procedures that run in a shard.
+//! The tasks that a procedure gives to a shard, such as one step of a stop or an evacuation.
 
 use broker::routing::routes::Destination;
 use broker::{Effects, EvictionOptions, SessionMoveCounts, Shard};

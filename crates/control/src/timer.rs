@@ -1,4 +1,4 @@
-//! The time of a procedure.
+//! The clocks and sleeps that a procedure gets from its driver, so that it also runs in simulated time.
 
 use std::pin::pin;
 use std::time::Duration;

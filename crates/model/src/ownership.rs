@@ -1,4 +1,4 @@
-//! The owner of a session, and the rule for a client that wants its client id (ADR 0069). `sessions/ownership.rs` finds the owner.
+//! The owner of a session, and the rule for a client that wants its client id (ADR 0069). `broker/sessions/ownership.rs` finds the owner.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! The timestamp of a will, which is always the time at which its connection has ended (ADR 0062).
+//! The timestamp of a will, which is always the time at which its connection has ended (`docs/dev/wills.md`).
 
 use cluster::Stamp;
 use consensus::{Blob, NodeKey};

@@ -1,4 +1,4 @@
-//! One replicated session.
+//! One replicated session: its subscriptions, will, limits and queue, and the connection that has it.
 
 use std::borrow::Cow;
 

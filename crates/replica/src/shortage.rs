@@ -1,4 +1,5 @@
 //! The admission of messages, and the queues that are shortened when disk or memory runs out or a limit changes.
+//! See `docs/dev/shortages.md`.
 
 pub mod admission;
 pub(crate) mod census;

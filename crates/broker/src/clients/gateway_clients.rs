@@ -1,4 +1,5 @@
-//! The clients of gateways in a shard (ADR 0055).
+//! The state that a shard keeps only for the clients of gateways: the client ids as which they act, and their route caches (ADR
+//! 0055).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

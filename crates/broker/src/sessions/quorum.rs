@@ -1,4 +1,4 @@
-//! The side of a shard towards the replicated sessions of [`crate::replica`] (ADR 0021).
+//! The side of a shard towards the replicated sessions of [`replica`]. `docs/dev/replicated-sessions.md` explains them.
 //!
 //! | file | task |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The steps of moving sessions that wait for an answer of the driver.
+//! The step with which a session continues after a wait for the driver. The files of `shard/` store it without looking inside.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The life of a will on a shard (ADR 0062). While its connection lasts, the Raft log gets a copy. When the connection ends,
+//! The life of a will on a shard (`docs/dev/wills.md`). While its connection lasts, the Raft log gets a copy. When the connection ends,
 //! the will gets its timestamp. It then waits in its session, in the Raft log, or in [`crate::sessions::handoff::held_wills`], and is
 //! published.
 

@@ -1,4 +1,4 @@
-//! The place of a retained will among the retained values of its topic (ADR 0062).
+//! Decides whether a retained will is older or newer than the retained message of its topic (ADR 0062).
 
 use cluster::Stamp;
 use model::retained::RetainedSearch;

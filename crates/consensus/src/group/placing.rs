@@ -1,4 +1,5 @@
-//! Connects the groups of a node with the function of `placement.rs`.
+//! Computes the nodes on which the twelve groups should have their replicas, from the statuses of the members, and gives each
+//! group its target.
 
 use super::Group;
 use crate::placed::{CopyPace, StopRisk};

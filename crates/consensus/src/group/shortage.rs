@@ -1,5 +1,5 @@
 //! Shortage of disk space or memory. The user of the group stops adding to the state while a checkpoint still fits, as only a checkpoint
-//! gives the space of the log back (ADR 0060).
+//! gives the space of the log back (`docs/dev/shortages.md`).
 
 use super::Group;
 use crate::capacity::EARLY_RESERVES;

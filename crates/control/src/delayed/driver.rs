@@ -1,4 +1,4 @@
-//! The store of the delayed messages, as the procedures see it.
+//! The trait by which the procedures for delayed messages reach their store and their node.
 
 use broker::Stamp;
 use broker::delayed::{Key, due_time};

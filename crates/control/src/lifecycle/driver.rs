@@ -1,4 +1,4 @@
-//! A node, as its start and its stop see it.
+//! The trait by which the procedures of a start and a stop reach their node. `node` and `sim` implement it.
 
 use std::ops::DerefMut;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The surroundings of the control machine.
+//! The trait by which the control machine reaches sockets, files and shards. `node` and `sim` implement it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The node as the driver of the memory monitor.
+//! Lets the memory monitor of `control` measure this node, and evict its clients.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Accessors and small actions of a [`Replica`], which its other files use.
+//! Queries about a [`Replica`] and its Raft group, and the small steps that several of its files share.
 
 use consensus::{Capacity, Effect, NodeKey, Now, codec};
 use model::SessionGroup;

@@ -1,4 +1,4 @@
-//! Recent messages and wills in the Raft log, which some node may not have applied yet. `sessions/quorum/order.rs` keeps later messages behind them.
+//! Recent messages and wills in the Raft log, which some node may not have applied yet. `broker/sessions/quorum/order.rs` keeps later messages behind them.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;

@@ -1,4 +1,4 @@
-//! The contents of the twelve journals that replace the journal of the undivided group.
+//! The work for the journal thread at a division: the first checkpoint of each of the twelve groups.
 
 use std::sync::Arc;
 

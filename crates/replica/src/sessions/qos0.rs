@@ -1,4 +1,5 @@
-//! The Raft log's part when the QoS 0 messages of a session change their path: see `sessions/quorum/qos0.rs`.
+//! Queues the QoS 0 messages of a session while they change between the direct path and the Raft log. The shard's side is
+//! `broker/sessions/quorum/qos0.rs`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The Raft log's part in moving replicated sessions back into memory: see `sessions/quorum/switch_back.rs`.
+//! Releases replicated sessions to the memory of their shards when no node wants `quorum` any more. The shard's side is
+//! `broker/sessions/quorum/switch_back.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

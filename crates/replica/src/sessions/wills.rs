@@ -1,4 +1,4 @@
-//! Backup copies of the wills of clean sessions (ADR 0036). A running node publishes its wills itself. The Raft log
+//! Backup copies of the wills of clean sessions (`docs/dev/wills.md`). A running node publishes its wills itself. The Raft log
 //! publishes the wills of a lost node, and the wills of evicted clients (ADR 0062).
 
 use std::collections::{BTreeMap, BTreeSet};

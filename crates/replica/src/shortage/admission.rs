@@ -1,5 +1,5 @@
 //! Admission control in a shard: decides which messages may enter the Raft log, so that no committed entry exhausts a node
-//! (ADR 0060). The replica supplies the data for the decision.
+//! (`docs/dev/shortages.md`). The replica supplies the data for the decision.
 //!
 //! A message costs memory and time for each queue that gets it. That number is its *weight*. Light messages are limited by their bytes.
 

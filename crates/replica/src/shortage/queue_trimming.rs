@@ -1,4 +1,4 @@
-//! Relieves a shortage of disk or memory at the cost of the largest queues (ADR 0060). A round goes through all queues
+//! Relieves a shortage of disk or memory at the cost of the largest queues (`docs/dev/shortages.md`). A round goes through all queues
 //! twice. The first pass finds the *level*: the size to which queues must be cut to free a quarter. In the second pass the
 //! leader has them shortened, and each node records the large queues that remain. Its shards then refuse messages for those
 //! queues. With tenants, only the queues of the largest one that grows are cut (ADR 0148).

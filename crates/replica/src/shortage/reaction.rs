@@ -1,4 +1,4 @@
-//! Tells the shards which messages they may admit, and has the leader shorten queues (ADR 0060).
+//! Tells the shards which messages they may admit, and has the leader shorten queues (`docs/dev/shortages.md`).
 
 use std::sync::Arc;
 

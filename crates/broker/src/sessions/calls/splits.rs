@@ -1,4 +1,4 @@
-//! The peers that a network split keeps out of reach.
+//! Tells whether a network split keeps this shard from some of its peers.
 
 use model::Destination;
 

@@ -1,4 +1,4 @@
-//! The call for steps that wait for the driver.
+//! Continues a waiting step of a session when the driver has answered: the routes are known, or the session is on disk.
 
 use model::timing::shard::{ARRIVING_LIMIT_MS, SHARD_HOP_MS, STORING_NOTICE_MS};
 use mqtt::Now;

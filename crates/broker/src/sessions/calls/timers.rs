@@ -1,4 +1,4 @@
-//! Calls for timers.
+//! Runs the timers of a session that are due, and those of the waits that belong to no client.
 
 use model::timing::shard::STORING_NOTICE_MS;
 use model::{ConnectionEndCause, DropReason, SessionChange};

@@ -1,5 +1,5 @@
-//! Reports to [`crate::sessions::handoff::holders`] while a peer is unreachable: its clients that have connected here, and the bytes buffered
-//! for it.
+//! Tells the node what its shards do while a peer is unreachable: which clients of that peer have connected here, and how many
+//! bytes wait for it. [`super::holders`] decides from that how long messages are buffered.
 
 use model::Settings;
 use model::ownership::TakeoverRestriction;

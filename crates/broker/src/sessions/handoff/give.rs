@@ -1,4 +1,4 @@
-//! Steps 3 and 6 of `handoff.rs`: the old node sends its session to the new node, and then the messages that arrived late.
+//! The side of the old node in a handoff: it sends its session to the new node, and then the messages that have arrived late.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Requests other than messages enter the batch of their session group, and the batches leave for the replicas.
+//! Collects the requests of a shard, other than messages, in one batch for each session group, and hands the batches to the
+//! driver.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

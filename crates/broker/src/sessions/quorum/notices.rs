@@ -1,4 +1,4 @@
-//! The input for the notices of the replica.
+//! Passes each notice of the replica to the step of the shard that handles it.
 
 use std::collections::BTreeSet;
 

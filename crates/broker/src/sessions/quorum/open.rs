@@ -1,4 +1,5 @@
-//! The answer of the Raft log to `attach.rs`: the connection gets its replicated session, a new one in memory, or a refusal.
+//! Opens a connection when the Raft log has answered its request for a session: with the replicated session, with a new one in
+//! memory, or not at all.
 
 use model::access::SessionRights;
 use model::assignment::{is_marker, parse_marker};

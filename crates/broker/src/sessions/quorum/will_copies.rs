@@ -1,4 +1,4 @@
-//! Sends the wills of connected clients to the session groups of their client ids, in case this node is lost (ADR 0036).
+//! Sends the wills of connected clients to the session groups of their client ids, in case this node is lost (`docs/dev/wills.md`).
 
 use config::SessionDurability;
 use model::will_time::ConnectionEnd;

@@ -1,4 +1,4 @@
-//! The journals of the subgroups on their way from the disk to the replicas, and the bytes that each of them needs.
+//! The journals of the twelve groups after they were opened, and the bytes that each still needs of the files that all share.
 
 use std::ops::Range;
 
