@@ -13,6 +13,11 @@ theme:
 extra_css: [site.css]
 
 extra:
+  # Former addresses of pages and folders. Each still leads to its page.
+  moved:
+    dev/details/guarantees.md: reference/details/failures.md
+    dev/details/: reference/details/
+    dev/guarantees.md: dev/promises.md
   # Words that readers search for, and that the title of their page or section lacks. They outrank all other hits, so each
   # must be a single word with one meaning. tests/clients/site.js tries the search.
   search_words:
@@ -132,6 +137,29 @@ nav:
       - reference/rule-sql.md
       - reference/rule-actions.md
       - reference/metrics.md
+      - Details:
+          - reference/details/access.md
+          - reference/details/back-ends.md
+          - reference/details/bridges.md
+          - reference/details/buffers.md
+          - reference/details/coap.md
+          - reference/details/dashboard.md
+          - reference/details/differences.md
+          - reference/details/dtls.md
+          - reference/details/emqx5.md
+          - reference/details/failures.md
+          - reference/details/gateways.md
+          - reference/details/hook-servers.md
+          - reference/details/limits.md
+          - reference/details/lwm2m-commands.md
+          - reference/details/lwm2m.md
+          - reference/details/mqtt-sn.md
+          - reference/details/mqtt.md
+          - reference/details/operations.md
+          - reference/details/rules.md
+          - reference/details/sessions.md
+          - reference/details/sinks.md
+          - reference/details/stomp.md
   - 中文:
       - guide/cluster.zh.md
       - guide/discovery.zh.md

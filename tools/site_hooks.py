@@ -1,4 +1,4 @@
-"""Hooks for MkDocs. They make links work as in the repository, lay out the settings, tune the search, and warn of broken links."""
+"""Hooks for MkDocs. They make links work as in the repository, lay out the settings, tune the search, keep old addresses, and warn of broken links."""
 import json
 import logging
 import os
@@ -19,6 +19,7 @@ OUTSIDE = "repository/"
 # Matches code too, without groups, so that no link is found within code.
 LINK = re.compile(r"```.*?```|`[^`\n]*`|\[((?:[^][`]|`[^`\n]*`)*)\]\((?![a-z]+:)([^\s)#]+)(#[^\s)]*)?\)", re.S)
 SETTINGS = "reference/settings.html"
+DETAILS = "reference/details/"
 METRICS = "reference/metrics.html"
 NAMES_TABLE = re.compile(r"<table>\s*<thead>\s*<tr>\s*<th>(?:key|name)</th>.*?</table>", re.S)
 # Pages for developers stay out of the search, and so does the changelog, which describes earlier releases.
@@ -151,15 +152,31 @@ def tune_search(site: Path, search_words: dict[str, list[str]]) -> None:
             entry["tags"] = words
         else:
             log.warning(f"`search_words` in mkdocs.yml names {place}, which does not exist")
-    # The settings get entries of their own. The titles of their sections would outrank the guides, as in a search for "Prometheus".
+    # The settings get entries of their own. The titles of their sections and of the details would outrank the guides, as in a
+    # search for "Prometheus".
     for location, entry in entries.items():
-        if location.startswith(SETTINGS) and entry["title"] != "Settings":
+        if location.startswith((SETTINGS, DETAILS)) and entry["title"] != "Settings":
             entry["title"] = "Reference"
     index["docs"] = [*entries.values(), *setting_entries((site / SETTINGS).read_text("utf-8"))]
     index_file.write_text(json.dumps(index), "utf-8")
+
+
+def write_redirects(site: Path, moved: dict[str, str]) -> None:
+    for before, now in moved.items():
+        old, new = (site / path.replace(".md", ".html") for path in (before, now))
+        pairs = [(old / page.name, page) for page in new.glob("*.html")] if new.is_dir() else [(old, new)]
+        for source, target in pairs:
+            if not target.is_file():
+                log.warning(f"`moved` in mkdocs.yml names {now}, which does not exist")
+            link = os.path.relpath(target, source.parent)
+            source.parent.mkdir(parents=True, exist_ok=True)
+            # Only the script keeps the anchor.
+            source.write_text(f'<!doctype html><meta charset="utf-8"><script>location.replace("{link}" + location.hash)</script>'
+                              f'<meta http-equiv="refresh" content="0; url={link}"><a href="{link}">This page has moved.</a>\n', "utf-8")
 
 
 def on_post_build(config: MkDocsConfig) -> None:
     site = Path(config.site_dir).resolve()
     check_links(site)
     tune_search(site, config.extra["search_words"])
+    write_redirects(site, config.extra["moved"])

@@ -145,11 +145,12 @@ while IFS= read -r line; do fault "not version $version: $line"; done < <(
 earlier=$(sed -n 's/^## \([0-9]*\)\./\1\\./p' CHANGELOG.md | tail -n +2 | paste -sd '|')
 while IFS= read -r line; do fault "an earlier release belongs in docs/guide/upgrade.md: ${line:0:160}"; done < <(
 	git grep -nP "(?<![\w.@])($earlier)(\.0)?(?!\.?\d|×|( to [\d.]+)? (s|ms|µs|[kKMG]i?B|times)\b| %| 秒)" -- 'README*.md' 'docs/*.md' ':!docs/dev' ':!docs/guide/upgrade.md' || true)
-(($(wc -w <docs/guarantees.md) <= 1000)) || fault "docs/guarantees.md has over 1,000 words: move details to docs/dev/guarantees.md"
+(($(wc -w <docs/guarantees.md) <= 1000)) || fault "docs/guarantees.md has over 1,000 words: move details to docs/dev/promises.md"
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
 node tools/cycles.mjs || fault "circles of imports or calls differ from their limits (listed above)"
 tools/planted.sh --check || fault "the planted faults do not fit the sources (see above)"
+tools/adr.py check || fault "the decision records do not agree (listed above)"
 node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done

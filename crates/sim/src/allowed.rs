@@ -37,7 +37,7 @@ quotes! {
         UNKNOWN_SESSION: "A clean start ends only a session that its node knows.",
         LATE_WILL: "After a fault, a will can follow the next announcement of its device. The broker then disconnects the device",
     }
-    "dev/guarantees.md" {
+    "dev/promises.md" {
         NO_QUORUM: "A node without a quorum refuses the requests that need one",
         BROADCAST: "A publisher of messages to many sessions is slowed, or refused before the commit if they do not fit into the memory of each node.",
         FALSE_WILL: "If a will was published while its client is connected behind a split, that client is disconnected (0x89)",
@@ -58,7 +58,7 @@ quotes! {
         LOCAL_TWICE: "After a crash, a QoS 2 message may arrive twice.",
         SPLIT_EXCLUSIVE: "Without a network split, at most one client holds an exclusive subscription",
     }
-    "dev/details/guarantees.md" {
+    "reference/details/failures.md" {
         SPLIT_SESSIONS: "When a cluster of two splits, each side keeps messages only for the sessions and subscriptions that it knows.",
         SILENT_NODE: "After that, only QoS 1 and 2 messages wait, for persistent sessions that may still need them",
         UNNOTICED_END: "So the will of a silent connection replaces the value that its device has meanwhile published with another client id.",
@@ -79,7 +79,7 @@ quotes! {
         UNCOMMITTED_TWICE: "If a publisher repeats a QoS 2 message after a failure, subscriptions with QoS 0 and shared ones with a clean member may get it twice.",
         QOS_0_TWICE: "After a split, a resumed session may get a QoS 0 message again.",
     }
-    "dev/details/sessions.md" {
+    "reference/details/sessions.md" {
         MERGE_RECONNECTS: "Its persistent clients must reconnect, and so must clients whose will was published.",
         SLOW_DIVISION: "A node that lags by over 3 s misses the end of a division, and its clients have to reconnect.",
     }
