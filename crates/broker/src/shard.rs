@@ -106,18 +106,20 @@ pub struct ShardConfig {
 /// |---|---|---|
 /// | input | `handle_…`, and [`Shard::expire`] for the timers | something has happened: a packet, a frame, a notice, a change of a peer |
 /// | answer | `on_…` | the driver has finished what an effect has asked for |
-/// | command | any other verb | the node or an operator wants something, as [`Shard::kick`] does |
+/// | command | an imperative | the node or an operator wants something, as [`Shard::kick`] does |
 /// | output | `take_…` | work that the driver collects, such as the batches for the Raft log |
-/// | query | a noun, `is_…`, `has_…` | changes nothing. Most are methods of [`Shard::directory`], [`Shard::subscriptions`] and [`Shard::raft_log`] |
+/// | query | a noun or a question | changes at most a cache. Most are methods of [`Shard::directory`], [`Shard::subscriptions`] and [`Shard::raft_log`] |
 ///
 /// In each turn the driver
 ///
 /// 1. passes the inputs, answers and commands, in the order of their arrival,
 /// 2. calls [`Shard::expire`] if the time of [`Shard::wake_at`] has come,
-/// 3. calls [`Shard::take_batch`] until it returns `None`, and then [`Shard::take_session_changes`],
-/// 4. writes the output of the connections, and sleeps at most until [`Shard::wake_at`].
+/// 3. calls [`Shard::publish_follow_ups`] if its observers have any,
+/// 4. calls [`Shard::take_batch`] until it returns `None`; before that it may postpone small batches, or release them,
+/// 5. stores [`Shard::take_session_changes`],
+/// 6. writes the output of the connections, and sleeps at most until [`Shard::wake_at`].
 ///
-/// Queries are allowed between any two calls.
+/// Queries are allowed between any two calls. [`Shard::tickets`] lets the driver add its own holds to an acknowledgement.
 pub struct Shard {
     pub(crate) settings: Settings,
     pub(crate) permissions: Permissions,
