@@ -89,11 +89,11 @@ impl ShardSessions {
 impl RaftOutbox {
     /// Prepares the next wait of a broadcast, and returns its group. `None` if the message fits, or will be refused.
     fn prepare_broadcast_wait(&mut self, publish: &mut UnroutedPublish) -> Option<SessionGroup> {
-        let (outbox, topic) = (&mut *self, publish.message.view().topic);
-        let group = outbox.groups().iter().find(|group| outbox[*group].delays_broadcast(topic))?;
-        if outbox[group].allowance.admits(outbox[group].fan_out_weight(topic), 0) {
-            let batch = outbox.next_batch();
-            let outbox = &mut outbox[group];
+        let topic = publish.message.view().topic;
+        let group = self.groups().iter().find(|group| self[*group].delays_broadcast(topic))?;
+        if self[group].allowance.admits(self[group].fan_out_weight(topic), 0) {
+            let batch = self.next_batch();
+            let outbox = &mut self[group];
             if outbox.reserved_until.is_none() && !outbox.admits_weight(outbox.fan_out_weight(topic)) {
                 publish.turns += 1;
                 if publish.turns > TURNS_MAX {
@@ -105,7 +105,7 @@ impl RaftOutbox {
             return None;
         } else {
             // The allowance may rest on old statuses. Each node confirms the barrier by a status with its free memory.
-            outbox.push_extension(group, &Extension::Barrier);
+            self.push_extension(group, &Extension::Barrier);
             publish.measured.insert(group);
         }
         Some(group)

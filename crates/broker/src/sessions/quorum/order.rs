@@ -144,10 +144,10 @@ impl RaftOutbox {
         now: Now,
         clients: &mut Directory,
     ) -> u64 {
-        let (serial, until, outbox) = (clients.next_serial(), now.plus(ms), &mut *self);
-        outbox.push_extension(group, &Extension::Barrier);
-        let batch = outbox.next_batch();
-        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
+        let (serial, until) = (clients.next_serial(), now.plus(ms));
+        self.push_extension(group, &Extension::Barrier);
+        let batch = self.next_batch();
+        self.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
         serial
     }
 

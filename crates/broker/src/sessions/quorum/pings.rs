@@ -17,10 +17,10 @@ impl RaftOutbox {
         clients: &mut Directory,
         fx: &mut impl Effects,
     ) {
-        let (client, outbox) = (&clients[slot], &mut *self);
-        let group = outbox.group_of(&client.id);
-        outbox.mark_urgent(group.into());
-        let position = outbox.latest_position(group.into());
+        let client = &clients[slot];
+        let group = self.group_of(&client.id);
+        self.mark_urgent(group.into());
+        let position = self.latest_position(group.into());
         let until = now.plus(replica::short_wait_ms(client.zone.session_quorum_wait));
         let first = DeferredPings { slot, position, until, count: 0 };
         let earlier = self.pings.remove(&client.serial).unwrap_or(first);

@@ -169,18 +169,18 @@ impl RaftOutbox {
     /// Back-pressure: a client is not read while too much waits for one of the groups that it has just used.
     #[inline]
     fn pause_if_much_waits(&mut self, slot: u32, groups: SessionGroups, clients: &Directory, fx: &mut impl Effects) {
-        let (client, outbox) = (&clients[slot], &mut *self);
+        let client = &clients[slot];
         let State::Connected { conn, session } = &client.state else { return };
         let crowded: SessionGroups = groups
             .iter()
-            .filter(|group| outbox[*group].needs_backpressure() || outbox.exceeds_disk_share(*group))
+            .filter(|group| self[*group].needs_backpressure() || self.exceeds_disk_share(*group))
             .collect();
         // Record which subgroup slows the client down, so that a commit in another one does not resume it.
         crowded
             .iter()
             .filter(|group| group.is_subgroup())
-            .for_each(|subgroup| outbox.slow_down_in(client.serial, subgroup));
-        if !crowded.is_empty() || session.has_many_pending_acks() || outbox.is_slowed(client.serial) {
+            .for_each(|subgroup| self.slow_down_in(client.serial, subgroup));
+        if !crowded.is_empty() || session.has_many_pending_acks() || self.is_slowed(client.serial) {
             fx.pause(*conn);
         }
     }

@@ -74,35 +74,35 @@ impl RaftOutbox {
         clients: &mut Directory,
         subscriptions: &Subscriptions,
     ) {
-        let (outbox, shard) = (&mut *self, subscriptions.destination.number());
-        if outbox.paths.confirmed.entry(group).and_modify(|next| *next = Some((index, shards))).or_default().is_some() {
+        let shard = subscriptions.destination.number();
+        if self.paths.confirmed.entry(group).and_modify(|next| *next = Some((index, shards))).or_default().is_some() {
             return;
         }
         let mut waits = false;
-        for source in outbox.groups().iter() {
-            let is_open = outbox.paths.relayed[source.index()].contains(group)
-                || outbox.paths.relay_waits.values().any(|it| (it.source, it.target) == (source, group));
-            if is_open && outbox[source].is_ready() {
+        for source in self.groups().iter() {
+            let is_open = self.paths.relayed[source.index()].contains(group)
+                || self.paths.relay_waits.values().any(|it| (it.source, it.target) == (source, group));
+            if is_open && self[source].is_ready() {
                 let (targets, number) = (group.into(), clients.next_serial());
-                outbox.push_extension(source, &Extension::Relay(RelayRequest::Await { targets, shard, number }));
-                outbox.paths.relayed[source.index()].remove(group);
-                outbox.paths.relay_waits.insert(number, RelayedFlush { source, target: group, index, shards });
+                self.push_extension(source, &Extension::Relay(RelayRequest::Await { targets, shard, number }));
+                self.paths.relayed[source.index()].remove(group);
+                self.paths.relay_waits.insert(number, RelayedFlush { source, target: group, index, shards });
                 waits = true;
             }
         }
         if !waits {
-            outbox.push_extension(group, &Extension::Flushed { index, shard, shards });
+            self.push_extension(group, &Extension::Flushed { index, shard, shards });
         }
     }
 
     /// Ends a wait for a relay queue, and the earlier ones whose notices are lost.
     pub(in crate::sessions) fn confirm_relayed_flush(&mut self, number: u64, subscriptions: &Subscriptions) {
-        let (outbox, shard) = (&mut *self, subscriptions.destination.number());
-        let waits = &mut outbox.paths.relay_waits;
+        let shard = subscriptions.destination.number();
+        let waits = &mut self.paths.relay_waits;
         let Some(&RelayedFlush { source, target, index, shards }) = waits.get(&number) else { return };
         waits.retain(|other, it| *other > number || (it.source, it.target) != (source, target));
         if waits.values().all(|it| (it.target, it.index) != (target, index)) {
-            outbox.push_extension(target, &Extension::Flushed { index, shard, shards });
+            self.push_extension(target, &Extension::Flushed { index, shard, shards });
         }
     }
 }

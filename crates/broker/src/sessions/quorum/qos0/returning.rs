@@ -37,13 +37,13 @@ impl RaftOutbox {
         now: Now,
         clients: &mut Directory,
     ) {
-        let (outbox, mut held) = (&mut *self, BTreeMap::<_, (u64, Vec<u32>)>::new());
+        let mut held = BTreeMap::<_, (u64, Vec<u32>)>::new();
         for slot in clients.slots() {
-            if let Some(group) = outbox.attachment_mut(slot).filter(|own| own.switch.is_none()).map(|own| own.group)
+            if let Some(group) = self.attachment_mut(slot).filter(|own| own.switch.is_none()).map(|own| own.group)
                 && groups.contains(group)
                 && clients[slot].zone.mqueue_store_qos0
                 && !clients[slot].subscriptions().is_empty()
-                && let Some(feed) = outbox.ensure_delivery_feed(slot)
+                && let Some(feed) = self.ensure_delivery_feed(slot)
             {
                 let (serial, slots) = held.entry(group).or_insert_with(|| (clients.next_serial(), Vec::new()));
                 feed.held_by = Some(*serial);
@@ -52,8 +52,8 @@ impl RaftOutbox {
             }
         }
         for (group, (serial, slots)) in held {
-            let (batch, until, then) = (outbox.next_batch(), now.plus(SHORT_WAIT_MS), AfterCommit::HeldQos0(slots));
-            outbox.push_wait(group, CommitWait { batch, slot: 0, serial, since: now, until, is_patient: true, then });
+            let (batch, until, then) = (self.next_batch(), now.plus(SHORT_WAIT_MS), AfterCommit::HeldQos0(slots));
+            self.push_wait(group, CommitWait { batch, slot: 0, serial, since: now, until, is_patient: true, then });
         }
     }
 }
