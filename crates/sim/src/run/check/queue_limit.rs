@@ -12,6 +12,8 @@ use crate::violation::{Check, Verdict, violated};
 
 /// Milliseconds in which a message passes a relay queue, if nothing delays it.
 const RELAY_MS: u64 = 100;
+/// Milliseconds after a loss of packets in which a link has sent them again.
+const RETRANSMIT_MS: u64 = 1_000;
 
 pub fn is_kept(run: &Run<'_>) -> Verdict {
     let (history, limit) = (&run.history, run.plan.queue_limit);
@@ -25,7 +27,9 @@ pub fn is_kept(run: &Run<'_>) -> Verdict {
     let max = limit.len
         + match limit.overflow {
             OverflowPolicy::Refuse => 2 * PENDING_MAX + relayed,
-            OverflowPolicy::DropOldest => queued.iter().filter(|it| may_still_be_relayed(run, it)).count(),
+            OverflowPolicy::DropOldest => {
+                queued.iter().filter(|it| may_still_be_relayed(run, it) || may_still_be_forwarded(run, it)).count()
+            }
         };
     let merged = history.forks.explain(0, u64::MAX, &run.troubles, allowed::MERGED_SESSION);
     // Each side may bring a queue that an earlier merge has enlarged.
@@ -39,6 +43,13 @@ pub fn is_kept(run: &Run<'_>) -> Verdict {
 fn may_still_be_relayed(run: &Run<'_>, message: &Published) -> bool {
     let relayed_at = message.acknowledged_at.map(|at| run.troubles.delay.over_at(at + RELAY_MS, AGREE_MS));
     run.is_divided() && message.qos == QoS::ExactlyOnce && relayed_at >= run.history.limited_returns_at
+}
+
+/// True if a message may still have been on a lossy or slow link when the client returned. Without a quorum, it is acknowledged
+/// before it reaches the queue. `limits.rs` checks the length of such a queue after each step.
+fn may_still_be_forwarded(run: &Run<'_>, message: &Published) -> bool {
+    let arrives_at = message.acknowledged_at.map(|at| run.troubles.delay.over_at(at, RETRANSMIT_MS));
+    !run.plan.is_quorum() && arrives_at >= run.history.limited_returns_at
 }
 
 /// True if a message may still have been between two nodes when the client returned, as its session was moving.
