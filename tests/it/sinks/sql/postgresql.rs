@@ -120,10 +120,11 @@ fn a_resend_uses_the_corrected_statement_or_says_why_it_cannot() {
     let resource = Resource::new(&node, "backend_pgsql", "data_to_pgsql", config(db.port));
     resource.write("r", "insert into t (small) values (${item})", json!([100_000]), 1);
     let resend_with = |sql: &str| {
+        // The last resend has to fail first. Otherwise it could already use the next statement.
+        wait_for("the dead letter", || node.ctl(&["rules", "dead-letters", "r"]).ok().contains("100000"));
         let mut rule = data(&node, "GET rules/r", Value::Null);
         rule["actions"][0]["params"]["sql"] = sql.into();
         data(&node, "PUT rules/r", json!({"actions": rule["actions"]}));
-        wait_for("the dead letter", || node.ctl(&["rules", "dead-letters", "r"]).ok().contains("100000"));
         node.ctl(&["rules", "dead-letters", "r", "resend"]).ok().contains("it has other placeholders")
     };
     assert!(resend_with("insert into t (small) values (${clientid})"));
