@@ -110,7 +110,10 @@ impl RecordEvidence {
             && !failure.is_blocked
             && now.since(self.first.0) >= failure.confirmation_ms()
             && health.probes.has_written_since(self.last.0);
-        if has_witness || (has_proof && health.delivered_since(self.first.1) >= failing_keys.min(MANY_KEYS) as u64) {
+        // After a proof, a delivery also counts if it has overlapped the last failure. No further one may come.
+        let adds_delivery = has_proof || (self.proofs > 0 && health.delivered_since(self.last.1) > 0);
+        if has_witness || (adds_delivery && health.delivered_since(self.first.1) >= failing_keys.min(MANY_KEYS) as u64)
+        {
             self.singled_out_at.get_or_insert(now);
         } else if !has_proof && health.has_new_suspect && !is_only_record && self.proofs < PROOFS_ENOUGH {
             self.singled_out_at = None;
@@ -333,4 +336,41 @@ fn judge_unknown(
     let untried = untried.filter(|_| is_proof_recent && !is_singled_out);
     let retry = NextRetry::BackOff((is_singled_out || has_proof || untried.is_some()).then_some(repeat_at));
     BadRecordVerdict::Open(retry, scans.then_some(untried.unwrap_or(ScanKind::Full)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One of two keys fails at 10, 30 and 50 ms. A delivery that began at each of these times ends before the next failure.
+    fn is_singled_out(deliveries: [u64; 2]) -> bool {
+        let mut health = ReceiverHealth::new(1);
+        let mut evidence = RecordEvidence::new(1, Moment(Now(0), health.history));
+        for (now, delivery) in [(10, Some(deliveries[0])), (30, Some(deliveries[1])), (50, None)] {
+            let (number, key, is_blocked, waiting, last_waiting, has_sample) = Default::default();
+            let (failing_keys, sent, now, patience_ms) = (2, Now(now - 5), Now(now), PATIENCE_MS);
+            let failure = FailedAttempt {
+                number,
+                key,
+                is_blocked,
+                failing_keys,
+                waiting,
+                last_waiting,
+                has_sample,
+                sent,
+                now,
+                patience_ms,
+            };
+            evidence.add_failure(&failure, &health);
+            delivery.into_iter().for_each(|sent| health.record_delivery(Now(sent)));
+        }
+        evidence.singled_out_at.is_some()
+    }
+
+    #[test]
+    fn a_delivery_that_overlaps_a_failure_counts_only_after_a_proof() {
+        assert!(is_singled_out([20, 40]));
+        assert!(is_singled_out([20, 25]), "the second delivery began before the failure at 30 ms");
+        assert!(!is_singled_out([5, 25]), "no delivery began after a failure");
+    }
 }
