@@ -22,9 +22,12 @@ fn a_device_whose_messages_cost_much_time_lets_the_others_have_their_turn() {
     let (mut device, mut other) = (node.client("device"), node.client("other"));
     other.subscribe("t", 0);
     let costly = format!("{{\"readings\":[{}1]}}", "1,".repeat(1_500));
+    // The node finds the input of both clients at once, however slowly this thread runs.
+    node.signal("STOP");
     (0..8).for_each(|_| _ = device.send_publish("t", costly.as_bytes(), 0, false, vec![]));
-    other.message_within(6 * LIMIT).expect("the first message");
-    other.publish("t", "own", 0);
+    other.send_publish("t", b"own", 0, false, vec![]);
+    node.signal("CONT");
+    assert_ne!(other.message_within(6 * LIMIT).expect("the first message").text(), "own");
     let before = std::iter::from_fn(|| other.message_within(6 * LIMIT)).take_while(|it| it.text() != "own").count();
     assert!(before < 6, "{before} further messages were handled first");
 }
