@@ -139,7 +139,10 @@ impl Pipeline {
             }
             (Some(number), Outcome::Failed(cause) | Outcome::Blocked(cause)) => {
                 let is_first = self.blame.record_scanned_failure(record.key, number, &self.health, time.now);
-                self.health.has_new_suspect |= is_first && scan.kind == ScanKind::Full;
+                // A record that has only waited for its first attempt since before the last delivery is no sign of a new outage.
+                let created = Now(time.now.0.saturating_sub(time.age(&record)));
+                let is_new = is_first && !self.health.has_delivered_since(created);
+                self.health.has_new_suspect |= is_new && scan.kind == ScanKind::Full;
                 self.stats.record_error(cause, time.epoch);
                 kept = Some((number, record));
             }

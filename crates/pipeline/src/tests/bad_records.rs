@@ -82,6 +82,8 @@ struct World {
     recent: Vec<u64>,
     /// The last stored record that was offered as a sample.
     offered: u64,
+    /// An answer takes up to this much longer, as on a busy machine.
+    jitter_ms: u64,
 }
 
 /// The last byte of the copy that is offered as a sample.
@@ -125,6 +127,7 @@ impl World {
             sent: 0,
             recent: Vec::new(),
             offered: 0,
+            jitter_ms: 0,
         }
     }
 
@@ -204,6 +207,7 @@ impl World {
             _ if has(Kind::Invalid) => (Outcome::BatchRejected, ANSWER_MS),
             _ => (|_| Outcome::Delivered, ANSWER_MS),
         };
+        let took = took + chance * self.jitter_ms / 100;
         let outcome = match outcome(format!("{:?}", self.state)) {
             Outcome::Delivered if batch.is_probe() => self.probe.clone(),
             other => other,

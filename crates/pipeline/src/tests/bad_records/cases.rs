@@ -36,6 +36,25 @@ fn a_bad_record_holds_up_its_own_key_for_half_a_minute() {
 }
 
 #[test]
+fn one_delivery_for_each_failing_key_is_proof_whenever_it_comes() {
+    for (jitter_ms, gap_ms) in
+        [0, 5, 40, 300].into_iter().flat_map(|jitter| [0, 1, 20, 300, 3000].map(|gap| (jitter, gap)))
+    {
+        for wait_ms in (27_000..60_000).step_by(337) {
+            let mut world = World { jitter_ms, ..World::unprobed(KeyOrdering::ByKey, 8) };
+            (0..10).for_each(|at| world.push(at / 5, Kind::Refused));
+            world.run(wait_ms);
+            for _ in 0..2 {
+                world.push(2, Kind::Good);
+                world.run(gap_ms);
+            }
+            world.run(40_000);
+            assert!(world.rejected() > 0, "{jitter_ms} {gap_ms} {wait_ms}");
+        }
+    }
+}
+
+#[test]
 fn devices_that_greet_with_a_bad_record_get_their_readings_through() {
     for (mut world, keys) in each_sink_with(&[1, 3, 200]) {
         for second in 0..90 {
