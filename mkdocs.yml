@@ -25,6 +25,7 @@ extra:
     how-it-works.md#high-availability: [HA, failover]
     limits.md#other-limits: [replay]
     guide/acl.md: [authorization, permissions]
+    guide/applications.md: [Python, JavaScript, Java, Paho]
     guide/authentication.md: [auth, credentials]
     guide/bans.md: [blacklist, blocklist]
     guide/cluster-troubleshooting.md#members-and-network-splits: [brain, netsplit]
@@ -62,6 +63,7 @@ nav:
       - guide/emqx-operator.md
       - guide/migration-mosquitto.md
   - MQTT:
+      - guide/applications.md
       - guide/mqtt-features.md
       - guide/sessions.md
       - guide/listeners.md

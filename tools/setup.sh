@@ -108,6 +108,21 @@ clients() {
 	python_package clients/mqtt-sn mqttsn12 mqtt-sn-12==1.0.9
 }
 
+# The libraries of examples/. Debian's Paho for Python is too old for them, and neither Debian nor conda-forge has Paho for Java.
+examples() {
+	local to
+	to=$(target_dir)/clients/java
+	command -v openssl >/dev/null || apt openssl
+	python_package clients/paho2 paho 'paho-mqtt==2.*'
+	command -v javac >/dev/null || apt default-jdk-headless
+	[[ ! -e $to/org.eclipse.paho.mqttv5.client.jar ]] || return 0
+	command -v mvn >/dev/null || apt maven
+	say "installing Paho for Java"
+	(quiet "Maven could not install Paho for Java" mvn --batch-mode --quiet org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy \
+		-Dartifact=org.eclipse.paho:org.eclipse.paho.mqttv5.client:1.2.5 -Dmdep.stripVersion -DoutputDirectory="$to") ||
+		say "no Paho for Java: the test of its examples will be skipped"
+}
+
 # A TLS library of small devices, and a provider for single sign-on.
 peers() {
 	apt libmbedtls-dev curl jq liblemonldap-ng-portal-perl
@@ -324,7 +339,7 @@ rust | servers | sinks)
 	back_ends
 	[[ $1 != sinks ]] || heavy_sinks
 	;;
-clients) clients; peers; browser; site; postgres ;;
+clients) clients; examples; peers; browser; site; postgres ;;
 lab | stored | stories) lab ;;
 chaos | soak | upgrade) lab; postgres ;;
 released) released ;;
@@ -346,7 +361,7 @@ bench)
 	;;
 install) lab; install ;;
 containers) containers ;;
-scripts) clients; peers; browser; site; lab; install; postgres ;;
-test | groups) clients; peers; browser; site; lab; install; back_ends ;;
+scripts) clients; examples; peers; browser; site; lab; install; postgres ;;
+test | groups) clients; examples; peers; browser; site; lab; install; back_ends ;;
 *) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories scripts upgrade containers sample groups sinks unsafe" ;;
 esac
