@@ -115,6 +115,8 @@ nav:
       - guide/lwm2m-commands.md
       - guide/dtls.md
   - Operation:
+      - guide/flockmq.md
+      - guide/apply.md
       - guide/dashboard.md
       - guide/http-api.md
       - guide/monitoring.md

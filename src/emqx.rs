@@ -1,4 +1,4 @@
-//! The program: `bin/emqx`, and under its other name `bin/emqx_ctl`.
+//! The program: `bin/emqx`, and under its other names `bin/emqx_ctl` and `bin/flockmq`.
 
 #[global_allocator]
 static ALLOCATOR: platform::allocator::Allocator = platform::allocator::Allocator;

@@ -55,7 +55,7 @@ done
 	echo "hosts: files dns" >etc/nsswitch.conf
 	printf '%s\n' root:x:0:0::/:/bin/sh emqx:x:1000:1000::/opt/emqx:/bin/sh >etc/passwd
 	printf '%s\n' root:x:0: emqx:x:1000: >etc/group
-	ln -s /opt/emqx/bin/{emqx,emqx_ctl} usr/local/bin
+	ln -s /opt/emqx/bin/{emqx,emqx_ctl,flockmq} usr/local/bin
 	[[ -z $suffix ]] || ln -s /bin/{bash,curl} usr/bin
 )
 cp LICENSE "$dir/root/usr/share/doc/flockmq/copyright"

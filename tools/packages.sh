@@ -27,10 +27,12 @@ mkdir -p "$out" "$tree"/usr/{bin,lib/emqx/bin,lib/systemd/system} "$tree/usr/sha
 # The program finds its files from its own path, so their places are links there.
 strip -o "$tree/usr/lib/emqx/bin/emqx" "$INSTALLATION/bin/emqx"
 ln -s emqx "$tree/usr/lib/emqx/bin/emqx_ctl"
+ln -s emqx "$tree/usr/lib/emqx/bin/flockmq"
 ln -s /etc/emqx "$tree/usr/lib/emqx/etc"
 ln -s /var/lib/emqx "$tree/usr/lib/emqx/data"
 ln -s /var/log/emqx "$tree/usr/lib/emqx/log"
 install -m 755 deploy/packages/emqx.sh "$tree/usr/bin/emqx"
+ln -s emqx "$tree/usr/bin/flockmq"
 ln -s ../lib/emqx/bin/emqx_ctl "$tree/usr/bin/emqx_ctl"
 install -m 644 deploy/packages/emqx.service "$tree/usr/lib/systemd/system/"
 cp -R release/etc "$tree/usr/share/emqx/etc"
@@ -42,7 +44,7 @@ page() {
 	mkdir -p "$tree/usr/share/man/man1"
 	{
 		printf '.TH %s 1 "" "FlockMQ %s"\n.SH NAME\n%s \\- command of the MQTT broker FlockMQ\n.SH USAGE\n.nf\n' "${1^^}" "$version" "$1"
-		"$INSTALLATION/bin/$1" help | sed 's/[\\-]/\\&/g; s/^[.'"'"']/\\\&&/'
+		"$tree/usr/lib/emqx/bin/$1" help | sed 's/[\\-]/\\&/g; s/^[.'"'"']/\\\&&/'
 	} | gzip -9nc >"$tree/usr/share/man/man1/$1.1.gz"
 }
 
@@ -94,6 +96,7 @@ rpm() {
 	mkdir -p "$tree"/etc "$tree"/var/{lib,log}/emqx
 	mv "$tree/usr/share/emqx/etc" "$tree/etc/emqx"
 	rmdir "$tree/usr/share/emqx"
+	mv "$tree"/usr/share/zsh/{vendor-completions,site-functions}
 	cp LICENSE "$doc/copyright"
 	rm "$doc/changelog.gz"
 	# Debian's rules want these links to be absolute.
@@ -106,6 +109,10 @@ gzip -9nc CHANGELOG.md >"$doc/CHANGELOG.md.gz"
 gzip -9nc deploy/NOTICES.txt >"$doc/NOTICES.txt.gz"
 page emqx
 page emqx_ctl
+page flockmq
+for shell in bash:bash-completion/completions/flockmq zsh:zsh/vendor-completions/_flockmq fish:fish/vendor_completions.d/flockmq.fish; do
+	"$tree/usr/lib/emqx/bin/flockmq" completions "${shell%%:*}" | install -D -m 644 /dev/stdin "$tree/usr/share/${shell#*:}"
+done
 deb
 rpm
 ls "$out"/*

@@ -58,6 +58,7 @@ fi
 chmod 755 $out/bin/.emqx.new
 mv -f $out/bin/.emqx.new $out/bin/emqx
 ln -sfn emqx $out/bin/emqx_ctl
+ln -sfn emqx $out/bin/flockmq
 [[ $profile != measure ]] || cp --remove-destination "$(target_dir)/measure/emqx_bench" $to/
 
 (cd release/etc && find . -type f) | while read -r f; do

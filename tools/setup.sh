@@ -108,12 +108,13 @@ clients() {
 	python_package clients/mqtt-sn mqttsn12 mqtt-sn-12==1.0.9
 }
 
-# The libraries of examples/. Debian's Paho for Python is too old for them, and neither Debian nor conda-forge has Paho for Java.
+# The libraries of examples/, and a generator of API clients. Debian's Paho for Python is too old for them, and neither Debian nor conda-forge has Paho for Java.
 examples() {
 	local to
 	to=$(target_dir)/clients/java
 	command -v openssl >/dev/null || apt openssl
 	python_package clients/paho2 paho 'paho-mqtt==2.*'
+	python_package clients/openapi openapi_python_client 'openapi-python-client==0.29.*'
 	command -v javac >/dev/null || apt default-jdk-headless
 	[[ ! -e $to/org.eclipse.paho.mqttv5.client.jar ]] || return 0
 	command -v mvn >/dev/null || apt maven

@@ -1,6 +1,7 @@
 #!/bin/sh
-# The command `emqx` of a package. Where systemd runs, root starts and stops the node as a service, so that systemd watches it.
+# The commands `emqx` and `flockmq` of a package. Where systemd runs, root starts and stops the node as a service, so that systemd watches it.
 program=/usr/lib/emqx/bin/emqx
+[ "${0##*/}" != flockmq ] || program=/usr/lib/emqx/bin/flockmq
 
 # is_service : false if the node does not run, or runs without systemd.
 is_service() {

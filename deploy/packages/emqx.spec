@@ -24,6 +24,9 @@ cp -R %{tree}/. %{buildroot}
 /usr/bin/*
 /usr/lib/emqx
 /usr/lib/systemd/system/emqx.service
+/usr/share/bash-completion/completions/flockmq
+/usr/share/zsh/site-functions/_flockmq
+/usr/share/fish/vendor_completions.d/flockmq.fish
 %doc /usr/share/doc/emqx
 %doc /usr/share/man/man1/*
 %dir %attr(750, root, emqx) /etc/emqx

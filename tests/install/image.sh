@@ -25,6 +25,7 @@ says "Node 'broker@$($NET addr s1)'" inside plain emqx_ctl status
 says "uid=1000(emqx)" inside plain sh -c id
 says 1884 inside moved emqx_ctl listeners
 prints joe inside moved emqx_ctl users list
+says joe inside moved flockmq users list
 passes plain s1 s1
 passes any-user s2 s2
 for name in plain any-user moved; do stops $name; done

@@ -196,6 +196,7 @@ inside sh -ec "$(sed -n '/^## Run it as a service/,/^```$/p' docs/guide/secure-c
 	sed '1,/^```sh/d; $d; s|HOST|/packages/plant/127.0.0.1|; s|\./emqx_.*\.deb|-qq /packages/new.deb|')"
 prints active inside systemctl is-active emqx
 password=$(inside emqx_ctl users add pump-7 --generate)
+says pump-7 inside flockmq users list
 as_pump() { on s1 mosquitto_pub -h 127.0.0.1 -p 8883 --cafile "$DIR/packages/plant/ca.pem" -q 1 -u pump-7 -P "$password" -t users/pump-7/state -m on; }
 as_pump
 ! anonymous || fail "the secure service admits anonymous clients"

@@ -43,5 +43,5 @@ on s1 ./emqx stop
 echo "-- cargo install finds the programs, from the repository and from a folder"
 for source in --git="file://$PWD" --path="$PWD"; do
 	RUSTC_BOOTSTRAP=1 $CARGO install "$source" --locked --root "$DIR/cargo" -Z unstable-options --dry-run >"$DIR/said" 2>&1 || fail "$(cat "$DIR/said")"
-	for program in emqx emqx_ctl; do grep -q "Installing $DIR/cargo/bin/$program$" "$DIR/said" || fail "no $program: $(cat "$DIR/said")"; done
+	for program in emqx emqx_ctl flockmq; do grep -q "Installing $DIR/cargo/bin/$program$" "$DIR/said" || fail "no $program: $(cat "$DIR/said")"; done
 done

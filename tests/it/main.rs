@@ -9,6 +9,7 @@
 mod absent_members;
 mod access;
 mod alarms;
+mod apply;
 mod authority;
 mod back_end_faults;
 mod bridges;
@@ -40,6 +41,7 @@ mod endurance;
 mod exclusive;
 mod failing_requests;
 mod fleet;
+mod flockmq;
 mod following;
 mod gateways;
 mod hand_over;

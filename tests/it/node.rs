@@ -109,7 +109,7 @@ impl Node {
         for folder in ["bin", "etc", "data", "log"] {
             fs::create_dir_all(root.join(folder)).expect("cargo's temporary directory can be written");
         }
-        for name in ["emqx", "emqx_ctl"] {
+        for name in ["emqx", "emqx_ctl", "flockmq"] {
             let to = root.join("bin").join(name);
             fs::hard_link(env!("CARGO_BIN_EXE_emqx"), &to)
                 .or_else(|_| fs::copy(env!("CARGO_BIN_EXE_emqx"), &to).map(drop))
@@ -245,6 +245,10 @@ impl Node {
 
     pub fn emqx(&self, args: &[&str]) -> CommandOutput {
         self.run("emqx", args)
+    }
+
+    pub fn flockmq(&self, args: &[&str]) -> CommandOutput {
+        self.run("flockmq", args)
     }
 
     pub fn ctl(&self, args: &[&str]) -> CommandOutput {

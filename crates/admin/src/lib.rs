@@ -12,6 +12,7 @@ mod draining;
 mod exposures;
 mod http;
 mod load_history;
+mod manifest;
 mod measurements;
 mod plugins;
 mod queues;

@@ -93,7 +93,7 @@ impl VerifiedPasswords {
     }
 
     /// Returns whether a password matches a slow hash, or `None` if no digest tells. This takes microseconds.
-    pub(crate) fn look_up(&self, lists: &Lists, record: &[u8], hash: &str, password: &[u8]) -> Option<bool> {
+    pub fn look_up(&self, lists: &Lists, record: &[u8], hash: &str, password: &[u8]) -> Option<bool> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Some(false);
         }
@@ -111,7 +111,7 @@ impl VerifiedPasswords {
     }
 
     /// Computes the slow hash, unless another login has done so meanwhile, and remembers a right password.
-    pub(crate) fn verify(&self, record: &[u8], hash: &str, password: &[u8]) -> bool {
+    pub fn verify(&self, record: &[u8], hash: &str, password: &[u8]) -> bool {
         let given = self.digest(hash, password);
         if let Some(is_right) = self.look_up_in_cache(given) {
             return is_right;

@@ -117,6 +117,11 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
     Err(format!("{key}: {why}"))
 }
 
+/// True if a setting has this key.
+pub fn exists(key: &str) -> bool {
+    is_key(key) && find_declaration(key).is_some()
+}
+
 /// True if a text has the form of a key.
 pub fn is_key(text: &str) -> bool {
     text.len() <= KEY_BYTES_MAX && split_words(text).all(lines::is_valid_key_word)

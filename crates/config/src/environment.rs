@@ -10,6 +10,8 @@ pub struct Environment {
     variables: BTreeMap<String, String>,
     /// The reader of the files and variables, if they do not have the form of 4.x.
     pub(crate) front_end: Option<&'static dyn FrontEnd>,
+    /// True if the built-in configuration opens its ports on loopback only. Files, variables and values of the cluster count as ever.
+    pub prefers_loopback: bool,
 }
 
 impl Environment {
@@ -23,7 +25,7 @@ impl Environment {
     /// Returns an environment with these variables.
     pub fn from_pairs<K: Into<String>, V: Into<String>>(variables: impl IntoIterator<Item = (K, V)>) -> Self {
         let variables = variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-        Self { variables, front_end: None }
+        Self { variables, ..Self::default() }
     }
 
     /// Lets `front_end` read the configuration. No variable has its meaning of 4.x then.

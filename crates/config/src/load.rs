@@ -201,6 +201,9 @@ impl<'a> Loader<'a> {
 
     /// Moves the values that were read from the files into new [`Layers`].
     fn take_layers(&mut self, environment: &Environment) -> Layers {
+        if environment.prefers_loopback && shipped::uses_built_in_config(self.root) {
+            shipped::confine_to_loopback(&mut self.values);
+        }
         let files = Arc::new(std::mem::take(&mut self.values));
         Layers { files, environment: Arc::new(environment.clone()), ..Layers::default() }
     }

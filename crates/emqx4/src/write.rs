@@ -25,6 +25,8 @@ pub struct ExportWriter<W: Write> {
     pub acl_file: Option<String>,
     /// See [`crate::ImportedData::setting_files`].
     pub setting_files: BTreeMap<String, String>,
+    /// See [`crate::ImportedData::applied_sets`].
+    pub applied_sets: BTreeMap<String, Value>,
     /// The records of tenants. The lists of [`ExportWriter::write`] must have only those of the platform.
     pub tenants: ExportedTenants,
 }
@@ -37,6 +39,7 @@ impl<W: Write> ExportWriter<W> {
             has_accounts: true,
             acl_file: None,
             setting_files: BTreeMap::new(),
+            applied_sets: BTreeMap::new(),
             tenants: ExportedTenants::default(),
         }
     }
@@ -124,6 +127,9 @@ impl<W: Write> ExportWriter<W> {
         self.write_rows_if_any("ban_rules", bans)?;
         if let Some(text) = &self.acl_file {
             writeln!(self.out, "\"acl_file\":{},", json!(text))?;
+        }
+        if !self.applied_sets.is_empty() {
+            writeln!(self.out, "\"applied_sets1\":{},", json!(self.applied_sets))?;
         }
         if !self.setting_files.is_empty() {
             writeln!(self.out, "\"setting_files\":{},", json!(self.setting_files))?;

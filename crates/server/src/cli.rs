@@ -1,9 +1,10 @@
-//! The command line: `bin/emqx` with its commands, and `bin/emqx_ctl`, which is the same program under another name.
+//! The command line: `bin/emqx` with its commands, and the same program under the names `emqx_ctl` and `flockmq`.
 //!
 //! The program finds the directory of its node from its own path (`home.rs`).
 
 mod arguments;
 mod convert;
+mod flockmq;
 mod full_disk;
 mod home;
 mod import;
@@ -44,13 +45,26 @@ pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
     let called = arguments.next().unwrap_or_default();
     // Valid commands are always UTF-8. Invalid bytes are replaced, so that the error message can show the argument.
     let words: Vec<String> = arguments.map(|word: OsString| word.to_string_lossy().into_owned()).collect();
-    let install = match Installation::from_current_process() {
+    let name = Path::new(&called).file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    if matches!(&words[..], [word] | [_, word] if word == "--version" && ["ctl", word].contains(&&*words[0])) {
+        return succeed(&format!("{PRODUCT} {VERSION} ({commit})"));
+    }
+    if name == "flockmq" {
+        output::speak_as_flockmq();
+    }
+    let install = match Installation::from_current_process(name == "flockmq") {
         Ok(install) => install,
         Err(why) => return fail(&why),
     };
-    if Path::new(&called).file_name().is_some_and(|name| name == "emqx_ctl") {
-        return run_ctl(&install, &words);
+    match name {
+        "emqx_ctl" => run_ctl(&install, &words),
+        "flockmq" => flockmq::main(&install, node, commit, &words),
+        _ => run_node_command(&install, node, commit, &words),
     }
+}
+
+/// Runs a command of `emqx`.
+fn run_node_command(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> ExitCode {
     let mut words = words.iter().map(String::as_str);
     let Some(command) = words.next() else {
         let _ = write!(io::stdout(), "{}", texts::usage());
@@ -68,7 +82,7 @@ pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
     if command == "versions" {
         return succeed(&format!("{PRODUCT} {VERSION} ({commit})"));
     }
-    run_command(&install, node, command, &rest)
+    run_command(install, node, command, &rest)
 }
 
 /// Prints the help if the arguments ask for it.
@@ -122,10 +136,10 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
         "start" => start(install),
         "console" => {
             user::become_previous_user(&install.data_dir);
-            serve::run_in_foreground(install, node)
+            serve::run_in_foreground(install, node, StartupReporter::to_console())
         }
         // The process keeps its operating system user, because the container or the service manager has chosen that user.
-        "foreground" => serve::run_in_foreground(install, node),
+        "foreground" => serve::run_in_foreground(install, node, StartupReporter::to_console()),
         serve::SERVE => serve::run_in_background(install, node),
         "stop" => stop(install),
         "restart" | "reboot" => restart(install),

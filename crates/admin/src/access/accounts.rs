@@ -121,13 +121,7 @@ impl Accounts {
     pub async fn write(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
         if let Some(tenant) = account.as_ref().and_then(|account| account.tenant.as_deref()) {
             check_tenant(&self.node, tenant).map_err(Refusal::bad_parameter)?;
-            // The deletion of the tenant would bring it back, as an administrator with the configured password.
-            if self.first_accounts.read().for_kind(kind).is_some_and(|(first, _)| first == name) {
-                return Err(Refusal::bad_parameter("the default account cannot belong to a tenant"));
-            }
-            if kind == AccountKind::Application && self.bootstrap_ids.read().contains(name) {
-                return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
-            }
+            self.check_tenant_account(kind, name)?;
         }
         let (key, mut writes) = (Account::key(kind, name), Vec::new());
         if kind == AccountKind::Application && self.is_or_was_of_tenant(name) {
@@ -135,6 +129,23 @@ impl Accounts {
         }
         writes.push((key, account.map(|account| json!(account))));
         records::write(&self.node, writes).await
+    }
+
+    /// True for the name of the account that the configuration defines.
+    pub fn is_default(&self, kind: AccountKind, name: &str) -> bool {
+        self.first_accounts.read().for_kind(kind).is_some_and(|(first, _)| first == name)
+    }
+
+    /// Refuses an account that cannot belong to a tenant.
+    pub fn check_tenant_account(&self, kind: AccountKind, name: &str) -> Result<()> {
+        // The deletion of the tenant would bring it back, as an administrator with the configured password.
+        if self.is_default(kind, name) {
+            return Err(Refusal::bad_parameter("the default account cannot belong to a tenant"));
+        }
+        if kind == AccountKind::Application && self.bootstrap_ids.read().contains(name) {
+            return Err(Refusal::bad_parameter(BOOTSTRAP_WITH_TENANT));
+        }
+        Ok(())
     }
 
     /// True if the API key with this id belongs to a tenant, or did so when it was removed.

@@ -52,8 +52,12 @@ pub fn holders<'a>(lists: &'a Lists, namespace: &Namespace, kind: Kind) -> Vec<&
 
 /// Checks the owner and the texts of new rules, if their stored name is that of a tenant.
 fn check_rules_of_tenant(node: &Node, stored: &str, rules: &[AclRule]) -> Result<()> {
-    let Some((owner, name)) = tenant::split(stored) else { return Ok(()) };
-    check_tenant(node, owner).map_err(Refusal::bad_parameter)?;
+    tenant::of(stored).map_or(Ok(()), |owner| check_tenant(node, owner)).map_err(Refusal::bad_parameter)?;
+    check_texts_of_tenant(stored, rules)
+}
+
+pub fn check_texts_of_tenant(stored: &str, rules: &[AclRule]) -> Result<()> {
+    let Some((_, name)) = tenant::split(stored) else { return Ok(()) };
     if rules.iter().map(|rule| rule.topic.len()).fold(name.len(), usize::max) > TENANT_TEXT_BYTES_MAX {
         return Err(Refusal::bad_parameter(format!("a name or topic may have {TENANT_TEXT_BYTES_MAX} bytes")));
     }
@@ -82,7 +86,7 @@ fn check_capacity(
     Ok(())
 }
 
-fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]) -> Result<()> {
+pub fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]) -> Result<()> {
     if kind != Kind::All && !is_valid_name(name) {
         return Err(Refusal::bad_parameter("a name of 1 to 65535 bytes without NUL is needed"));
     }
@@ -162,6 +166,13 @@ pub async fn delete(node: &Arc<Node>, kind: Kind, name: &str) -> Result<bool> {
     }
     let writes = node.access_control().lists().removal_of_acl(kind, name);
     records::write_many(node, writes).await.map(|()| true)
+}
+
+/// Removes all rules of these stored names.
+pub async fn delete_many(node: &Arc<Node>, holders: Vec<(Kind, String)>) -> Result<()> {
+    let _turn = TURN.lock().await;
+    let removal = |(kind, name): &(Kind, String)| node.access_control().lists().removal_of_acl(*kind, name);
+    records::write_many(node, holders.iter().flat_map(removal).collect()).await
 }
 
 /// Removes the rules of all names.

@@ -1,5 +1,6 @@
 //! Changes of bans, including the bans of the configuration.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use auth::{Ban, BanTarget, Kind, Lists, ban_file};
@@ -48,33 +49,55 @@ pub async fn write(node: &Node, kind: Kind, who: &str, ban: &Ban) -> Result<()> 
     records::write(node, vec![(Ban::key(kind, who), Some(json!(ban)))]).await
 }
 
-/// Checks a new ban against the limits of its tenant, or of the platform. Each counts only its own bans.
+/// Checks a new ban against the limits of its tenant, or of the platform.
 fn check_limits(node: &Node, kind: Kind, who: &str, ban: &Ban) -> std::result::Result<(), String> {
+    if let Some(owner) = tenant::of(who) {
+        check_tenant(node, owner)?;
+        check_texts(who, ban)?;
+        if !ban.is_active(now_secs()) {
+            return Err("until must be in the future".to_owned());
+        }
+    }
+    let added = [(kind, Ban::canonical_name(kind, who))];
+    check_counts(node, &added, &added)
+}
+
+pub fn check_texts(who: &str, ban: &Ban) -> std::result::Result<(), String> {
+    let is_long = tenant::of(who).is_some() && who.len() + ban.by.len() + ban.reason.len() > TENANT_BYTES_MAX;
+    if is_long { Err(format!("who, by and reason may have {TENANT_BYTES_MAX} bytes together")) } else { Ok(()) }
+}
+
+/// Refuses a change after which the owner of an added ban has too many. Tenants and the platform each count only their own.
+pub fn check_counts(
+    node: &Node,
+    added: &[(Kind, String)],
+    removed: &[(Kind, String)],
+) -> std::result::Result<(), String> {
     let is_regex = |kind: Kind| matches!(kind, Kind::ClientIdRe | Kind::UsernameRe);
-    let too_many = |most: usize| Err(format!("at most {most} bans may have a regular expression"));
-    let Some(owner) = tenant::of(who) else {
-        let is_new_pattern = is_regex(kind) && find(node, kind, who).is_none();
-        let is_full = is_new_pattern && node.access_control().lists().count_ban_patterns() >= PATTERNS_MAX;
-        return if is_full { too_many(PATTERNS_MAX) } else { Ok(()) };
-    };
-    check_tenant(node, owner)?;
-    if who.len() + ban.by.len() + ban.reason.len() > TENANT_BYTES_MAX {
-        return Err(format!("who, by and reason may have {TENANT_BYTES_MAX} bytes together"));
+    let limited = Vec::from_iter(added.iter().filter(|(kind, who)| is_regex(*kind) || tenant::of(who).is_some()));
+    if limited.is_empty() {
+        return Ok(());
     }
-    if !ban.is_active(now_secs()) {
-        return Err("until must be in the future".to_owned());
-    }
-    let lists = node.access_control().lists();
+    let (lists, removed) =
+        (node.access_control().lists(), BTreeSet::from_iter(removed.iter().map(|(kind, who)| (*kind, who.as_str()))));
     // Bans that have ended count until they are removed.
-    let mut others = lists.bans(0);
-    others.retain(|(of, name, _)| tenant::of(name) == Some(owner) && (*of, *name) != (kind, who));
-    if is_regex(kind) && others.iter().filter(|(of, ..)| is_regex(*of)).count() >= TENANT_PATTERNS_MAX {
-        return too_many(TENANT_PATTERNS_MAX);
+    let kept = lists.bans(0).into_iter().map(|(kind, who, _)| (kind, who)).filter(|ban| !removed.contains(ban));
+    let mut counts = BTreeMap::<Option<&str>, (usize, usize)>::new();
+    for (kind, who) in kept.chain(limited.iter().map(|(kind, who)| (*kind, who.as_str()))) {
+        let (all, patterns) = counts.entry(tenant::of(who)).or_default();
+        (*all, *patterns) = (*all + 1, *patterns + usize::from(is_regex(kind)));
     }
-    if others.len() >= TENANT_BANS_MAX {
-        return Err(format!("a tenant may have {TENANT_BANS_MAX} bans"));
-    }
-    Ok(())
+    limited.iter().try_for_each(|(kind, who)| {
+        let (owner, (all, patterns)) = (tenant::of(who), counts[&tenant::of(who)]);
+        let most = if owner.is_some() { TENANT_PATTERNS_MAX } else { PATTERNS_MAX };
+        match () {
+            () if is_regex(*kind) && patterns > most => {
+                Err(format!("at most {most} bans may have a regular expression"))
+            }
+            () if owner.is_some() && all > TENANT_BANS_MAX => Err(format!("a tenant may have {TENANT_BANS_MAX} bans")),
+            () => Ok(()),
+        }
+    })
 }
 
 /// Ends a ban. Returns `false` if there is none.

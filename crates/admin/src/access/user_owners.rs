@@ -42,7 +42,7 @@ impl UserStore {
     }
 
     /// True if a user of `tenant` with this name would replace or hide the login of another owner, in any group.
-    pub(super) fn is_foreign_name(&self, node: &Node, name: &str, tenant: Option<&str>) -> bool {
+    pub(crate) fn is_foreign_name(&self, node: &Node, name: &str, tenant: Option<&str>) -> bool {
         let lists = node.access_control().lists();
         // The platform may move a user to another tenant.
         let is_moved = |group: &str, kind| self.namespace.is_platform() && group == self.group && kind == self.kind;

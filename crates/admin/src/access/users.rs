@@ -20,7 +20,7 @@ use crate::rest::{Code, Namespace, Request};
 const PLUGIN: &str = "emqx_auth_mnesia";
 
 /// Locked between the check whether a user exists and the write that depends on it.
-pub(super) static TURN: Mutex<()> = Mutex::const_new(());
+pub(crate) static TURN: Mutex<()> = Mutex::const_new(());
 
 /// Locked while a password from the account of a tenant is hashed, which takes a core and 19 MB.
 pub static TENANT_HASHING: Mutex<()> = Mutex::const_new(());
@@ -36,7 +36,7 @@ pub enum Secret {
 }
 
 /// The key and the value of a record.
-pub(super) type Record = (Vec<u8>, Vec<u8>);
+pub(crate) type Record = (Vec<u8>, Vec<u8>);
 
 /// The users of one group and kind, and the hash of their new passwords.
 #[derive(Debug, Clone)]
@@ -87,15 +87,31 @@ impl UserStore {
         let settings = node.settings();
         let (namespace, is_tenant_account) = (request.namespace.clone(), request.is_tenant_account);
         // A tenant must not learn which groups exist.
-        let is_known = is_tenant_account
-            || group.is_empty()
-            || settings.back_ends.built_in(SourcePurpose::Login).any(|(_, source)| source.group == group)
-            || node.settings().zones.values().any(|zone| zone.user_group == group)
-            || node.access_control().lists().user_groups().any(|known| known == group);
+        let is_known = is_tenant_account || UserStore::is_known_group(node, group);
         let unknown = || Refusal::bad_parameter(format!("no source of authentication has the group {group}"));
         is_known
             .then(|| UserStore { namespace, is_tenant_account, ..UserStore::of_group(&settings, group, kind) })
             .ok_or_else(unknown)
+    }
+
+    /// True if a group has a source, a zone or users.
+    pub fn is_known_group(node: &Node, group: &str) -> bool {
+        let settings = node.settings();
+        group.is_empty()
+            || settings.back_ends.built_in(SourcePurpose::Login).any(|(_, source)| source.group == group)
+            || settings.zones.values().any(|zone| zone.user_group == group)
+            || node.access_control().lists().user_groups().any(|known| known == group)
+    }
+
+    /// True if a user has this password. It takes a slow hash, unless a digest tells.
+    pub fn has_password(&self, node: &Node, name: &str, user: &User, password: &str) -> bool {
+        let (access, password) = (node.access_control(), password.as_bytes());
+        if passwords::is_fast(&user.hash) {
+            return passwords::verify(&user.hash, password);
+        }
+        let (digests, key) = (access.verified_passwords(), User::digest_key(&self.group, self.kind, name));
+        let known = digests.look_up(&access.lists(), &key, &user.hash, password);
+        known.unwrap_or_else(|| digests.verify(&key, &user.hash, password))
     }
 
     pub fn key(&self, name: &str) -> Vec<u8> {
@@ -103,7 +119,7 @@ impl UserStore {
     }
 
     /// Returns the record with the keyed digest of a new password, if it needs one (ADR 0124).
-    pub(super) fn digest(&self, node: &Node, name: &str, user: &User, password: &str) -> Option<Record> {
+    pub(crate) fn digest(&self, node: &Node, name: &str, user: &User, password: &str) -> Option<Record> {
         let key = User::digest_key(&self.group, self.kind, name);
         node.access_control().verified_passwords().record_for(key, &user.hash, password)
     }
@@ -169,10 +185,14 @@ impl UserStore {
         if self.find(node, name).is_none() {
             return Ok(false);
         }
+        records::write_batch(node, self.removal(node, name)).await.map(|()| true)
+    }
+
+    /// Returns the writes that remove a user and the digest of its password.
+    pub fn removal(&self, node: &Node, name: &str) -> Vec<node::RecordWrite> {
         let digest = User::digest_key(&self.group, self.kind, name);
         let digest = node.access_control().lists().has_digest(&digest).then_some(digest);
-        let removals = [self.key(name)].into_iter().chain(digest).map(|key| (key, None)).collect();
-        records::write(node, removals).await.map(|()| true)
+        [self.key(name)].into_iter().chain(digest).map(|key| (key, None)).collect()
     }
 
     async fn write(&self, node: &Node, name: &str, user: &User, secret: Option<&Secret>) -> Result<()> {

@@ -232,7 +232,7 @@ async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("username");
-    if name == "admin" && request.needs_emqx4_format() {
+    if name == "admin" && !request.owns_node() {
         return Err(Refusal::emqx4_message("Cannot delete admin"));
     }
     if !admin.accounts.list(AccountKind::User).iter().any(|(known, _)| *known == name) {
@@ -250,7 +250,7 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::emqx4_message("Username Not Found"));
     };
     // Only requests on HTTP ports need the old password. The owner of the node, who uses the Unix socket, does not.
-    if request.needs_emqx4_format() {
+    if !request.owns_node() {
         let (hash, old) = (before.hash.clone(), json.old_pwd.unwrap_or_default());
         if !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {
             return Err(Refusal::emqx4_message("Username/Password error"));

@@ -71,6 +71,8 @@ pub(crate) async fn write_audit_entry(
     let code = serde_json::from_slice::<AnswerCode>(&body).ok().and_then(|coded| coded.code.as_u64());
     let is_of_settings = path.starts_with("/api/v4/settings") || path.ends_with("/settings/reload");
     let of_settings = is_of_settings.then(|| Details::from_settings_answer(&serde_json::from_slice(&body).ok()?));
+    let of_manifest =
+        (path == "/api/v4/manifest/apply").then(|| Details::from_apply_answer(&serde_json::from_slice(&body).ok()?));
     let change = Change {
         at: Clock::epoch().0,
         node: admin.node.name().to_owned(),
@@ -81,7 +83,7 @@ pub(crate) async fn write_audit_entry(
         path: sanitize_text(path),
         status: parts.status.as_u16(),
         code: code.and_then(|code| u16::try_from(code).ok()).or(parts.extensions.get::<ChangeMade>().map(|_| 0)),
-        details: of_settings.flatten().or(parts.extensions.remove()),
+        details: of_settings.or(of_manifest).flatten().or(parts.extensions.remove()),
     };
     admin.audit.record(change, author.tenant.filter(|_| author.is_tenant_account)).await;
     Response::from_parts(parts, stream.unwrap_or_else(|| Body::from(body)))

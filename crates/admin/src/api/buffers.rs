@@ -90,7 +90,7 @@ async fn find_user(admin: &Admin, name: &str) -> Result<Option<String>> {
 }
 
 /// Returns the named buffer of each running node that has it. Fails if no running node has it.
-pub(super) async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
+pub(crate) async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
     let found: Vec<_> = query::ask_cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
     if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
 }

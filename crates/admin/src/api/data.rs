@@ -237,7 +237,7 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
         _ => None,
     };
     let (filename, on, encoding) = (word("filename"), word("node"), word("encoding"));
-    let path = word("path").filter(|_| !request.needs_emqx4_format()).map(PathBuf::from);
+    let path = word("path").filter(|_| request.owns_node()).map(PathBuf::from);
     // The body may be the answer of `GET /data/file/{file}`. It then contains the export, and no node needs to have the
     // file.
     let source = match (word("file"), filename) {

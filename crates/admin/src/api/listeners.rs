@@ -82,7 +82,7 @@ pub struct ListenerJson {
     pub max_conns: u64,
     pub current_conns: u64,
     /// Number of ended connections by reason. An empty list if there are none.
-    #[schemars(extend("type" = ["object", "array"]))]
+    #[schemars(extend("type" = ["object", "array"], "items" = {}))]
     pub shutdown_count: BTreeMap<String, u64>,
 }
 

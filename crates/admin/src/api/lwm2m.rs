@@ -50,7 +50,7 @@ struct Lwm2mChannel {
 /// The answer of a device. An empty list if there is none.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("type" = ["object", "array"]))]
+#[schemars(extend("type" = ["object", "array"], "items" = {}))]
 pub(super) struct Lwm2mAnswer {
     /// The endpoint name.
     imei: String,

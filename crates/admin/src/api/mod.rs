@@ -38,6 +38,7 @@ pub mod listeners;
 pub mod log;
 pub mod login_keys;
 mod lwm2m;
+pub(crate) mod manifest;
 mod measured;
 pub mod message_trace;
 pub mod metrics;

@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::topics::{EndpointGroup, TOPICS, endpoints};
 use crate::http::paths::{OPEN, is_path_available};
+use crate::http::preferences::STRICT;
 use crate::rest::endpoint::Audience;
 use crate::rest::namespace::TENANT_PARAMETER;
 use crate::rest::schema::{WithoutEnvelope, envelope_schema};
@@ -112,6 +113,7 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
             "properties": {
                 "code": {"type": ["integer", "string"]},
                 "message": {"type": "string"},
+                "error": {"type": "string", "description": "A word for the cause, with `Prefer: handling=strict`."},
                 "line": {"type": "integer", "description": "Of a syntax error in a rule, from 1."},
                 "column": {"type": "integer"},
                 "warnings": {"type": "array", "items": {"type": "string"}, "description": "Of a tested statement."},
@@ -119,7 +121,9 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
             },
         }),
     );
-    json!({
+    let refusal = json!({"schema": {"$ref": "#/components/schemas/Refusal"}});
+    let content = json!({"application/json": refusal, "text/plain": {"schema": {"type": "string"}}});
+    let mut document = json!({
         "openapi": "3.1.0",
         "info": {
             "title": "FlockMQ REST API",
@@ -131,9 +135,42 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
         "components": {
             "schemas": schemas,
             "securitySchemes": {"basic": {"type": "http", "scheme": "basic"}},
-            "responses": {"Unauthorized": {"description": "The login is missing or wrong."}},
+            "parameters": {"Prefer": {
+                "name": "Prefer",
+                "in": "header",
+                "description": "Without it, most refusals have the status 200.",
+                "schema": {"type": "string", "default": STRICT},
+            }},
+            "responses": {
+                "Unauthorized": {"description": "The login is missing or wrong."},
+                "Forbidden": {"description": "The role or the tenant of the account does not allow it."},
+                "TooManyRequests": {"description": "Retry-After has the seconds to wait."},
+                "Refused": {"description": "The request is malformed, or refused with `Prefer: handling=strict`.", "content": content},
+            },
         },
-    })
+    });
+    replace_true_schemas(&mut document);
+    document
+}
+
+/// Replaces the schema `true` by `{}`. Both allow any value, but common generators of clients refuse the first.
+fn replace_true_schemas(value: &mut Value) {
+    let replace = |schema: &mut Value| *schema = if *schema == true { json!({}) } else { schema.take() };
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(replace_true_schemas),
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                match (name.as_str(), &mut *field) {
+                    ("items" | "schema", schema) => replace(schema),
+                    ("properties", Value::Object(schemas)) => schemas.values_mut().for_each(replace),
+                    ("anyOf" | "oneOf" | "prefixItems", Value::Array(schemas)) => schemas.iter_mut().for_each(replace),
+                    _ => {}
+                }
+                replace_true_schemas(field);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Returns the OpenAPI operation object of one endpoint.
@@ -152,6 +189,7 @@ fn operation_json(tag: &str, row: &Endpoint, answers: &mut SchemaGenerator, bodi
     if is_for_tenants {
         parameters.push(json!({"name": TENANT_PARAMETER, "in": "query", "schema": {"type": "string"}}));
     }
+    parameters.extend(row.path.starts_with("/api/v4").then(|| json!({"$ref": "#/components/parameters/Prefer"})));
     let response = json!({"description": "The answer.", "content": (row.types.content)(answers)});
     let mut operation = json!({
         "tags": [tag],
@@ -167,6 +205,9 @@ fn operation_json(tag: &str, row: &Endpoint, answers: &mut SchemaGenerator, bodi
         operation["security"] = json!([]);
     } else {
         operation["responses"]["401"] = json!({"$ref": "#/components/responses/Unauthorized"});
+    }
+    for (status, name) in [("403", "Forbidden"), ("429", "TooManyRequests"), ("4XX", "Refused"), ("5XX", "Refused")] {
+        operation["responses"][status] = json!({"$ref": format!("#/components/responses/{name}")});
     }
     if let Some(body) = row.types.body {
         operation["requestBody"] = json!({"required": true, "content": {"application/json": {"schema": body(bodies)}}});

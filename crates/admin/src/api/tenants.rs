@@ -73,15 +73,15 @@ impl TenantJson {
 /// A misspelt field is refused, as it would leave a tenant without its limit.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct TenantChange {
-    name: Option<String>,
-    description: Option<String>,
+pub(crate) struct TenantChange {
+    pub name: Option<String>,
+    pub description: Option<String>,
     #[schemars(with = "Option<TenantLimits>")]
-    limits: Option<Map<String, Value>>,
+    pub limits: Option<Map<String, Value>>,
 }
 
 impl TenantChange {
-    fn apply(self, tenant: Tenant) -> Result<Tenant> {
+    pub fn apply(self, tenant: Tenant) -> Result<Tenant> {
         let description = self.description.unwrap_or(tenant.description);
         if description.len() > DESCRIPTION_BYTES_MAX {
             return Err(Refusal::bad_parameter(format!("a description has at most {DESCRIPTION_BYTES_MAX} bytes")));
@@ -128,33 +128,49 @@ async fn one(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn add(admin: &Admin, request: Request) -> Result<Answer> {
-    let (node, change) = (&admin.node, request.body::<TenantChange>()?);
-    let Some(name) = change.name.clone().filter(|name| mqtt::tenant::is_valid_name(name)) else {
-        let why =
-            "the name of a tenant has 1 to 64 lower-case letters, digits, -, _ or ., and begins with a letter or digit";
-        return Err(Refusal::bad_parameter(why));
-    };
-    let tenant = change.apply(Tenant { created_at: Clock::epoch().0, ..Tenant::default() })?;
+    let change: TenantChange = request.body()?;
+    let name = change.name.clone().unwrap_or_default();
+    check_name(&name)?;
+    let tenant = create(admin, &name, change.apply(Tenant::default())?).await?;
+    let reminder = ignored_tenants::reminder(&admin.node);
+    Ok(Answer::data(&TenantJson::new(admin, name, tenant))?.with_warnings(reminder.as_slice()))
+}
+
+pub(crate) fn check_name(name: &str) -> Result<()> {
+    let why =
+        "the name of a tenant has 1 to 64 lower-case letters, digits, -, _ or ., and begins with a letter or digit";
+    mqtt::tenant::is_valid_name(name).then_some(()).ok_or_else(|| Refusal::bad_parameter(why))
+}
+
+fn not_ready(why: String) -> Refusal {
+    Refusal::new(Code::BadRequest, "cluster_not_ready", why)
+}
+
+/// Refuses the name of a deleted tenant while something may still belong to that one.
+pub(crate) async fn check_reuse(admin: &Admin, name: &str) -> Result<()> {
+    let Some(tombstone) = Tombstone::find(&admin.node, name) else { return Ok(()) };
+    if let Some(why) = references::obstacle(name, deletion::find_references(admin, name).await) {
+        return Err(Refusal::new(Code::BadRequest, "still_named", why));
+    }
+    tombstone.missed_by(name, &admin.node.cluster_status().await).map_or(Ok(()), |why| Err(not_ready(why)))
+}
+
+/// Adds a tenant, and returns it with its time of creation.
+pub(crate) async fn create(admin: &Admin, name: &str, tenant: Tenant) -> Result<Tenant> {
+    let (node, tenant) = (&admin.node, Tenant { created_at: Clock::epoch().0, ..tenant });
     let turn = TURN.lock().await;
-    if let Some(known) = find(node, &name) {
-        check_not_deleting(&name, &known)?;
+    if let Some(known) = find(node, name) {
+        check_not_deleting(name, &known)?;
         return Err(Refusal::new(Code::BadRequest, "existed", format!("the tenant {name} exists already")));
     }
-    let not_ready = |why: String| Refusal::new(Code::BadRequest, "cluster_not_ready", why);
     check_capacity(node, 1).map_err(not_ready)?;
-    if let Some(tombstone) = Tombstone::find(node, &name) {
-        if let Some(why) = references::obstacle(&name, deletion::find_references(admin, &name).await) {
-            return Err(Refusal::new(Code::BadRequest, "still_named", why));
-        }
-        tombstone.missed_by(&name, &node.cluster_status().await).map_or(Ok(()), |why| Err(not_ready(why)))?;
-    }
-    if !deletion::clear_name(admin, &name).await {
+    check_reuse(admin, name).await?;
+    if !deletion::clear_name(admin, name).await {
         return Err(not_ready(format!("a node may still have data of the former tenant {name}: try again")));
     }
-    write(node, &name, &tenant).await?;
+    write(node, name, &tenant).await?;
     drop(turn);
-    apply_state(admin, &name, Some(tenant.state)).await?;
-    Ok(Answer::data(&TenantJson::new(admin, name, tenant))?.with_warnings(ignored_tenants::reminder(node).as_slice()))
+    apply_state(admin, name, Some(tenant.state)).await.map(|()| tenant)
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
@@ -170,7 +186,11 @@ async fn set_state(admin: &Admin, state: TenantState, request: Request) -> Resul
     edit(admin, &request, |tenant| Ok(Tenant { state, ..tenant })).await
 }
 
-async fn edit(admin: &Admin, request: &Request, change: impl FnOnce(Tenant) -> Result<Tenant>) -> Result<Answer> {
+pub(crate) async fn edit(
+    admin: &Admin,
+    request: &Request,
+    change: impl FnOnce(Tenant) -> Result<Tenant>,
+) -> Result<Answer> {
     let turn = TURN.lock().await;
     let (name, before) = named_by(admin, request)?;
     check_not_deleting(&name, &before)?;
@@ -181,7 +201,7 @@ async fn edit(admin: &Admin, request: &Request, change: impl FnOnce(Tenant) -> R
     Answer::data(&TenantJson::new(admin, name, tenant))
 }
 
-async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
+pub(crate) async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, dry_run) = (&admin.node, is_dry_run(&request)?);
     let (name, _) = named_by(admin, &request)?;
     let data = count_data(admin, &name).await?;
@@ -222,7 +242,7 @@ fn named_by(admin: &Admin, request: &Request) -> Result<(String, Tenant)> {
     }
 }
 
-fn check_not_deleting(name: &str, tenant: &Tenant) -> Result<()> {
+pub(crate) fn check_not_deleting(name: &str, tenant: &Tenant) -> Result<()> {
     if tenant.state != TenantState::Deleting {
         return Ok(());
     }

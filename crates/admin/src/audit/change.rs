@@ -83,6 +83,14 @@ impl Details {
         Details::with_fields(&rows, "id name old new effect dry_run")
     }
 
+    /// Takes the changed entries from the answer to a manifest.
+    pub fn from_apply_answer(answer: &Value) -> Option<Details> {
+        let report = &answer["data"];
+        let mut details = Details::with_fields(report["changes"].as_array()?, "action section name")?;
+        details.items.insert(0, Details::with_fields(std::slice::from_ref(report), "name dry_run")?.items.pop()?);
+        Some(details)
+    }
+
     fn with_fields(given: &[Value], names: &str) -> Option<Details> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         for item in given {

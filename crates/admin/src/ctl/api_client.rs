@@ -1,7 +1,9 @@
-//! The HTTP client of `emqx_ctl`: HTTP/1.1 over the node's Unix socket, one request after another.
+//! The HTTP client of `emqx_ctl`: HTTP/1.1 over the node's Unix socket, one request after another. `flockmq` may
+//! name the port of another node.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full};
@@ -15,6 +17,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::failure::{Failure, Refused};
+use super::remote::{self, Server};
 use crate::http::socket;
 use crate::rest::answer::TOTAL_HEADER;
 use crate::rest::namespace::TENANT_PARAMETER;
@@ -24,6 +27,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Time limit for requests that change something.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Time limit for a whole download from another machine.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 
 /// Number of list items per request. 5,000 clients are about 2 MB.
 const PAGE_ITEMS: usize = 5_000;
@@ -48,6 +54,11 @@ pub(crate) struct ApiClient {
     /// Time limit for requests that change something.
     change_timeout: Duration,
     connection: Option<(Runtime, SendRequest<Full<Bytes>>)>,
+    /// The node on another machine that takes the place of `node`.
+    server: Option<Arc<Server>>,
+    remote: Option<(Runtime, remote::Connection)>,
+    /// True for `flockmq`, which finds clients and subscriptions on all nodes.
+    is_flockmq: bool,
     /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
     /// The warnings from the answers to change requests, whether these succeeded or failed.
@@ -82,6 +93,9 @@ impl ApiClient {
             node: node.clone(),
             change_timeout: CHANGE_TIMEOUT,
             connection: None,
+            server: None,
+            remote: None,
+            is_flockmq: false,
             silent: BTreeSet::new(),
             warnings: Vec::new(),
             tenant: None,
@@ -90,7 +104,22 @@ impl ApiClient {
 
     /// Returns a new API client for the same node, with a connection of its own.
     pub fn with_new_connection(&self) -> ApiClient {
-        ApiClient { tenant: self.tenant.clone(), ..ApiClient::new(&self.node) }
+        let (tenant, server) = (self.tenant.clone(), self.server.clone());
+        ApiClient { tenant, server, is_flockmq: self.is_flockmq, ..ApiClient::new(&self.node) }
+    }
+
+    pub(super) fn for_flockmq(node: &ControlledNode, server: Option<Arc<Server>>) -> ApiClient {
+        ApiClient { server, is_flockmq: true, ..ApiClient::new(node) }
+    }
+
+    /// True if the node cannot read the files of this machine.
+    pub fn is_remote(&self) -> bool {
+        self.server.is_some()
+    }
+
+    /// Returns a text with the commands in it under the name of this program.
+    pub fn with_own_name(&self, text: &str) -> String {
+        if self.is_flockmq { text.replace("`emqx_ctl ", "`flockmq ") } else { text.to_owned() }
     }
 
     /// The data directory of the node.
@@ -175,7 +204,7 @@ impl ApiClient {
             return Ok(answer);
         }
         let ErrorJson { code, message } = serde_json::from_slice(&answer).map_err(Failure::invalid_answer)?;
-        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, node: None }))
+        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, node: None, problems: Value::Null }))
     }
 
     fn request<T: DeserializeOwned>(
@@ -205,6 +234,20 @@ impl ApiClient {
         path: &str,
         mut take: impl FnMut(u64, &[u8]) -> std::io::Result<()>,
     ) -> Result<(), Failure> {
+        if let Some(server) = &self.server {
+            return new_runtime()?.block_on(async {
+                let (connection, path) = (server.connect().await?, self.scoped(path));
+                let mut answer = server.send(&connection, &Method::GET, &path, (JSON, ""), DOWNLOAD_TIMEOUT).await?;
+                let Some(total) = answer.headers().get(TOTAL_HEADER).and_then(|it| it.to_str().ok()?.parse().ok())
+                else {
+                    return decode(&answer.body(usize::MAX).await.map_err(Failure::Broken)?);
+                };
+                while let Some(chunk) = answer.chunk().await.map_err(Failure::Broken)? {
+                    take(total, &chunk)?;
+                }
+                Ok(())
+            });
+        }
         let (runtime, mut sender) = connect(&self.node)?;
         let request = Request::get(self.scoped(path)).header(header::HOST, "node").body(Full::default());
         let request = request.map_err(|error| Failure::Broken(error.to_string()))?;
@@ -224,8 +267,13 @@ impl ApiClient {
         })
     }
 
-    /// Adds the tenant to a path.
+    /// Adds the tenant to a path, and for `flockmq` widens it to the cluster.
     fn scoped(&self, path: &str) -> String {
+        let is_of_clients =
+            |rest: &&str| self.is_flockmq && ["clients", "subscriptions"].iter().any(|it| rest.starts_with(it));
+        let of_cluster =
+            path.strip_prefix("/api/v4/nodes/self/").filter(is_of_clients).map(|rest| format!("/api/v4/{rest}"));
+        let path = of_cluster.as_deref().unwrap_or(path);
         let separator = if path.contains('?') { '&' } else { '?' };
         let with_tenant = |name| format!("{path}{separator}{TENANT_PARAMETER}={}", percent_encode(name));
         self.tenant.as_deref().map_or_else(|| path.to_owned(), with_tenant)
@@ -246,6 +294,25 @@ impl ApiClient {
     }
 
     fn send_once(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Exchanged {
+        let limit = match path {
+            _ if *method != Method::GET => self.change_timeout,
+            "/api/v4/manifest" => CHANGE_TIMEOUT,
+            _ => READ_TIMEOUT,
+        };
+        if let Some(server) = &self.server {
+            let (runtime, connection) = match &mut self.remote {
+                Some(remote) => remote,
+                None => {
+                    let runtime = new_runtime()?;
+                    let connection = runtime.block_on(server.connect())?;
+                    self.remote.insert((runtime, connection))
+                }
+            };
+            return runtime.block_on(async {
+                let answer = server.send(connection, method, path, (media_type, body), limit).await?;
+                Ok((answer.status(), answer.body(usize::MAX).await.map_err(Failure::Broken)?.into()))
+            });
+        }
         let (runtime, sender) = match &mut self.connection {
             Some(connection) => connection,
             None => self.connection.insert(connect(&self.node)?),
@@ -258,7 +325,6 @@ impl ApiClient {
             .header(header::ACCEPT, media_type)
             .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))
             .map_err(|error| Failure::Broken(error.to_string()))?;
-        let limit = if *method == Method::GET { READ_TIMEOUT } else { self.change_timeout };
         let answer = async {
             sender.ready().await?;
             let response = sender.send_request(request).await?;
@@ -280,13 +346,18 @@ fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(answer).map_err(Failure::invalid_answer)
 }
 
+fn new_runtime() -> Result<Runtime, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::Broken(error.to_string()))
+}
+
 fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>), Failure> {
     let broken = |error: &dyn std::fmt::Display| Failure::Broken(error.to_string());
     let stream = socket::connect(&node.data_dir).map_err(|error| match error.kind() {
         std::io::ErrorKind::PermissionDenied => Failure::Denied(node.data_dir.join(socket::SOCKET_NAME)),
         _ => Failure::NotRunning,
     })?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| broken(&error))?;
+    let runtime = new_runtime()?;
     let sender = runtime.block_on(async {
         stream.set_nonblocking(true).map_err(|error| broken(&error))?;
         let stream = tokio::net::UnixStream::from_std(stream).map_err(|error| broken(&error))?;

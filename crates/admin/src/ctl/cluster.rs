@@ -37,7 +37,8 @@ pub(crate) type StatusText = fn(&ClusterStatus) -> String;
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     // Only the JSON output includes problems. The text output therefore need not wait for other nodes.
-    let report: ClusterReport = call.api.get(&format!("/api/v4/cluster?problems={}", call.json))?;
+    let report: ClusterReport =
+        call.api.get(&format!("/api/v4/cluster?problems={}", call.json || call.view.is_some()))?;
     call.print(&report, cluster_status(&report.status))
 }
 
@@ -168,7 +169,7 @@ fn format_membership_failure(failed: &str, failure: Failure) -> Failure {
             )
         }
     };
-    let Refused { error, message, node } = refused;
+    let Refused { error, message, node, .. } = refused;
     let advice = if error == "incompatible_version" {
         format!("{}.\n", escape_control_characters(&message))
     } else {

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::api_client::ApiClient;
 use super::failure::{Failure, Outcome};
+use super::flockmq::table::{self, Table};
 use super::login_options::LoginOptions;
 
 /// Interval between two progress messages.
@@ -68,6 +69,8 @@ pub(crate) struct CommandCall<'a> {
     pub login: LoginOptions<'a>,
     pub api: ApiClient,
     pub json: bool,
+    /// The fields of the JSON document that `flockmq` shows in place of the text.
+    pub view: Option<&'static str>,
     pub out: &'a mut dyn Write,
     pub err: &'a mut dyn Write,
 }
@@ -83,8 +86,10 @@ impl CommandCall<'_> {
         if self.json {
             serde_json::to_writer(&mut self.out, document).map_err(io::Error::from)?;
             self.out.write_all(b"\n")?;
+        } else if let Some(view) = self.view {
+            self.out.write_all(table::render(&serde_json::json!(document), view).as_bytes())?;
         } else {
-            self.out.write_all(text.as_ref().as_bytes())?;
+            self.out.write_all(self.api.with_own_name(text.as_ref()).as_bytes())?;
         }
         Ok(())
     }
@@ -124,6 +129,14 @@ impl CommandCall<'_> {
 
     /// Prints a list of any length, page by page as it arrives. `line` formats an item.
     pub fn print_list<T: DeserializeOwned>(&mut self, path: &str, line: impl Fn(&T) -> String) -> Outcome {
+        if let Some(view) = self.view.filter(|_| !self.json) {
+            let mut table = Table::new(view);
+            self.api.get_pages(path, &mut |item| {
+                table.add(&item);
+                Ok(())
+            })?;
+            return Ok(self.out.write_all(table.finish().as_bytes())?);
+        }
         let (out, json) = (&mut *self.out, self.json);
         let mut is_first = true;
         // Nothing is written before the first page arrives, so that an earlier failure can be printed as a valid JSON

@@ -46,6 +46,10 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
 pub(crate) fn import_and_say(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     let file = call.arg(0);
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
+    if call.api.is_remote() && std::path::Path::new(&file).is_file() {
+        let unreadable = |why| Failure::message("import_failed", &format!("{file} cannot be read: {why}"), "");
+        body = json!({"file": config::text_file::read(file.as_ref(), None).map_err(unreadable)?});
+    }
     let (flags, words): (Vec<_>, Vec<_>) =
         call.args[1..].iter().copied().partition(|word| *word == "--restore-deleted");
     let given = options::parse(&words, &[], &[Parameter::long("env", "--env"), Parameter::long("tenant", "--tenant")])?;
@@ -54,6 +58,9 @@ pub(crate) fn import_and_say(call: &mut CommandCall<'_>, success: &str) -> Outco
         body["restore_deleted"] = true.into();
     }
     if let Some(env) = given["env"].as_str() {
+        if body["file"].is_string() {
+            return Err(options::invalid_options("--env works only with a file that the node has"));
+        }
         body["env"] = serde_json::from_str::<serde_json::Map<_, _>>(env).map(Value::Object).map_err(|why| {
             let text = format!("The emqx data import failed: --env is not a JSON object: {why}\n");
             Failure::message("bad_parameter", "--env is not a JSON object", text)

@@ -11,7 +11,7 @@ use super::term::{erlang_atom, escape_control_characters};
 /// The result of a command.
 pub(crate) type Outcome = Result<(), Failure>;
 
-/// The reason why a command failed. The exit status is always 1.
+/// The reason why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The command has its own error message. It is printed on stdout, as in 4.4.
@@ -20,6 +20,8 @@ pub(crate) enum Failure {
     Refused(Refused),
     /// The command has printed its result, which counts as a failure.
     Printed,
+    /// The command has printed differences, for which `--exit-code` asks for the status 2.
+    Differs,
     /// No node is running in the data directory.
     NotRunning,
     /// The node belongs to another user of the host. The path is the node's control socket.
@@ -51,6 +53,9 @@ pub(crate) struct Refused {
     pub error: String,
     pub message: String,
     pub node: Option<String>,
+    /// The single mistakes, in the answers that list them.
+    #[serde(default)]
+    pub problems: Value,
 }
 
 impl FailureMessage {
@@ -101,9 +106,9 @@ impl Failure {
             // The reader of a closed pipe does not want more output.
             Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
             Failure::Output(error) => return writeln!(err, "The output cannot be written: {error}"),
-            Failure::Printed => return out.flush(),
+            Failure::Printed | Failure::Differs => return out.flush(),
             Failure::Message(message) => (*message, false),
-            Failure::Refused(Refused { error, message, node }) => {
+            Failure::Refused(Refused { error, message, node, .. }) => {
                 let text = format!("Error: {}\n", escape_control_characters(&message));
                 (FailureMessage { error, message, text, node, details: None }, false)
             }

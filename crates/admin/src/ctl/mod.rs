@@ -22,6 +22,7 @@ pub(crate) mod data;
 mod draining;
 mod durable;
 pub(crate) mod failure;
+pub mod flockmq;
 mod hook_servers;
 mod listeners;
 mod log;
@@ -33,6 +34,7 @@ mod modules;
 mod node;
 pub(crate) mod options;
 mod queues;
+mod remote;
 mod retained;
 mod rules;
 mod security;
@@ -111,9 +113,7 @@ pub(crate) fn run_with(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> u8 {
-    let further = || further.iter().copied().flatten();
-    let own = commands().filter(|own| further().all(|other| other.words != own.words));
-    let table: Vec<&'static Command> = further().chain(own).collect();
+    let table = with_commands(further);
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     let json = words.pop_if(|last| *last == "--json").is_some();
     let outcome = run_command(&table, &words, node, json, out, err);
@@ -125,6 +125,11 @@ pub(crate) fn run_with(
             1
         }
     }
+}
+
+fn with_commands(further: &[&'static [Command]]) -> Vec<&'static Command> {
+    let further = || further.iter().copied().flatten();
+    further().chain(commands().filter(|own| further().all(|other| other.words != own.words))).collect()
 }
 
 /// True if the node answers.
@@ -165,29 +170,11 @@ fn run_command(
         [topic, .., "--help"] if is_topic(topic) => return print_usage(table, Some(topic), json, out),
         [first, ..] => first,
     };
-    let (login, words) = LoginOptions::split(words)?;
-    let words = words.as_slice();
-    // The commands of version 5 would ignore these options.
-    let candidates = if login == LoginOptions::default() { table.to_vec() } else { self::commands().collect() };
-    for command in candidates {
-        if let Some(args) = command.matches(words) {
-            let mut api = ApiClient::new(node);
-            api.tenant = login.tenant.map(str::to_owned);
-            let mut call = CommandCall { args, login, api, json, out, err };
-            let outcome = (command.run)(&mut call);
-            call.api.warnings.dedup();
-            for warning in &call.api.warnings {
-                writeln!(call.err, "Warning: {}", term::escape_control_characters(warning))?;
-            }
-            // Warn about nodes that did not answer. The `cluster` and `durable` commands already list them in their own
-            // output.
-            if !call.api.silent.is_empty() && !["cluster", "durable"].contains(first) {
-                let nodes: Vec<String> = call.api.silent.into_iter().collect();
-                writeln!(err, "No answer from {}: the result may be incomplete.", nodes.join(", "))?;
-            }
-            return outcome;
-        }
+    let style = if json { Style::Json } else { Style::Classic };
+    if find_and_run(table, words, ApiClient::new(node), style, out, err)?.is_some() {
+        return Ok(());
     }
+    let words = &LoginOptions::split(words)?.1;
     if !is_topic(first) {
         return Err(misuse::unknown_first_word(first, commands()));
     }
@@ -201,6 +188,47 @@ fn run_command(
     let (text, usage) = usage(table, Some(first));
     let (error, details) = ("unknown_command".to_owned(), Some(("usage", usage)));
     Err(Failure::Message(Box::new(FailureMessage { error, message, text, node: None, details })))
+}
+
+/// The form of the output.
+#[derive(Clone, Copy)]
+enum Style {
+    /// The texts of EMQ X.
+    Classic,
+    Json,
+    /// That of `flockmq`, with the view of each command.
+    Tables(fn(&Command) -> Option<&'static str>),
+}
+
+/// Returns `None` if the words match no command.
+fn find_and_run(
+    table: &[&'static Command],
+    words: &[&str],
+    mut api: ApiClient,
+    style: Style,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Result<Option<()>, Failure> {
+    let (login, words) = LoginOptions::split(words)?;
+    // The commands of version 5 would ignore these options.
+    let candidates = if login == LoginOptions::default() { table.to_vec() } else { commands().collect() };
+    let Some((command, args)) = candidates.into_iter().find_map(|it| Some((it, it.matches(&words)?))) else {
+        return Ok(None);
+    };
+    api.tenant = login.tenant.map(str::to_owned);
+    let view = if let Style::Tables(view_of) = style { view_of(command) } else { None };
+    let mut call = CommandCall { args, login, api, json: matches!(style, Style::Json), view, out, err };
+    let outcome = (command.run)(&mut call);
+    call.api.warnings.dedup();
+    for warning in &call.api.warnings {
+        writeln!(call.err, "Warning: {}", call.api.with_own_name(&term::escape_control_characters(warning)))?;
+    }
+    // The `cluster` and `durable` commands already list these nodes in their own output.
+    if !call.api.silent.is_empty() && !["cluster", "durable"].contains(&command.first_word()) {
+        let nodes: Vec<String> = call.api.silent.into_iter().collect();
+        writeln!(err, "No answer from {}: the result may be incomplete.", nodes.join(", "))?;
+    }
+    outcome.map(Some)
 }
 
 fn print_usage(table: &[&Command], first: Option<&str>, json: bool, out: &mut dyn Write) -> Outcome {

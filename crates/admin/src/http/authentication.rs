@@ -23,6 +23,7 @@ use super::connections::Peer;
 use super::guard::{LoginAttempt, LoginThrottle};
 use super::pages::is_page;
 use super::paths::{METRICS, OPEN};
+use super::preferences::{STRICT, prefers};
 use super::public_password::{KNOWN_PASSWORD, is_from_private_network, is_local};
 use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
 use super::roles::{needed_role, reaches_accounts};
@@ -361,6 +362,8 @@ pub(super) async fn check_login(
     let Ok(given) = serde_json::from_slice::<LoginJson>(&body) else {
         return (StatusCode::BAD_REQUEST, "Bad Request").into_response();
     };
+    let status = if prefers(&headers, STRICT) { StatusCode::FORBIDDEN } else { StatusCode::OK };
+    let refuse = |message: &str| (status, Json(json!({"message": message}))).into_response();
     match authenticator.log_in_user((&given.username, &given.password), peer, &headers).await {
         Ok(principal) => {
             let key = cookie::new_key();
@@ -369,8 +372,8 @@ pub(super) async fn check_login(
             let data = principal.to_json();
             ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0, "data": data}))).into_response()
         }
-        Err(AuthFailure::Unknown) => Json(json!({"message": "Username/Password error"})).into_response(),
-        Err(AuthFailure::KnownPassword(advice)) => Json(json!({"message": advice})).into_response(),
+        Err(AuthFailure::Unknown) => refuse("Username/Password error"),
+        Err(AuthFailure::KnownPassword(advice)) => refuse(&advice),
         Err(refused) => refused.into_response(),
     }
 }

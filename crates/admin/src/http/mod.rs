@@ -12,6 +12,7 @@ mod guard;
 pub mod pages;
 pub mod paths;
 pub mod ports;
+pub(crate) mod preferences;
 mod public_password;
 mod rate;
 pub mod roles;

@@ -34,3 +34,9 @@ pub(crate) fn is_path_available(kind: AccountKind, path: &str) -> bool {
         path => for_users || !USERS_ONLY.iter().any(|hidden| path.starts_with(hidden)),
     }
 }
+
+/// True for the paths of API keys and dashboard users. The port of the applications has them only for `flockmq --server`. An
+/// administrator there gains nothing by that, as an import can write accounts too.
+pub(crate) fn is_about_accounts(path: &str) -> bool {
+    USERS_ONLY[..2].iter().any(|start| path.starts_with(start))
+}

@@ -50,7 +50,16 @@ pub(crate) fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         // These reads need an administrator. That includes `cluster/doctor`, which connects to any node that the request
         // names.
         Method::GET | Method::HEAD
-            if is_about(&["apps", "users", "data", "audit", "settings/history", "cluster/doctor", "security"]) =>
+            if is_about(&[
+                "apps",
+                "users",
+                "data",
+                "audit",
+                "settings/history",
+                "cluster/doctor",
+                "security",
+                "manifest",
+            ]) =>
         {
             Role::Administrator
         }

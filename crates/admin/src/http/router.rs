@@ -6,12 +6,13 @@ use auth::AccountKind;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request as HttpRequest, State};
 use axum::http::{Method, StatusCode};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
 
 use super::authentication::{self, Authenticator};
-use super::paths::is_path_available;
+use super::paths::{is_about_accounts, is_path_available};
+use super::preferences::{self, STRICT, prefers};
 use super::socket::HostUser;
 use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
@@ -24,7 +25,7 @@ use crate::concealing;
 use crate::rest::Answer;
 use crate::rest::endpoint::Endpoint;
 use crate::rest::refusal::{Code, Refusal, http_error};
-use crate::rest::request::{self, AccountName, AccountTenant, Request};
+use crate::rest::request::{self, AccountName, AccountTenant, HttpPortMarker, Request};
 use crate::rest::silent;
 use crate::state::Admin;
 use crate::v5::serve::{serve_port, serve_socket};
@@ -35,7 +36,7 @@ const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
 
-/// Maximum size of an import of MQTT users, in bytes: a file of 64 MB in base64.
+/// Maximum size of an import of MQTT users or of a manifest, in bytes: a file of 64 MB in base64.
 const USER_IMPORT_BYTES_MAX: usize = 90_000_000;
 
 /// Maximum size of the body of a login request, which anybody may send.
@@ -45,7 +46,7 @@ const LOGIN_BYTES_MAX: usize = 16 * 1024;
 pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
     let for_users = kind == AccountKind::User;
     let authenticator = Arc::new(Authenticator::new(admin.clone(), kind));
-    let mut router = routes(admin, |path| is_path_available(kind, path));
+    let mut router = routes(admin, |path| is_path_available(kind, path) || is_about_accounts(path));
     if for_users {
         let login =
             post(authentication::check_login).get(authentication::current_login).delete(authentication::end_login);
@@ -58,6 +59,7 @@ pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
         .fallback(pages::not_found)
         .method_not_allowed_fallback(pages::not_found)
         .layer(from_fn_with_state(authenticator.clone(), authentication::authorize_request))
+        .layer(from_fn(preferences::confirm))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
     if for_users { router.layer(from_fn_with_state(authenticator, serve_port)) } else { router }
 }
@@ -69,6 +71,7 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
         .method_not_allowed_fallback(no_such_method)
         .layer(from_fn_with_state(admin.clone(), serve_socket))
         .layer(from_fn_with_state(admin.clone(), audit_socket_request))
+        .layer(from_fn(preferences::confirm))
         .layer(DefaultBodyLimit::max(SOCKET_BODY_BYTES_MAX))
 }
 
@@ -94,7 +97,8 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let method = MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
         let large = ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists"];
-        if endpoint.path == "/api/v4/auth_import" && endpoint.method == Method::POST {
+        if ["/api/v4/auth_import", "/api/v4/manifest/apply"].contains(&endpoint.path) && endpoint.method == Method::POST
+        {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
         } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
             // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.
@@ -106,11 +110,16 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
 }
 
 async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) -> Response {
-    let is_classic = request::needs_emqx4_format(&http);
+    let (is_classic, is_strict) = (request::needs_emqx4_format(&http), prefers(http.headers(), STRICT));
+    let port = http.extensions().get::<HttpPortMarker>();
+    if is_classic && port.is_some_and(|HttpPortMarker(kind)| !is_path_available(*kind, endpoint.path)) {
+        return pages::not_found().await;
+    }
+    let is_on_port = port.is_some();
     let own = http.extensions().get::<AccountTenant>().map(|AccountTenant(name)| name.clone());
     match tenancy::admit(&admin.node, own.as_deref(), http.uri(), endpoint.audience) {
         Ok(namespace) => drop(http.extensions_mut().insert(namespace)),
-        Err(Denial { status, message }) if is_classic => return (status, message).into_response(),
+        Err(Denial { status, message }) if is_on_port || is_strict => return (status, message).into_response(),
         Err(Denial { message, .. }) => return Refusal::bad_parameter(message).into_response(),
     }
     if own.is_some() {
@@ -119,6 +128,11 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     // In 4.4, deleting a missing object succeeds, except for the ACL cache, rate limit or quota of an unknown client.
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
     let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
+    let refuse = |refusal: Refusal| match () {
+        () if is_strict => refusal.into_strict_response(),
+        () if is_classic => refusal.into_emqx4_response(is_delete),
+        () => refusal.into_response(),
+    };
     let is_change = audit::is_audited_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
     let uri = http.uri().clone();
@@ -136,7 +150,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
         merges_query: is_classic,
     };
     if let Err(refusal) = named.check(&admin.node, &request.namespace).map_err(Refusal::bad_parameter) {
-        return if is_classic { refusal.into_emqx4_response(is_delete) } else { refusal.into_response() };
+        return refuse(refusal);
     }
     let writes_users = [Method::POST, Method::PUT].contains(&endpoint.method)
         && matches!(endpoint.path.split('/').nth(3), Some("auth_username" | "auth_clientid"));
@@ -151,9 +165,12 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let warnings = Vec::from_iter(ignored.into_iter().chain(security::warning_if_unused(&admin, stored)));
     let mut response = match outcome.map(|answer| answer.with_warnings(&warnings)) {
         Ok(Answer::Json(json)) if hides_constants => Answer::Json(concealing::conceal_json(&json)).into_response(),
+        Ok(Answer::Json(json)) if is_strict && endpoint.method == Method::POST => {
+            (preferences::status_of_batch(endpoint.path, &json), Answer::Json(json)).into_response()
+        }
         Ok(answer) if is_classic => answer.into_emqx4_response(),
-        Err(refusal) if is_classic => refusal.into_emqx4_response(is_delete),
-        answer => answer.into_response(),
+        Ok(answer) => answer.into_response(),
+        Err(refusal) => refuse(refusal),
     };
     // Pass the details in the response: the middleware that writes the audit log knows the account, but cannot see the body.
     if let Some(details) = details {

@@ -2,7 +2,7 @@
 //!
 //! As in 4.4, a refused request is answered with `{"code":N,"message":…}` and status 200. On the Unix socket FlockMQ adds
 //! `error`, a one-word code for programs, and `node`. On the HTTP ports `message` is that word, and the answer has no other
-//! fields. Only malformed HTTP requests get a status of 400 or more.
+//! fields. Only malformed HTTP requests get a status of 400 or more, unless the caller prefers `handling=strict`.
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
@@ -105,6 +105,24 @@ impl Refusal {
             (_, word) => json!({"code": code, "message": word}),
         };
         json_response(StatusCode::OK, self.encode_with_details(json))
+    }
+
+    /// Converts the error into the response of the Unix socket, with the status that HTTP has for it.
+    pub fn into_strict_response(self) -> Response {
+        let word = self.error.to_lowercase().replace(' ', "_");
+        let has = |parts: &[&str]| parts.iter().any(|part| word.contains(part));
+        let status = match self.code {
+            Code::NotFound | Code::ClientOffline => StatusCode::NOT_FOUND,
+            _ if has(&["not_found", "noexisted", "no_such"]) => StatusCode::NOT_FOUND,
+            _ if has(&["exist", "already", "busy", "needs_yes", "deleting", "still_named"]) => StatusCode::CONFLICT,
+            _ if has(&["password_error"]) => StatusCode::FORBIDDEN,
+            Code::RpcFailed | Code::Unreachable => StatusCode::BAD_GATEWAY,
+            _ if word == "failed" || has(&["nodedown", "no_quorum", "not_ready", "not_on_disk", "timeout"]) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            _ => StatusCode::BAD_REQUEST,
+        };
+        refusal_response(status, &self)
     }
 
     /// A field of the request has an invalid value.

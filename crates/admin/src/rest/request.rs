@@ -15,6 +15,7 @@ use serde_json::value::RawValue;
 use super::namespace::{Namespace, TENANT_PARAMETER};
 use super::page::Page;
 use super::refusal::{Code, Refusal, Result, http_error};
+use crate::http::preferences::{EXTENDED, prefers};
 
 /// The node name in a path that means the node that answers. It cannot collide with real names, which contain an `@`.
 const SELF: &str = "self";
@@ -57,7 +58,7 @@ pub(crate) struct AccountTenant(pub String);
 
 /// True if the answer must have the exact form of EMQ X 4.4.
 pub(crate) fn needs_emqx4_format(http: &HttpRequest) -> bool {
-    http.extensions().get::<HttpPortMarker>().is_some()
+    http.extensions().get::<HttpPortMarker>().is_some() && !prefers(http.headers(), EXTENDED)
 }
 
 /// A request to one endpoint.
@@ -72,6 +73,7 @@ pub(crate) struct Request {
     body: Bytes,
     /// The kind of account of the HTTP port that received the request. `None` for the Unix socket.
     pub port: Option<AccountKind>,
+    is_classic: bool,
     /// The account that sent the request; see [`AccountName`].
     pub account: String,
     /// True for an application on the port of the dashboard. It must neither read nor change accounts.
@@ -101,6 +103,7 @@ impl Request {
             query: HashMap::new(),
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
             port: Some(AccountKind::User),
+            is_classic: true,
             account: account.to_owned(),
             is_api_key: kind == AccountKind::Application,
             is_administrator: false,
@@ -116,7 +119,7 @@ impl Request {
         let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
         let is_api_key = http.extensions().get::<ApiKeyMarker>().is_some();
         let is_administrator = port.is_none() || http.extensions().get() == Some(&auth::Role::Administrator);
-        let is_probe = is_kubelet(http.headers());
+        let (is_probe, is_classic) = (is_kubelet(http.headers()), needs_emqx4_format(&http));
         let namespace = http.extensions().get::<Namespace>().cloned().unwrap_or_default();
         let is_tenant_account = http.extensions().get::<AccountTenant>().is_some();
         let (mut parts, body) = http.into_parts();
@@ -141,6 +144,7 @@ impl Request {
                     query,
                     body,
                     port,
+                    is_classic,
                     account,
                     is_api_key,
                     is_administrator,
@@ -156,8 +160,14 @@ impl Request {
     }
 
     /// True on the HTTP ports, where clients expect the answers of EMQ X 4.4. Answers on the Unix socket have more fields.
+    /// A caller can choose this, so it must decide no right: see [`Request::owns_node`].
     pub fn needs_emqx4_format(&self) -> bool {
-        self.port.is_some()
+        self.is_classic
+    }
+
+    /// True on the Unix socket, whose user may read every file that the node may read.
+    pub fn owns_node(&self) -> bool {
+        self.port.is_none()
     }
 
     /// The tenant inside which the request acts: that of its account, or the one that the platform names by `_tenant`.

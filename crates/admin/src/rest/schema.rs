@@ -160,12 +160,19 @@ impl AnswerSchema for Text {
     }
 }
 
+/// A file, or a refusal. Common generators of clients know a file only as `application/octet-stream`.
+fn download(media_type: &str) -> Value {
+    let bytes = json!({"schema": {"type": "string", "format": "binary"}});
+    let refusal = json!({"schema": {"$ref": "#/components/schemas/Refusal"}});
+    json!({media_type: bytes, "application/octet-stream": bytes, "application/json": refusal})
+}
+
 /// A ZIP archive.
 pub enum Archive {}
 
 impl AnswerSchema for Archive {
     fn content(_: &mut SchemaGenerator) -> Value {
-        json!({"application/zip": {}})
+        download("application/zip")
     }
 }
 
@@ -174,7 +181,7 @@ pub enum JsonLines {}
 
 impl AnswerSchema for JsonLines {
     fn content(_: &mut SchemaGenerator) -> Value {
-        json!({"application/x-ndjson": {}})
+        download("application/x-ndjson")
     }
 }
 

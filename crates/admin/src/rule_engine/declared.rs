@@ -296,7 +296,7 @@ impl Declaration {
 }
 
 /// Finds a cause for which a changed rule would silently do nothing.
-fn find_mistake(rule: &Rule, topics: &[String]) -> Option<String> {
+pub fn find_mistake(rule: &Rule, topics: &[String]) -> Option<String> {
     let filter = topics.iter().find(|topic| !mqtt::topic::valid_filter(topic, None));
     let action = rule.all_actions().find(|action| action.is_reference()).and_then(Action::shared_id);
     filter

@@ -142,7 +142,7 @@ fn add_record_or_error<T: Definition>(
 }
 
 /// Assigns the ids of the actions of a rule that comes from a file.
-pub(super) fn assign_ids(rule: &mut Rule, earlier: Option<&Rule>) {
+pub(crate) fn assign_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     if earlier.is_some() { inherit_action_ids(rule, earlier) } else { repair_action_ids(rule) }
 }
 

@@ -81,7 +81,7 @@ fn resource_fields(name: &str) -> &'static [Field] {
     catalog::resource_type(name).map_or(&[], |row| row.fields)
 }
 
-fn action_fields(name: &str) -> Vec<Field> {
+pub fn action_fields(name: &str) -> Vec<Field> {
     catalog::action_type(name).into_iter().flat_map(catalog::all_action_fields).copied().collect()
 }
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::TenantState;
+use auth::{Lists, TenantState};
+use broker::ClientListFields;
 use node::Node;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -61,17 +62,26 @@ pub async fn disconnect_inactive(node: &Node) -> Option<()> {
 }
 
 async fn disconnect(node: &Node, replaced: Arc<BTreeSet<Arc<str>>>) -> Option<()> {
+    disconnect_matching(node, move |lists, client| {
+        let tenant = mqtt::tenant::of(client.identity.client_id);
+        tenant.is_some_and(|name| !lists.is_active_tenant(name) || replaced.contains(name))
+    })
+    .await
+}
+
+/// Ends the connections of the clients that `matches` selects. Their persistent sessions stay. Returns `None` if the node stops.
+pub async fn disconnect_matching(
+    node: &Node,
+    matches: impl Fn(&Lists, &ClientListFields<'_>) -> bool + Send + Sync + 'static,
+) -> Option<()> {
+    let matches = Arc::new(matches);
     for shard in 0..node.shard_count() {
         let mut next = Some(0);
         while let Some(from) = next {
-            let (access, replaced) = (node.access_control().clone(), replaced.clone());
+            let (access, matches) = (node.access_control().clone(), matches.clone());
             let step = node.query_shard(shard, move |view| {
                 let lists = access.lists();
-                view.scan_clients(from, |client| {
-                    let tenant = mqtt::tenant::of(client.identity.client_id);
-                    client.connected
-                        && tenant.is_some_and(|name| !lists.is_active_tenant(name) || replaced.contains(name))
-                })
+                view.scan_clients(from, |client| client.connected && matches(&lists, client))
             });
             let found;
             (found, next) = step.await.ok()?;

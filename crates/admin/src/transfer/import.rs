@@ -105,6 +105,9 @@ impl Transfer {
                 record.map_err(|faults| Failure::import(format!("the ACL file: {}", faults.join("; "))))?;
             data.more_records.push(Record { kind: "ACL file", key, value: value.unwrap_or_default(), written_at: 0 });
         }
+        let owners = crate::manifest::owners::Owners::of_node(&self.node);
+        let sets = data.applied_sets.iter().filter_map(|(id, keys)| owners.merged_with(id, keys));
+        data.more_records.extend(sets.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
         self.add_to_progress_total(data.count() + data.retained.len());
         if data.is_of_old_installation && self.node.is_new_installation() {
             tracing::warn!("the export is of an older installation, so lwm2m.check_identity = auto now only warns");

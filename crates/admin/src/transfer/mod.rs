@@ -27,6 +27,7 @@ use platform::format::local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::manifest::owners::OWNED;
 use crate::rule_engine::export;
 use crate::settings::history::{History, SETTINGS_CHANGES};
 use crate::transfer::exports::{Export, Exports};
@@ -236,6 +237,9 @@ impl Transfer {
         writer.tenants = tenants;
         writer.tenants.deleted = tenants::deletions_in(snapshot);
         writer.has_accounts = accounts == Accounts::Included;
+        let sets = snapshot.records(OWNED);
+        writer.applied_sets =
+            sets.iter().filter_map(|(id, keys)| Some((id.to_string(), serde_json::from_slice(keys).ok()?))).collect();
         writer.acl_file = acl_file::text_in(&snapshot.records(ACL_FILE));
         writer.setting_files = setting_files::named_by(&values, &settings, &snapshot.records(setting_files::FILES));
         let (mut last, is_new_installation) = (None, self.node.is_new_installation());

@@ -57,9 +57,11 @@ const COMMANDS: &[Command] = command_table! {
 
 const SUBSCRIPTIONS: &str = "/api/v4/nodes/self/subscriptions";
 
+pub(crate) const FURTHER_COMMANDS: &[&[Command]] = &[COMMANDS, configs::COMMANDS, data::COMMANDS, rules::COMMANDS];
+
 /// Runs one command and returns the exit status, as [`crate::ctl::run`] does.
 pub fn run_command(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
-    crate::ctl::run_with(&[COMMANDS, configs::COMMANDS, data::COMMANDS, rules::COMMANDS], words, node, out, err)
+    crate::ctl::run_with(FURTHER_COMMANDS, words, node, out, err)
 }
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {

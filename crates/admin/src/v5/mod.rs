@@ -42,6 +42,7 @@ pub(crate) mod serve;
 mod time;
 mod v4;
 
+pub(crate) use commands::FURTHER_COMMANDS;
 pub use commands::run_command;
 pub(crate) use error::{Error, Result};
 pub(crate) use reply::Reply;

@@ -282,8 +282,9 @@ impl Lists {
             && self.bans.of_names(tenant::of(client_id), Some(tenant::device_name(client_id)), None, now).is_some()
     }
 
-    /// Returns the number of the platform's bans with a regular expression. Each CONNECT is matched against all of them.
-    pub fn count_ban_patterns(&self) -> usize {
+    /// Returns the number of the platform's bans with a regular expression.
+    #[cfg(test)]
+    pub(super) fn count_ban_patterns(&self) -> usize {
         self.bans.indexes.get("").map_or(0, |index| index.patterns.len())
     }
 

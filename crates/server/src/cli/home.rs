@@ -17,6 +17,12 @@ pub(super) fn node_dir_for_program(program: &Path) -> PathBuf {
     }
 }
 
+/// Like [`node_dir_for_program`], but a program outside an installation always uses the user's data directory.
+pub(super) fn node_dir_for_flockmq(program: &Path) -> PathBuf {
+    let dir = node_dir_for_program(program);
+    if is_installation(&dir) { dir } else { user_data_dir().unwrap_or(dir) }
+}
+
 /// Returns whether a directory is an installation. One that has lost its configuration file counts too, because the program
 /// would otherwise start with a different directory.
 fn is_installation(dir: &Path) -> bool {

@@ -18,10 +18,12 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    pub fn from_current_process() -> Result<Self, String> {
+    /// Outside an installation, `flockmq` uses the directory of the user, and opens its ports on loopback only.
+    pub fn from_current_process(is_flockmq: bool) -> Result<Self, String> {
         let program = std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
-        let root = home::node_dir_for_program(&program);
-        let environment = emqx5::select_mode(Environment::from_process())?;
+        let root = if is_flockmq { home::node_dir_for_flockmq(&program) } else { home::node_dir_for_program(&program) };
+        let mut environment = emqx5::select_mode(Environment::from_process())?;
+        environment.prefers_loopback = is_flockmq;
         let (node_name, data_dir) = config::locate_node(&root, &environment);
         Ok(Self { root, environment, node_name, data_dir })
     }

@@ -3,6 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::mpsc;
@@ -97,7 +98,8 @@ fn spawn_node_process(install: &Installation, settings: &Settings) -> Result<Str
         Err(error) => return Err(error.to_string()),
     };
     close_descriptors_on_exec();
-    let mut child = Command::new(program)
+    let mut child = Command::new(&program)
+        .arg0(if install.environment.prefers_loopback { Path::new("flockmq") } else { &program })
         .arg(SERVE)
         .current_dir(&install.root)
         .stdin(Stdio::null())
@@ -162,25 +164,26 @@ pub(super) fn run_in_background(install: &Installation, node: RunNodeFn) -> Exit
 }
 
 /// Runs the node in this terminal.
-pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn) -> ExitCode {
+pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn, ready: StartupReporter) -> ExitCode {
     let mut install = install.clone();
     let variable = if install.environment.has_front_end() { "EMQX_DEFAULT_LOG_HANDLER" } else { "EMQX_LOG__TO" };
     install.environment.or_insert(variable, "console");
     match config::load(&install.root, &install.environment) {
         Ok(settings) => {
             print_warnings(&settings);
-            if shipped::uses_built_in_config(&install.root) {
+            if shipped::uses_built_in_config(&install.root) && !install.environment.prefers_loopback {
                 super::print(&texts::file_locations(&settings));
             }
         }
         Err(problems) => return super::fail(&problems.to_string()),
     }
-    load_settings_and_run(&install, node, StartupReporter::to_console())
+    load_settings_and_run(&install, node, ready)
 }
 
 /// Prints warnings on standard error before the node runs.
 fn print_warnings(settings: &Settings) {
-    if settings.node.cookie.reveal() == SHIPPED_COOKIE {
+    // `flockmq` leaves this to the security report, which knows whether other machines reach the port.
+    if settings.node.cookie.reveal() == SHIPPED_COOKIE && !settings.layers.environment.prefers_loopback {
         super::warn(&texts::default_cookie_warning(&settings.root));
     }
     if let Some(text) = texts::ulimit_warning(raise_open_file_limit()) {
@@ -233,7 +236,8 @@ fn prepare_and_run(
     node: RunNodeFn,
     ready: &StartupReporter,
 ) -> Result<(), StartError> {
-    std::env::set_current_dir(&install.root)
+    fs::create_dir_all(&install.root)
+        .and_then(|()| std::env::set_current_dir(&install.root))
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
     platform::host::reserve_descriptors(raise_open_file_limit());
     let data_dir = &settings.node.data_dir;

@@ -139,6 +139,11 @@ pub(super) fn usage() -> String {
     text
 }
 
+/// True if `emqx` has this command.
+pub(super) fn is_command(word: &str) -> bool {
+    help(word).is_some() || UNLISTED.contains(&word) || word == "check_config"
+}
+
 /// The message for a command that does not exist.
 pub(super) fn unknown_command_message(command: &str) -> String {
     let commands = COMMANDS.iter().filter_map(|help| help.words.split(' ').next());

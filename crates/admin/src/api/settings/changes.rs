@@ -84,7 +84,7 @@ pub struct Requester {
 impl Requester {
     pub fn from_request(request: &Request) -> Requester {
         let (account, is_api_key) = (request.account.clone(), request.is_api_key);
-        Requester { account, owns_node: !request.needs_emqx4_format(), is_api_key }
+        Requester { account, owns_node: request.owns_node(), is_api_key }
     }
 }
 

@@ -15,8 +15,8 @@ pub(super) fn copy_program(root: &Path) -> io::Result<()> {
         fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
         fs::rename(new, &to)?;
     }
-    match symlink("emqx", bin.join("emqx_ctl")) {
+    ["emqx_ctl", "flockmq"].iter().try_for_each(|name| match symlink("emqx", bin.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
-    }
+    })
 }

@@ -1,0 +1,142 @@
+//! `flockmq apply` and `flockmq dump` (ADR 0154).
+
+use std::fmt::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::files::{self, Fault, Files, Secrets};
+use crate::ctl::command::{Command, CommandCall, command_table};
+use crate::ctl::failure::{Failure, FailureMessage, Outcome};
+use crate::ctl::options::{self, Parameter, invalid_options};
+use crate::ctl::term::escape_control_characters;
+use crate::manifest::owners::check_set_name;
+use crate::manifest::plan::{ChangeKind, EntryChange, Report};
+use crate::manifest::progress::Progress;
+use crate::manifest::run;
+
+/// A million passwords need hours of slow hashes.
+const RUN_LIMIT: Duration = Duration::from_secs(24 * 3_600);
+/// Number of lines for one kind of change in one section. `--json` has all.
+const LINES_MAX: usize = 40;
+const FLAGS: [&str; 6] = ["--dry-run", "--prune", "--yes", "--exit-code", "--check", "--no-secrets"];
+
+pub const COMMANDS: &[Command] = command_table! {
+    "apply --schema" => schema, "Print the JSON Schema of the files, for editors";
+    "apply <Path> [Options]" => apply, "Make the cluster match a YAML or JSON file, or all such files below a directory\n\
+        --dry-run     show the differences, and change nothing\n\
+        --exit-code   with --dry-run: end with 2 if anything differs\n\
+        --prune       also remove the entries that the set owns and no longer has\n\
+        --yes         allow it to empty the set, to delete tenants or waiting records, or to remove the key in use\n\
+        --name NAME   the name of the set; by default that of the file or directory\n\
+        --check       only check the files, without a cluster\n\
+        --no-secrets  with --check: do not read the variables and files of secrets";
+    "dump" => dump, "Print the entries of the cluster as a file for apply, without secrets";
+};
+
+fn schema(call: &mut CommandCall<'_>) -> Outcome {
+    Ok(writeln!(call.out, "{:#}", files::published_schema())?)
+}
+
+fn dump(call: &mut CommandCall<'_>) -> Outcome {
+    let manifest: Value = call.api.get("/api/v4/manifest")?;
+    if call.json { call.print(&manifest, "") } else { Ok(call.out.write_all(files::to_yaml(&manifest).as_bytes())?) }
+}
+
+fn apply(call: &mut CommandCall<'_>) -> Outcome {
+    let (flags, words): (Vec<&str>, Vec<&str>) = call.args.iter().partition(|word| FLAGS.contains(word));
+    let [dry_run, prune, yes, has_exit_code, only_checks, lacks_secrets] = FLAGS.map(|flag| flags.contains(&flag));
+    if let Some(word) = words.iter().find(|word| word.starts_with('-') && !word.starts_with("--name")) {
+        return Err(invalid_options(&format!("apply has no option {}", word.split('=').next().unwrap_or_default())));
+    }
+    let given = options::parse(&words, &[Parameter::long("the file", "")], &[Parameter::long("name", "--name")])?;
+    if (has_exit_code && !dry_run) || (lacks_secrets && !only_checks) {
+        return Err(invalid_options("--exit-code needs --dry-run, and --no-secrets needs --check"));
+    }
+    let path = Path::new(given["the file"].as_str().unwrap_or_default());
+    let mut files = Files::read(path, if lacks_secrets { Secrets::Skip } else { Secrets::Read }).map_err(mistakes)?;
+    let name = given["name"].as_str().map_or_else(|| files.name.clone(), str::to_owned);
+    check_set_name(&name).map_err(|why| invalid_options(&format!("{why}; --name gives it")))?;
+    let manifest = files.manifest.take();
+    if only_checks {
+        return check(call, &files, manifest);
+    }
+    let mut body = json!({"name": name, "dry_run": dry_run, "prune": prune, "yes": yes});
+    body["manifest"] = manifest;
+    let answer = call.post_with_progress("/api/v4/manifest/apply", Some(body), RUN_LIMIT, |api| {
+        let Progress { step, done, total } = api.get("/api/v4/manifest/progress").ok()?;
+        (!step.is_empty()).then(|| if total == 0 { step } else { format!("{step}: {done} of {total}") })
+    });
+    let mut report: Report = answer.map_err(|failure| match failure {
+        Failure::Refused(it) if it.error == "invalid_manifest" => {
+            mistakes(files.locate(serde_json::from_value(it.problems).unwrap_or_default()))
+        }
+        other => other,
+    })?;
+    report.warnings.iter_mut().for_each(|warning| *warning = files.conceal(warning));
+    report.changes.iter_mut().flat_map(|it| &mut it.fields).for_each(|field| *field = files.conceal_whole(field));
+    if !call.json {
+        call.api.warnings.extend(report.warnings.iter().cloned());
+    }
+    call.print(&report, describe(&report))?;
+    if has_exit_code && !report.changes.is_empty() { Err(Failure::Differs) } else { Ok(()) }
+}
+
+fn check(call: &mut CommandCall<'_>, files: &Files, manifest: Value) -> Outcome {
+    let plan =
+        run::check(serde_json::from_value(manifest).map_err(|_| invalid_options("a value is out of its range"))?);
+    if !plan.problems.is_empty() {
+        return Err(mistakes(files.locate(plan.problems)));
+    }
+    call.api.warnings.extend(plan.report.warnings.iter().map(|warning| files.conceal(warning)));
+    let entries = plan.declared.len();
+    call.print(&json!({"result": "ok", "entries": entries}), format!("The files are valid. Entries: {entries}.\n"))
+}
+
+fn mistakes(faults: Vec<Fault>) -> Failure {
+    let message = Vec::from_iter(faults.iter().map(|it| escape_control_characters(&it.to_string()))).join("\n");
+    let (text, details) = (format!("{message}\nNothing has changed."), Some(("problems", json!(faults))));
+    Failure::Message(Box::new(FailureMessage {
+        error: "invalid_manifest".to_owned(),
+        message,
+        text,
+        node: None,
+        details,
+    }))
+}
+
+fn describe(report: &Report) -> String {
+    let (mut text, mut sorted) = (String::new(), Vec::from_iter(&report.changes));
+    sorted.sort_by_key(|change| (change.section, change.action));
+    for group in sorted.chunk_by(|a, b| (a.section, a.action) == (b.section, b.action)) {
+        let section = json!(group[0].section).as_str().unwrap_or_default().to_owned();
+        let sign = ["+", "~", "-", "?"][group[0].action as usize];
+        for EntryChange { name, fields, .. } in group.iter().take(LINES_MAX) {
+            let fields = if fields.is_empty() { String::new() } else { format!(": {}", fields.join(", ")) };
+            let _ = writeln!(text, "{sign} {section:<9}  {}", escape_control_characters(&format!("{name}{fields}")));
+        }
+        text.extend(
+            (group.len() > LINES_MAX).then(|| format!("{sign} {section:<9}  and {} more\n", group.len() - LINES_MAX)),
+        );
+    }
+    let count = |action| report.changes.iter().filter(|change| change.action == action).count();
+    let [added, changed, removed, orphans] =
+        [ChangeKind::Add, ChangeKind::Change, ChangeKind::Remove, ChangeKind::Orphan].map(count);
+    let (name, unchanged) = (escape_control_characters(&report.name), report.unchanged);
+    let _ = match report.dry_run {
+        _ if added + changed + removed == 0 => writeln!(text, "{name}: nothing to change, {unchanged} unchanged."),
+        true => writeln!(
+            text,
+            "{name}: {added} to add, {changed} to change, {removed} to remove, {unchanged} unchanged. This was a dry run."
+        ),
+        false => writeln!(text, "{name}: {added} added, {changed} changed, {removed} removed, {unchanged} unchanged."),
+    };
+    text.extend(
+        (orphans > 0)
+            .then(|| format!("Still in effect, but no longer in the files (?): {orphans}. --prune removes them.\n")),
+    );
+    let needs = report.needs_yes.iter().filter(|_| report.dry_run);
+    text.extend(needs.map(|it| format!("This needs --yes: {}.\n", escape_control_characters(it))));
+    text
+}

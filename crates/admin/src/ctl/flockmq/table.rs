@@ -1,0 +1,215 @@
+//! Prints any JSON document for people: a list as an aligned table, and an object as a line for each field.
+
+use std::fmt::Write;
+
+use platform::format::local_time;
+use serde_json::{Map, Value, json};
+use unicode_width::UnicodeWidthStr;
+
+use crate::ctl::term::escape_control_characters;
+
+/// A longer cell moves the rest of its own row, and does not widen its column. No cell is cut, as it may be a name.
+const WIDTH_MAX: usize = 60;
+const MISSING: &str = "-";
+
+/// The rows of a table, reduced to their cells.
+pub struct Table {
+    columns: Vec<String>,
+    rows: Vec<Vec<Option<String>>>,
+}
+
+impl Table {
+    /// `columns` are paths with dots. With `*` the first row gives them.
+    pub fn new(columns: &str) -> Table {
+        Table {
+            columns: columns.split_whitespace().filter(|it| *it != "*").map(str::to_owned).collect(),
+            rows: Vec::new(),
+        }
+    }
+
+    pub fn add(&mut self, item: &Value) {
+        if self.columns.is_empty() {
+            let fields = item.as_object().into_iter().flatten().filter(|(_, value)| !has_objects(value));
+            self.columns =
+                if item.is_object() { fields.map(|(name, _)| name.clone()).collect() } else { vec![String::new()] };
+        }
+        self.rows.push(self.columns.iter().map(|path| cell(item, path)).collect());
+    }
+
+    /// Leaves out the columns without any value.
+    pub fn finish(self) -> String {
+        if self.rows.is_empty() {
+            return "No entries.\n".to_owned();
+        }
+        let used = Vec::from_iter((0..self.columns.len()).filter(|at| self.rows.iter().any(|row| row[*at].is_some())));
+        let head = Vec::from_iter(self.columns.iter().map(|path| Some(heading(path))));
+        let rows = || [&head].into_iter().chain(&self.rows);
+        align(|| rows().map(|row| used.iter().map(|at| row[*at].as_deref().unwrap_or(MISSING)).collect()))
+    }
+}
+
+/// `view` is `*` for all fields, `PATH PATH…` for some, or `PATH… | LIST: PATH…` for some fields and a list in the document.
+pub fn render(document: &Value, view: &str) -> String {
+    let (fields, list) = view.split_once('|').unwrap_or((view, ""));
+    let (fields, list) = (fields.trim(), list.split_once(':').map(|(name, columns)| (name.trim(), columns)));
+    match (document, list) {
+        (Value::Array(items), None) => table_of(items.iter().cloned(), fields),
+        (Value::Array(parents), Some((name, columns))) => {
+            let with_parent = |parent: &Value| Vec::from_iter(items_of(&parent[name]).map(|it| inherit(it, parent)));
+            table_of(parents.iter().flat_map(with_parent), columns)
+        }
+        (_, Some((name, columns))) => {
+            format!("{}\n{}", render(document, fields), table_of(items_of(&document[name]), columns))
+        }
+        _ if fields == "*" => all_fields(document),
+        _ => {
+            let lines = fields
+                .split_whitespace()
+                .filter_map(|path| Some([path.trim_end_matches(".en").to_owned(), cell(document, path)?]));
+            let lines = Vec::from_iter(lines);
+            if lines.is_empty() { all_fields(document) } else { align(|| lines.iter().map(|it| vec![&*it[0], &it[1]])) }
+        }
+    }
+}
+
+fn table_of(items: impl Iterator<Item = Value>, columns: &str) -> String {
+    let mut table = Table::new(columns);
+    items.for_each(|item| table.add(&item));
+    table.finish()
+}
+
+/// Returns the items of a list, or the values of an object, each with its name as `key`.
+fn items_of(list: &Value) -> impl Iterator<Item = Value> {
+    let named = list.as_object().into_iter().flatten().map(|(key, item)| inherit(item.clone(), &json!({"key": key})));
+    list.as_array().into_iter().flatten().cloned().chain(named)
+}
+
+fn inherit(mut item: Value, parent: &Value) -> Value {
+    if let (Some(fields), Some(parent)) = (item.as_object_mut(), parent.as_object()) {
+        for (name, value) in parent.iter().filter(|(_, it)| !has_objects(it)) {
+            fields.entry(name).or_insert(value.clone());
+        }
+    }
+    item
+}
+
+fn has_objects(value: &Value) -> bool {
+    value.is_object() || value.as_array().is_some_and(|items| items.iter().any(Value::is_object))
+}
+
+/// Returns a line for each field with a value, and then a table for each list of objects.
+fn all_fields(document: &Value) -> String {
+    fn collect(path: &str, fields: &Map<String, Value>, lines: &mut Vec<[String; 2]>, tables: &mut String) {
+        // The API has each time twice: as a text, and in milliseconds.
+        let is_double = |name: &str| name.strip_suffix("_ms").is_some_and(|plain| fields.contains_key(plain));
+        for (name, value) in fields.iter().filter(|(name, _)| !is_double(name)) {
+            let path = escape_control_characters(&format!("{path}{name}"));
+            match value {
+                Value::Object(inner) => collect(&format!("{path}."), inner, lines, tables),
+                _ if has_objects(value) => *tables += &format!("\n{path}\n{}", table_of(items_of(value), "*")),
+                _ => lines.extend(text(name, &[value]).map(|text| [path, text])),
+            }
+        }
+    }
+    let Some(fields) = document.as_object() else { return text("", &[document]).unwrap_or_default() + "\n" };
+    let (mut lines, mut tables) = (Vec::new(), String::new());
+    collect("", fields, &mut lines, &mut tables);
+    let all = align(|| lines.iter().map(|it| vec![&*it[0], &it[1]])) + &tables;
+    if all.is_empty() { "No entries.\n".to_owned() } else { all.trim_start().to_owned() }
+}
+
+fn heading(path: &str) -> String {
+    let mut words = path.trim_end_matches(".en").trim_end_matches(".count").rsplit('.');
+    let last = words.next().unwrap_or_default().trim_start_matches('$').trim_end_matches("_cnt");
+    let name = words.next().filter(|_| last == "name").unwrap_or(last);
+    if name.is_empty() { "VALUE".to_owned() } else { name.to_uppercase() }
+}
+
+fn cell(item: &Value, path: &str) -> Option<String> {
+    /// Follows a path through objects and lists. The name of a field may have dots too.
+    fn select<'a>(value: &'a Value, path: &str, found: &mut Vec<&'a Value>) {
+        match value {
+            _ if path.is_empty() => found.push(value),
+            Value::Array(items) => items.iter().for_each(|item| select(item, path, found)),
+            _ => match (value.get(path), path.split_once('.')) {
+                (Some(value), _) => found.push(value),
+                (None, Some((first, rest))) => select(&value[first], rest, found),
+                (None, None) => {}
+            },
+        }
+    }
+    let mut found = Vec::new();
+    select(item, path, &mut found);
+    text(path, &found)
+}
+
+/// Formats the values of one field. The counters of several nodes are added up.
+fn text(name: &str, values: &[&Value]) -> Option<String> {
+    if let Some(sum) = values.iter().map(|it| it.as_u64()).sum::<Option<u64>>().filter(|_| values.len() > 1) {
+        return Some(sum.to_string());
+    }
+    let is_time = ["at", "until", "expired", "time"].contains(&name) || name.ends_with("_at");
+    let one = |value: &Value| match value {
+        Value::Null => None,
+        Value::Bool(is_true) => Some(if *is_true { "yes" } else { "no" }.to_owned()),
+        Value::String(text)
+            if text.is_empty() || (text == "undefined" && ["expired", "desc", "name"].contains(&name)) =>
+        {
+            None
+        }
+        Value::String(text) => Some(escape_control_characters(text)),
+        // The API counts in seconds, milliseconds or microseconds since 1970.
+        _ => Some(match value.as_u64().filter(|_| is_time) {
+            Some(time @ ..100_000_000_000) => local_time(time * 1_000),
+            Some(time) => local_time(if time < 100_000_000_000_000 { time } else { time / 1_000 }),
+            None => escape_control_characters(value["message"].as_str().unwrap_or(&value.to_string())),
+        }),
+    };
+    let flat = values.iter().flat_map(|value| value.as_array().map_or(std::slice::from_ref(*value), Vec::as_slice));
+    let mut texts = Vec::from_iter(flat.filter_map(one));
+    texts.dedup();
+    (!texts.is_empty()).then(|| texts.join(", "))
+}
+
+fn align<'a, I: Iterator<Item = Vec<&'a str>>>(rows: impl Fn() -> I) -> String {
+    let (mut widths, mut text) = (Vec::new(), String::new());
+    for row in rows() {
+        widths.resize(row.len(), 0);
+        let fitting = widths.iter_mut().zip(row).filter(|(_, cell)| cell.width() <= WIDTH_MAX);
+        fitting.for_each(|(width, cell)| *width = cell.width().max(*width));
+    }
+    for row in rows() {
+        let Some((last, cells)) = row.split_last() else { continue };
+        for (cell, width) in cells.iter().zip(&widths) {
+            let _ = write!(text, "{cell}{:1$}", "", width.saturating_sub(cell.width()) + 2);
+        }
+        let _ = writeln!(text, "{last}");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_aligned_and_loses_its_empty_columns() {
+        let list = json!([
+            {"id": "泵-7", "on": true, "note": null, "nodes": [{"count": 2}, {"count": 3}]},
+            {"id": "a\u{1b}[2J", "on": false, "nodes": []},
+        ]);
+        let lines = Vec::from_iter(render(&list, "id note nodes.count on").lines().map(str::to_owned));
+        assert!(!lines[2].contains('\u{1b}') && lines[2].ends_with("-      no"), "{lines:?}");
+        assert!(lines[0].ends_with("NODES  ON") && lines[1].ends_with("5      yes"), "{lines:?}");
+        assert_eq!(lines[0].width() + 1, lines[1].width());
+        assert_eq!(render(&json!([]), "id"), "No entries.\n");
+    }
+
+    #[test]
+    fn an_object_has_a_line_for_each_field_and_a_table_for_each_list() {
+        let object = json!({"id": "r", "limits": {"rate": 5}, "nodes": [{"node": "a"}]});
+        assert_eq!(render(&object, "*"), "id           r\nlimits.rate  5\n\nnodes\nNODE\na\n");
+        assert_eq!(render(&object, "id | nodes: node"), "id  r\n\nNODE\na\n");
+        assert_eq!(render(&json!([object]), "| nodes: id node"), "ID  NODE\nr   a\n");
+    }
+}

@@ -1,0 +1,116 @@
+//! The HTTP port of a node on another machine, for `flockmq --server`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use config::ClientTls;
+use hyper::{Method, StatusCode};
+use net::http::{Client, Response};
+
+use super::failure::Failure;
+use crate::http::preferences::{APPLIED, EXTENDED, PREFER};
+
+/// Time limit for the first request, which shows whether the server can be reached.
+const GREETING_LIMIT: Duration = Duration::from_secs(15);
+const ERROR_BYTES_MAX: usize = 400;
+
+pub(crate) struct Server {
+    /// Without a slash at its end.
+    pub url: String,
+    key: (String, String),
+    files: ClientTls,
+}
+
+/// A client that has found the server to be a node that accepts the key.
+pub(crate) struct Connection {
+    client: Client,
+}
+
+impl Server {
+    /// `key` is `ID:SECRET`. No message quotes it, or a URL that may have it.
+    pub fn new(url: &str, key: Option<&str>, cacertfile: Option<PathBuf>) -> Result<Server, String> {
+        let url = url.trim().trim_end_matches('/').trim_end_matches("/api/v4").to_owned();
+        if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) || url.contains(['@', '?', '#']) {
+            return Err("--server needs a URL without a login, such as https://mqtt.example.com:8081".to_owned());
+        }
+        let missing = "--server needs an API key as ID:SECRET, in the variable FLOCKMQ_API_KEY or after --api-key";
+        let (id, secret) = key.and_then(|key| key.trim().split_once(':')).ok_or(missing)?;
+        Ok(Server {
+            url,
+            key: (id.to_owned(), secret.to_owned()),
+            files: ClientTls { cacertfile, ..ClientTls::default() },
+        })
+    }
+
+    /// True if the key crosses a network without TLS.
+    pub fn exposes_key(&self) -> bool {
+        let host =
+            self.url.parse::<hyper::Uri>().ok().and_then(|url| Some(url.host()?.trim_matches(['[', ']']).to_owned()));
+        let is_local =
+            |host: String| host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+        self.url.starts_with("http:") && !host.is_some_and(is_local)
+    }
+
+    /// An older node would take the same requests in another sense, so the first one only asks for the format.
+    pub async fn connect(&self) -> Result<Connection, Failure> {
+        let client = Client::new(&self.url, &self.files).map_err(|why| failure("bad_certificate", &why))?;
+        let connection = Connection { client: client.without_redirects() };
+        let answer =
+            self.request(&connection, &Method::GET, "/api/v4/brokers/self", ("text/plain", ""), GREETING_LIMIT).await?;
+        if answer.headers().get(APPLIED).is_none_or(|applied| applied != EXTENDED) {
+            let why = format!("{} is no HTTP port of FlockMQ 0.6 or later; it answers {}", self.url, answer.status());
+            return Err(failure("not_supported", &why));
+        }
+        if answer.status() == StatusCode::FORBIDDEN { Ok(connection) } else { check(answer).await.map(|_| connection) }
+    }
+
+    pub async fn send(
+        &self,
+        connection: &Connection,
+        method: &Method,
+        path: &str,
+        body: (&str, &str),
+        limit: Duration,
+    ) -> Result<Response, Failure> {
+        check(self.request(connection, method, path, body, limit).await?).await
+    }
+
+    async fn request(
+        &self,
+        Connection { client }: &Connection,
+        method: &Method,
+        path: &str,
+        (media_type, body): (&str, &str),
+        limit: Duration,
+    ) -> Result<Response, Failure> {
+        let request =
+            client.request(method.clone(), &format!("{}{path}", self.url)).basic_auth(&self.key.0, &self.key.1);
+        let request = request.header(PREFER.as_str(), EXTENDED).header("content-type", media_type);
+        let answer = request.body(body.to_owned()).timeout(limit).send().await;
+        answer.map_err(|why| failure("unreachable", &format!("{} does not answer: {why}", self.url)))
+    }
+}
+
+/// Turns the answers of the port's guards and of proxies, which are no JSON, into failures.
+async fn check(answer: Response) -> Result<Response, Failure> {
+    let is_json = answer.headers().get("content-type").is_some_and(|it| it == "application/json");
+    let status = answer.status();
+    if status.is_success() || is_json {
+        return Ok(answer);
+    }
+    let text = String::from_utf8_lossy(&answer.body_prefix(ERROR_BYTES_MAX).await.unwrap_or_default()).into_owned();
+    Err(match status {
+        StatusCode::UNAUTHORIZED if text == "UNAUTHORIZED" => {
+            failure("unauthorized", "the API key is wrong, locked or expired")
+        }
+        StatusCode::UNAUTHORIZED => failure("unauthorized", &text),
+        StatusCode::FORBIDDEN => failure("forbidden", &text),
+        StatusCode::NOT_FOUND => failure("only_on_node", "the HTTP port does not offer this"),
+        _ if text.starts_with('<') => failure("http_error", &format!("the server answers {status}")),
+        _ => failure("http_error", &format!("the server answers {status}: {text}")),
+    })
+}
+
+fn failure(error: &str, message: &str) -> Failure {
+    Failure::message(error, message, format!("{message}\n"))
+}

@@ -1,0 +1,115 @@
+//! The program under the name `flockmq`: the commands of `emqx`, `run`, and the administration commands of `admin`.
+
+use std::io::{self, BufRead, BufReader};
+use std::os::fd::OwnedFd;
+use std::process::ExitCode;
+
+use admin::ctl::flockmq::{self, SERVER_OPTIONS};
+use config::Settings;
+use node::ready::StartupReporter;
+use platform::product::{PRODUCT, VERSION};
+
+use super::output::{fail, print, succeed, warn};
+use super::{Installation, RunNodeFn, import_mosquitto, run_node_command, serve, texts, user};
+
+const RUN_HELP: &str = "Usage: flockmq run
+
+Runs a node in this terminal, until Ctrl-C.
+Inside an installation or the image, their settings count. Otherwise the node listens on loopback only, and keeps its data in
+~/.local/share/emqx, or below XDG_DATA_HOME. The other commands find it there.
+`flockmq conf set` and variables such as EMQX_LISTENER__TCP__EXTERNAL=0.0.0.0:1883 change its settings.";
+
+const COMPLETIONS_HELP: &str = "Usage: flockmq completions bash|zsh|fish
+
+Prints the script by which a shell completes the commands. The packages install it. Otherwise add a line to your shell's start:
+  source <(flockmq completions bash)";
+
+/// Each script asks the hidden command `__complete` for the words that may follow.
+const COMPLETIONS: [(&str, &str); 3] = [
+    (
+        "bash",
+        r#"_flockmq() {
+	mapfile -t COMPREPLY < <(compgen -W "$("$1" __complete "${COMP_WORDS[@]:1:COMP_CWORD-1}")" -- "$2")
+	[[ $2 == -* || ${COMPREPLY[0]:-} != -* ]] || COMPREPLY=()
+}
+complete -o default -F _flockmq flockmq"#,
+    ),
+    (
+        "zsh",
+        r#"#compdef flockmq
+_flockmq() {
+	local -a next=(${(f)"$(${words[1]} __complete "${(@)words[2,CURRENT-1]}")"})
+	[[ $PREFIX == -* ]] || next=(${next:#-*})
+	compadd -a next || _files
+}
+if [[ $funcstack[1] == _flockmq ]]; then _flockmq; else compdef _flockmq flockmq; fi"#,
+    ),
+    ("fish", "complete -c flockmq -a '(flockmq __complete (commandline -opc)[2..])'"),
+];
+
+pub(super) fn main(install: &Installation, node: RunNodeFn, commit: &str, words: &[String]) -> ExitCode {
+    let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
+    match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        [] => succeed(&flockmq::overview()),
+        [word] if is_help(word) => succeed(&flockmq::overview()),
+        [word, group, ..] if is_help(word) => main(install, node, commit, &[group.to_owned(), "--help".to_owned()]),
+        ["run"] => run(install, node),
+        ["run", word] if is_help(word) => succeed(RUN_HELP),
+        ["run", ..] => fail(&format!("flockmq run takes no arguments.\n\n{RUN_HELP}")),
+        ["completions", word] if is_help(word) => succeed(COMPLETIONS_HELP),
+        ["completions", ref shell @ ..] => match COMPLETIONS.iter().find(|(name, _)| shell == [*name]) {
+            Some((_, script)) => succeed(script),
+            None => fail(COMPLETIONS_HELP),
+        },
+        ["__complete", "completions"] => succeed(&COMPLETIONS.map(|(shell, _)| shell).join("\n")),
+        ["__complete", ..] => succeed(&flockmq::complete(&words[1..]).join("\n")),
+        ["ctl", ..] => main(install, node, commit, &words[1..]),
+        ["stop" | "restart" | "reboot" | "ping" | "pid"] if std::env::var_os(SERVER_OPTIONS[0].1).is_some() => {
+            fail("This command acts only on the node of this machine, but FLOCKMQ_SERVER names another one. Unset it.")
+        }
+        [first, ..] if texts::is_command(first) || first == serve::SERVE => {
+            run_node_command(install, node, commit, words)
+        }
+        _ => {
+            let (mut out, mut err, is_version_5) =
+                (io::stdout().lock(), io::stderr(), install.environment.has_front_end());
+            ExitCode::from(flockmq::run(words, &install.controlled_node(), is_version_5, &mut out, &mut err))
+        }
+    }
+}
+
+fn run(install: &Installation, node: RunNodeFn) -> ExitCode {
+    if let Err(why) = import_mosquitto::markers::check_start(install) {
+        return fail(&why);
+    }
+    user::become_previous_user(&install.data_dir);
+    let Ok((outcome, waiter)) = io::pipe() else { return fail("This process cannot open a pipe") };
+    let own = install.clone();
+    std::thread::spawn(move || {
+        // The start prints its failure itself.
+        for line in BufReader::new(outcome).lines().map_while(Result::ok).take_while(|it| !it.starts_with("failed: ")) {
+            match (line == "ready").then(|| config::load(&own.root, &own.environment)) {
+                Some(settings) => settings.iter().for_each(|settings| print(&summary(settings))),
+                None => warn(&line),
+            }
+        }
+    });
+    serve::run_in_foreground(install, node, StartupReporter::to_pipe(OwnedFd::from(waiter).into()))
+}
+
+fn summary(settings: &Settings) -> String {
+    let mut lines = Vec::from_iter(settings.listeners.iter().map(|it| (it.full_name(), it.address.to_string())));
+    for listener in &settings.management.listeners {
+        let (scheme, _) = listener.name.split_once(':').unwrap_or_default();
+        let (address, title) = (listener.address, if listener.for_users { "Dashboard" } else { "HTTP API" });
+        let host =
+            if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
+        lines.push((title.to_owned(), format!("{scheme}://{host}")));
+    }
+    lines.push(("Data".to_owned(), settings.node.data_dir.display().to_string()));
+    let lines = String::from_iter(lines.iter().map(|(title, text)| format!("  {title:<19}{text}\n")));
+    format!(
+        "\n{PRODUCT} {VERSION} is running as {}.\n\n{lines}\nCtrl-C stops it. `flockmq --help` lists the commands.",
+        settings.node.name
+    )
+}
