@@ -25,7 +25,7 @@ fn a_text_stays_as_it_is_written() {
     for password in ["007", "no", "1e3", "0x1F", "1.10", "true", "2027-01-04", "12:30", "1_000"] {
         let manifest = read(&format!(
             "users:\n- username: 42\n  password: {password}\n  is_superuser: no\nresources:\n- id: r\n  type: backend_pgsql\n  \
-             config:\n    server: db\n    database: d\n    user: u\n    password: {password}"
+             config:\n    server: db\n    database: d\n    username: u\n    password: {password}"
         ));
         let manifest = manifest.unwrap();
         assert_eq!(manifest["users"], json!([{"username": "42", "password": password, "is_superuser": false}]));
