@@ -8,7 +8,6 @@ use crate::node::{CommandOutput, Node, until};
 use crate::rules::receiver::Receiver;
 
 const BAD_LOGIN: u8 = 0x86;
-const BAD_USERNAME_OR_PASSWORD: u8 = 0x86;
 const NOT_AUTHORIZED: u8 = 0x87;
 
 /// One entry of each kind.
@@ -106,6 +105,7 @@ fn a_mistake_has_its_line_and_changes_nothing() {
         ("SELECT payload FROM", "SELECT payload FORM", "cluster.yaml:24: "),
         ("$resource: web", "$resource: webb", "cluster.yaml:26: "),
         ("tenant: acme", "tenant: acne", "cluster.yaml:8: there is no tenant acne"),
+        ("delivery:", "delivry:", "did you mean `delivery`?"),
         (", password: 007", "", "cluster.yaml:10: "),
         ("max_inflight: 64", "max_inflight: many", "cluster.yaml:3: "),
     ] {
@@ -161,10 +161,11 @@ fn pruning_removes_only_what_the_set_owns() {
     node.stop();
     node.start();
     node.sees(&[&node, &other], &[]);
-    apply(&node, "one", &users("stays"), &["--prune"]).has("- users      earlier").has("shared stays").ok();
+    apply(&node, "one", &users("stays"), &["--prune"]).has("shared stays in effect").fails();
+    apply(&node, "one", &users("stays"), &["--prune", "--yes"]).has("- users      earlier").has("shared stays").ok();
     assert_eq!(user_names(&other), ["by-hand", "shared", "stays"]);
     gone.ended();
-    assert_eq!(other.connect("gone").login("gone", "pw").refused(), BAD_USERNAME_OR_PASSWORD);
+    assert_eq!(other.connect("gone").login("gone", "pw").refused(), BAD_LOGIN);
 
     // A revert loses no message.
     stays.publish("orders", "kept", 1);
@@ -250,4 +251,67 @@ fn a_restored_cluster_knows_its_sets() {
     let file = node.root.join("data/backup").join(export["filename"].as_str().unwrap());
     new.flockmq(&["data", "import", file.to_str().unwrap()]).ok();
     apply(&new, "set", "users: [{username: a}]", &["--prune"]).has("1 removed, 1 unchanged").ok();
+}
+
+#[test]
+fn one_set_undoes_no_other_one_unnoticed() {
+    let node = started();
+    let (both, one) =
+        ("users: [{username: a, password: pw}, {username: b, password: pw}]", "users: [{username: a, password: pw}]");
+    apply(&node, "old", both, &[]).ok();
+    apply(&node, "renamed", both, &[]).ok();
+    assert_eq!(apply(&node, "renamed", one, &["--prune", "--dry-run", "--exit-code"]).has("--forget old").code, 2);
+    apply(&node, "renamed", one, &["--prune"]).has("--forget old").fails();
+    node.flockmq(&["apply", "--forget", "old"]).ok();
+    node.flockmq(&["apply", "--forget", "old"]).fails();
+    apply(&node, "renamed", one, &["--prune"]).has("- users      b").ok();
+
+    let of_other_team = "users: [{username: c, password: pw}]";
+    apply(&node, "renamed", of_other_team, &["--prune"]).has("none of the entries").fails();
+    assert_eq!(user_names(&node), ["a"]);
+
+    apply(&node, "first", "acl: [{topic: x, action: pub, access: deny}]", &[]).ok();
+    apply(&node, "second", "acl: [{topic: y, action: pub, access: deny}]", &[]).has("those of the set first").fails();
+}
+
+#[test]
+fn a_login_leaves_its_tenant_only_with_a_secret_of_the_files() {
+    let node = started();
+    let of_tenant = "tenants: [{name: acme}]\nusers: [{username: u, tenant: acme, password: theirs}]\n\
+        api_keys: [{app_id: k, role: viewer, tenant: acme, secret: theirs}]";
+    apply(&node, "tenant", of_tenant, &[]).ok();
+    for entry in ["users: [{username: u, is_superuser: true}]", "api_keys: [{app_id: k, role: administrator}]"] {
+        apply(&node, "platform", entry, &[]).has("to move it").fails();
+    }
+    apply(&node, "platform", "users: [{username: u, is_superuser: true, password: ours}]", &[]).ok();
+    assert_eq!(node.connect("u").login("u", "theirs").refused(), BAD_LOGIN);
+}
+
+#[test]
+fn a_dump_masks_all_that_came_from_a_variable_and_applies_again() {
+    let mut node = started();
+    node.env("HOOK", "http://127.0.0.1:9/s3cret-path");
+    let text = r#"
+resources: [{id: web, type: web_hook, config: {url_env: HOOK, headers: {x-any_env: PUMP_7, x_env: {value: prod}}}}]
+rules: [{id: r, rawsql: SELECT * FROM "t", actions: [{name: data_to_webserver, params: {$resource: web, body_env: PUMP_7}}]}]
+"#;
+    apply(&node, "cluster", text, &[]).ok();
+    let dump = node.flockmq(&["dump"]).has("prod").ok().to_owned();
+    assert!(!dump.contains("s3cret"), "{dump}");
+    apply(&node, "cluster", &dump, &["--dry-run", "--exit-code"]).ok();
+    apply(&node, "cluster", &dump.replace(r#"FROM "t""#, r#"FROM "u""#), &[]).has("1 changed").ok();
+    apply(&node, "cluster", &text.replace(r#"FROM "t""#, r#"FROM "u""#), &["--dry-run", "--exit-code"]).ok();
+}
+
+#[test]
+fn a_removed_rule_leaves_no_buffer_of_an_earlier_version() {
+    let node = started();
+    let text = CLUSTER.replace("URL", "http://127.0.0.1:9");
+    let queued = || node.json(&["buffers", "list"]).as_array().unwrap().iter().any(|it| it["queued"] != 0);
+    apply(&node, "cluster", &text, &[]).ok();
+    node.connect("bond").login("bond", "007").open().publish("readings/1", "x", 1);
+    until("the record waits", queued);
+    apply(&node, "cluster", &text.replace(", delivery: at_least_once", ""), &["--yes"]).ok();
+    apply(&node, "cluster", text.split("rules:").next().unwrap(), &["--prune", "--yes"]).has("- rules").ok();
+    node.logs("A buffer is deleted with its records");
 }

@@ -72,6 +72,8 @@ POST sso/test {"set":{"dashboard.sso.issuer":"http://WEB","dashboard.sso.client_
 POST settings/undo {"dry_run":true}
 POST settings/reload {"dry_run":true}
 POST nodes/OTHER/settings/reload {"dry_run":true}
+POST manifest/apply {"name":"old","manifest":{"settings":{"alarm.size_limit":"7"}}}
+DELETE manifest/sets/old
 POST manifest/apply {"name":"set","dry_run":true,"manifest":{"tenants":[{"name":"beta"}],"settings":{"alarm.size_limit":"7"}}}
 POST data/export
 POST data/file {"filename":"mine.json","file":"{\"version\":\"4.4\",\"users\":[]}"}

@@ -14,6 +14,7 @@ use crate::manifest::entries::Manifest;
 use crate::manifest::plan::Report;
 use crate::manifest::progress::{self, Progress};
 use crate::manifest::run::{self, Run};
+use crate::rest::answer::Done;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 use crate::tenants::suspension::disconnect_matching;
@@ -30,6 +31,7 @@ const NAMES_BYTES_MAX: usize = 16 << 10;
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/manifest" dump, "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources and rules of the cluster, without secrets." -> Manifest;
     POST "/api/v4/manifest/apply" apply, "Checks a manifest, and makes the cluster match it. Fields: name, manifest, dry_run, prune, yes." (Run) -> Report;
+    DELETE "/api/v4/manifest/sets/{name}" forget, "Ends the ownership of a set. Its entries stay." -> Done;
     GET "/api/v4/manifest/progress" progress, "Returns the step of the manifest that this node applies." -> Progress;
 };
 
@@ -44,6 +46,11 @@ async fn dump(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
 
 async fn apply(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&run::apply(admin, request.body()?, &request).await?)
+}
+
+async fn forget(admin: &Admin, request: Request) -> Result<Answer> {
+    run::forget(admin, &request.path_part("name")).await?;
+    Answer::ok()
 }
 
 async fn progress(_: &Admin, _: Request) -> Result<Answer> {

@@ -173,6 +173,10 @@ pub(crate) async fn commit(admin: &Admin, tables: OwnedMutexGuard<Tables>, draft
     for id in &draft.rules_with_buffers {
         delete_removed_action_buffers(admin, id).await?;
     }
+    for id in &draft.other_rules {
+        // These rules seldom have buffers, so their change does not need a quorum.
+        drop(delete_removed_action_buffers(admin, id).await);
+    }
     Ok(())
 }
 

@@ -89,6 +89,9 @@ fn run_command(
 ) -> Outcome {
     let (commands, first) = (|| table.iter().copied(), words.first().copied().unwrap_or_default());
     if !commands().any(|command| command.first_word() == first) {
+        if help::first_words().any(|word| word == first) {
+            return Err(Failure::message("only_on_node", &format!("`{first}` acts only on this machine"), ""));
+        }
         let nearest = config::nearest_word(&first.to_lowercase(), help::first_words());
         let hint = nearest.map(|word| format!("; did you mean `{word}`?")).unwrap_or_default();
         let name = first.split('=').next().unwrap_or_default();

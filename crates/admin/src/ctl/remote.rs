@@ -101,9 +101,10 @@ async fn check(answer: Response) -> Result<Response, Failure> {
     let text = String::from_utf8_lossy(&answer.body_prefix(ERROR_BYTES_MAX).await.unwrap_or_default()).into_owned();
     Err(match status {
         StatusCode::UNAUTHORIZED if text == "UNAUTHORIZED" => {
-            failure("unauthorized", "the API key is wrong, locked or expired")
+            failure("unauthorized", "the API key is wrong, locked or expired, or this is the port of the dashboard")
         }
         StatusCode::UNAUTHORIZED => failure("unauthorized", &text),
+        StatusCode::TOO_MANY_REQUESTS => failure("too_many_requests", "there were too many requests or wrong keys"),
         StatusCode::FORBIDDEN => failure("forbidden", &text),
         StatusCode::NOT_FOUND => failure("only_on_node", "the HTTP port does not offer this"),
         _ if text.starts_with('<') => failure("http_error", &format!("the server answers {status}")),

@@ -197,6 +197,9 @@ pub struct ResourceEntry {
     /// `NAME_env` and `NAME_file` give the parameter or header NAME.
     #[serde(default)]
     pub config: Map<String, Value>,
+    /// The parameters and headers that a dump masks, beside passwords and keys. `NAME_env` and `NAME_file` add to them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub concealed: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -214,6 +217,9 @@ pub struct RuleEntry {
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_action_failed: OnActionFailed,
     pub actions: Vec<ActionEntry>,
+    /// The parameters and headers that a dump masks, beside passwords and keys. `NAME_env` and `NAME_file` add to them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub concealed: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]

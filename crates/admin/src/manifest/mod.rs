@@ -5,6 +5,7 @@
 //! reads the files.
 
 mod backlog;
+mod concealed;
 pub mod entries;
 pub mod owners;
 pub mod plan;

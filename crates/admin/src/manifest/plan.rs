@@ -116,8 +116,15 @@ impl Plan {
             self.report.unchanged += 1;
             return false;
         }
-        if let Some(other) = self.of_others.get(key) {
-            self.warn(format!("{} also belongs to the set {other}, whose next run may undo this change", key.title()));
+        match self.of_others.get(key) {
+            Some(other) if key.0 == Section::Acl && fields.is_some() => self.report.needs_yes.push(format!(
+                "the ACL rules of {} replace those of the set {other}{}",
+                key.title(),
+                advice_for(other)
+            )),
+            Some(other) => self
+                .warn(format!("{} also belongs to the set {other}, whose next run may undo this change", key.title())),
+            None => {}
         }
         self.add_change(action, key, fields.unwrap_or_default());
         true
@@ -138,16 +145,23 @@ impl Plan {
         let mut removed = Vec::new();
         for key in Vec::from_iter(self.dropped(section).filter(|key| exists(key)).cloned()) {
             match self.of_others.get(&key) {
-                Some(other) => self.warn(format!("{} stays, as it also belongs to the set {other}", key.title())),
+                Some(other) if self.prunes => {
+                    let text = format!("{} stays in effect, as it also belongs to the set {other}", key.title());
+                    self.report.needs_yes.push(text + &advice_for(other));
+                }
                 None if self.prunes => {
                     self.add_change(ChangeKind::Remove, &key, Vec::new());
                     removed.push(key);
                 }
-                None => self.add_change(ChangeKind::Orphan, &key, Vec::new()),
+                _ => self.add_change(ChangeKind::Orphan, &key, Vec::new()),
             }
         }
         removed
     }
+}
+
+fn advice_for(set: &str) -> String {
+    format!(" (if that set is no longer used, run `flockmq apply --forget {set}`)")
 }
 
 /// Returns the names whose flag is true.

@@ -26,6 +26,7 @@ use crate::state::Admin;
 
 /// Locked during a run, whose writes depend on its comparison.
 static TURN: Mutex<()> = Mutex::const_new(());
+const CONSEQUENCES_MAX: usize = 50;
 
 /// A mistyped `dry_run` must not make the change, so unknown fields are refused.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -81,6 +82,16 @@ pub async fn apply(admin: &Admin, run: Run, request: &Request) -> Result<Report>
     outcome
 }
 
+/// Ends the ownership of a set, and leaves its entries as they are.
+pub async fn forget(admin: &Admin, name: &str) -> Result<()> {
+    let _turn = TURN.lock().await;
+    let writes = Owners::of_node(&admin.node).writes(name, std::iter::empty()).map_err(Refusal::bad_parameter)?;
+    if writes.is_empty() {
+        return Err(Refusal::not_found(format!("no set has the name {name}")));
+    }
+    records::write_many(&admin.node, writes).await
+}
+
 async fn plan_and_write(admin: &Admin, run: Run, request: &Request) -> Result<Report> {
     let (node, Run { name, manifest, dry_run, prune, yes }) = (&admin.node, run);
     progress::begin_step("comparing", 0);
@@ -98,10 +109,16 @@ async fn plan_and_write(admin: &Admin, run: Run, request: &Request) -> Result<Re
         );
     }
     plan.report.changes.sort_by_key(|change| change.section);
+    progress::begin_step("looking for waiting records", 0);
     let stuck = backlog::stuck(admin, &plan.endangered_buffers).await;
     plan.report.needs_yes.extend(stuck.into_iter().map(|buffer| format!("{buffer}, which may be deleted")));
-    if plan.declared.is_empty() && plan.report.changes.iter().any(|change| change.action == ChangeKind::Remove) {
-        plan.report.needs_yes.push(format!("the files declare nothing, so all entries of the set {name} are removed"));
+    let has_removals = plan.report.changes.iter().any(|change| change.action == ChangeKind::Remove);
+    if has_removals && plan.owned.is_disjoint(&plan.declared) {
+        plan.report.needs_yes.push(format!("the files have none of the entries of the set {name}, so all are removed"));
+    }
+    if plan.report.needs_yes.len() > CONSEQUENCES_MAX {
+        let more = plan.report.needs_yes.drain(CONSEQUENCES_MAX..).len();
+        plan.report.needs_yes.push(format!("{more} more such consequences"));
     }
     let claim =
         Owners::of_node(node).writes(&name, plan.owned.union(&plan.declared)).map_err(Refusal::bad_parameter)?;

@@ -15,6 +15,8 @@ pub struct Draft {
     pub writes: BTreeMap<Vec<u8>, Option<Value>>,
     /// The changed rules that may leave buffers behind in the Raft log.
     pub rules_with_buffers: BTreeSet<String>,
+    /// The other changed rules. An earlier version of one may have had such buffers.
+    pub other_rules: BTreeSet<String>,
 }
 
 /// A definition with its place in [`Tables`].
@@ -42,7 +44,8 @@ impl InTables for SharedAction {
 
 impl Draft {
     pub fn new(tables: &Tables) -> Draft {
-        Draft { tables: tables.clone(), writes: BTreeMap::new(), rules_with_buffers: BTreeSet::new() }
+        let (writes, rules_with_buffers, other_rules) = Default::default();
+        Draft { tables: tables.clone(), writes, rules_with_buffers, other_rules }
     }
 
     /// Adds or replaces a definition.
@@ -83,6 +86,8 @@ impl Draft {
         let rule = self.tables.rules.by_id.get(id).filter(|_| T::KIND == Rule::KIND);
         if rule.is_some_and(|rule| rule.all_actions().any(|action| action.params.is_at_least_once())) {
             self.rules_with_buffers.insert(id.to_owned());
+        } else if rule.is_some() {
+            self.other_rules.insert(id.to_owned());
         }
         self.writes.insert(T::KIND.key(id), record);
     }

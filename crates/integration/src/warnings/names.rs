@@ -1,5 +1,7 @@
 //! Suggests the known name that a user probably meant by an unknown name.
 
+/// The words between an unknown name and a known one that is similar.
+pub const MISSPELT: &str = "is unknown, and has no effect; did you mean";
 /// Longer names are cut off in a warning.
 const NAME_CHARACTERS_MAX: usize = 80;
 
@@ -18,7 +20,7 @@ const SYNONYMS: &[&[&str]] = &[
 pub fn unknown_name_warning(name: &str, known: &[&str]) -> String {
     let name = shorten_name(name);
     match most_similar_name(&name, known) {
-        Some(other) => format!("`{name}` is unknown, and has no effect; did you mean `{other}`?"),
+        Some(other) => format!("`{name}` {MISSPELT} `{other}`?"),
         None => format!("`{name}` is unknown, and has no effect"),
     }
 }

@@ -4,9 +4,11 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
+use hyper::Method;
 use serde_json::{Value, json};
 
 use super::files::{self, Fault, Files, Secrets};
+use crate::ctl::api_client::percent_encode;
 use crate::ctl::command::{Command, CommandCall, command_table};
 use crate::ctl::failure::{Failure, FailureMessage, Outcome};
 use crate::ctl::options::{self, Parameter, invalid_options};
@@ -24,11 +26,12 @@ const FLAGS: [&str; 6] = ["--dry-run", "--prune", "--yes", "--exit-code", "--che
 
 pub const COMMANDS: &[Command] = command_table! {
     "apply --schema" => schema, "Print the JSON Schema of the files, for editors";
+    "apply --forget <Name>" => forget, "End the ownership of a set whose files are gone or renamed; its entries stay";
     "apply <Path> [Options]" => apply, "Make the cluster match a YAML or JSON file, or all such files below a directory\n\
         --dry-run     show the differences, and change nothing\n\
         --exit-code   with --dry-run: end with 2 if anything differs\n\
         --prune       also remove the entries that the set owns and no longer has\n\
-        --yes         allow it to empty the set, to delete tenants or waiting records, or to remove the key in use\n\
+        --yes         allow the consequences that --dry-run lists, such as the deletion of a tenant or of waiting records\n\
         --name NAME   the name of the set; by default that of the file or directory\n\
         --check       only check the files, without a cluster\n\
         --no-secrets  with --check: do not read the variables and files of secrets";
@@ -39,8 +42,14 @@ fn schema(call: &mut CommandCall<'_>) -> Outcome {
     Ok(writeln!(call.out, "{:#}", files::published_schema())?)
 }
 
+fn forget(call: &mut CommandCall<'_>) -> Outcome {
+    let path = format!("/api/v4/manifest/sets/{}", percent_encode(&call.arg(0)));
+    call.api.send::<Value>(Method::DELETE, &path, None)?;
+    call.print(&json!({"result": "ok"}), "The set is forgotten. Its entries stay.\n")
+}
+
 fn dump(call: &mut CommandCall<'_>) -> Outcome {
-    let manifest: Value = call.api.get("/api/v4/manifest")?;
+    let manifest = files::with_plain_names(call.api.get("/api/v4/manifest")?);
     if call.json { call.print(&manifest, "") } else { Ok(call.out.write_all(files::to_yaml(&manifest).as_bytes())?) }
 }
 
@@ -49,6 +58,9 @@ fn apply(call: &mut CommandCall<'_>) -> Outcome {
     let [dry_run, prune, yes, has_exit_code, only_checks, lacks_secrets] = FLAGS.map(|flag| flags.contains(&flag));
     if let Some(word) = words.iter().find(|word| word.starts_with('-') && !word.starts_with("--name")) {
         return Err(invalid_options(&format!("apply has no option {}", word.split('=').next().unwrap_or_default())));
+    }
+    if matches!(words[..], [first, second, ..] if !first.starts_with('-') && !second.starts_with('-')) {
+        return Err(invalid_options("apply takes one file, or one directory with several"));
     }
     let given = options::parse(&words, &[Parameter::long("the file", "")], &[Parameter::long("name", "--name")])?;
     if (has_exit_code && !dry_run) || (lacks_secrets && !only_checks) {
@@ -80,7 +92,8 @@ fn apply(call: &mut CommandCall<'_>) -> Outcome {
         call.api.warnings.extend(report.warnings.iter().cloned());
     }
     call.print(&report, describe(&report))?;
-    if has_exit_code && !report.changes.is_empty() { Err(Failure::Differs) } else { Ok(()) }
+    let differs = !report.changes.is_empty() || !report.needs_yes.is_empty();
+    if has_exit_code && differs { Err(Failure::Differs) } else { Ok(()) }
 }
 
 fn check(call: &mut CommandCall<'_>, files: &Files, manifest: Value) -> Outcome {
@@ -136,7 +149,7 @@ fn describe(report: &Report) -> String {
         (orphans > 0)
             .then(|| format!("Still in effect, but no longer in the files (?): {orphans}. --prune removes them.\n")),
     );
-    let needs = report.needs_yes.iter().filter(|_| report.dry_run);
-    text.extend(needs.map(|it| format!("This needs --yes: {}.\n", escape_control_characters(it))));
+    let start = if report.dry_run { "This needs --yes" } else { "Allowed by --yes" };
+    text.extend(report.needs_yes.iter().map(|it| format!("{start}: {}.\n", escape_control_characters(it))));
     text
 }

@@ -57,6 +57,7 @@ fn next_step(error: &str) -> Option<&'static str> {
             "Check --server: the API has the port 8081 as shipped. --cacert FILE trusts a private CA."
         }
         "unauthorized" => "Check FLOCKMQ_API_KEY. On a node, `flockmq mgmt insert ID NAME` makes a key.",
+        "too_many_requests" => "Check FLOCKMQ_API_KEY, and try again in a minute.",
         "forbidden" => "Use another key. On a node, `flockmq mgmt role ID ROLE` changes the role of this one.",
         "only_on_node" => "Run the command on a node, without --server.",
         "nodedown" | "no_quorum" | "cluster_not_ready" => "`flockmq cluster doctor` shows the state of the members.",

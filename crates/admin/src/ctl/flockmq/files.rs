@@ -15,7 +15,7 @@ use std::{fmt, fs};
 
 use serde::Serialize;
 use serde_json::{Value, json};
-pub use typing::{Secrets, published_schema};
+pub use typing::{Secrets, published_schema, with_plain_names};
 pub use writing::to_yaml;
 
 use crate::manifest::plan::Problem;

@@ -77,6 +77,9 @@ fn check_change(
     let (EntryKey(section, name, ..), field) = (&it.key, secret_field(it.key.0));
     match it.secret.as_deref().filter(|_| !is_same_secret) {
         None if known.is_none() => return Err(("", format!("a new entry needs {field}, {field}_env or {field}_file"))),
+        None if it.secret.is_none() && known.is_some_and(|known| known.tenant != it.account.tenant) => {
+            return Err(super::moved_without_secret(field));
+        }
         Some(secret) if !(1..=PASSWORD_BYTES_MAX).contains(&secret.len()) => {
             return Err((field, format!("a {field} has 1 to {PASSWORD_BYTES_MAX} bytes")));
         }
@@ -98,7 +101,7 @@ fn check_change(
 pub async fn plan(admin: &Admin, declared: Vec<Declared>, request: &Request, plan: &mut Plan) -> Result<Writes> {
     let find = |key: &EntryKey| admin.accounts.find(kind_of(key.0), &key.1);
     let is_caller = |key: &EntryKey| request.port == Some(kind_of(key.0)) && request.account == key.1;
-    progress::begin_step("comparing accounts", declared.len());
+    progress::begin_step("comparing accounts and keys", declared.len());
     let pairs = Vec::from_iter(declared.into_iter().map(|it| (find(&it.key), it)));
     let compared = progress::map_in_parallel(pairs, |(known, it)| match (known, &it.secret) {
         (Some(known), Some(secret)) => passwords::verify(&known.hash, secret.as_bytes()),

@@ -32,3 +32,8 @@ fn login_of<'a>(
 fn split_tenant(stored: &str) -> (Option<String>, &str) {
     mqtt::tenant::split(stored).map_or((None, stored), |(tenant, name)| (Some(tenant.to_owned()), name))
 }
+
+/// The stored secret may be one that the former tenant has chosen.
+fn moved_without_secret(field: &str) -> Mistake {
+    ("tenant", format!("this login exists with another tenant or none; to move it, give its {field} too"))
+}

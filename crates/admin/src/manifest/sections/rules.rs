@@ -14,7 +14,7 @@ use crate::manifest::backlog::{self, Buffer};
 use crate::manifest::entries::{ActionEntry, DialectName, ResourceEntry, RuleEntry};
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Mistake, Plan, differing};
-use crate::manifest::progress;
+use crate::manifest::{concealed, progress};
 use crate::rest::{Code, Refusal};
 use crate::rule_engine::declared::find_mistake;
 use crate::rule_engine::draft::Draft;
@@ -89,7 +89,7 @@ impl<'a> Planner<'a> {
             description: entry.description.clone(),
             created_at: self.creation_time(earlier.map(|it| it.created_at)),
             disabled: entry.enabled == Some(false),
-            annotations: earlier.map(|it| it.annotations.clone()).unwrap_or_default(),
+            annotations: concealed::annotate(earlier.map(|it| &it.annotations), &entry.concealed),
         });
         let fields = catalog::resource_type(&resource.type_name).map_err(|why| ("type", why))?.fields;
         if earlier.is_some_and(|earlier| earlier.type_name != resource.type_name) {
@@ -98,6 +98,7 @@ impl<'a> Planner<'a> {
         self.draft.tables.expand_resource(&mut resource);
         let in_config = |why| ("config", why);
         if self.dialect.is_some() {
+            earlier.iter().for_each(|old| concealed::restore(&mut resource.config, &old.config, &entry.concealed));
             let masked = earlier.cloned().map(mask_resource_secrets);
             add_omitted_secrets(&mut resource.config, masked.as_ref().map(|it| &it.config), fields);
             secrets::restore_resource_secrets(&mut resource, earlier).map_err(in_config)?;
@@ -115,13 +116,12 @@ impl<'a> Planner<'a> {
             names.extend(differing([
                 ("enabled", is_switched),
                 ("description", earlier.description != resource.description),
+                ("concealed", earlier.annotations != resource.annotations),
             ]));
             names
         });
         if plan.compare(&key, changed) {
-            warnings::for_resource(&resource)
-                .into_iter()
-                .for_each(|it| plan.warn(format!("resource {}: {it}", entry.id)));
+            warn(plan, &format!("resource {}", entry.id), warnings::for_resource(&resource)).map_err(in_config)?;
             self.draft.put(resource.clone()).map_err(|why| ("id", why))?;
             self.writes.resources.push(resource);
         }
@@ -144,7 +144,7 @@ impl<'a> Planner<'a> {
                 .or(self.dialect)
                 .or([Dialect::Classic, Dialect::Extended].into_iter().find(compiles))
                 .unwrap_or_default(),
-            annotations: earlier.map(|it| it.annotations.clone()).unwrap_or_default(),
+            annotations: concealed::annotate(earlier.map(|it| &it.annotations), &entry.concealed),
         };
         rule.pass_dialect_to_actions();
         self.draft.tables.expand_rule(&mut rule);
@@ -154,6 +154,8 @@ impl<'a> Planner<'a> {
         refuse_guess(masked.as_ref(), &rule, &ids)?;
         if self.dialect.is_some() {
             for_each_action_mut(&mut rule.actions, &mut |action| {
+                let stored = earlier.into_iter().flat_map(Rule::all_actions).find(|old| old.id == action.id);
+                stored.iter().for_each(|old| concealed::restore(&mut action.params, &old.params, &entry.concealed));
                 let old = masked.iter().flat_map(Rule::all_actions).find(|old| old.id == action.id);
                 let fields = secrets::action_fields(&action.name);
                 add_omitted_secrets(&mut action.params, old.map(|it| &it.params), &fields);
@@ -184,7 +186,7 @@ impl<'a> Planner<'a> {
             found = warnings::warnings_for_actions(&statement, &rule.actions, &resources);
         }
         if plan.compare(&key, earlier.map(|earlier| changed_fields(earlier, &rule))) {
-            found.into_iter().for_each(|warning| plan.warn(format!("rule {}: {warning}", entry.id)));
+            warn(plan, &format!("rule {}", entry.id), found).map_err(|why| ("actions", why))?;
             self.draft.put_rule_with_its_actions(rule.clone()).map_err(|why| ("id", why))?;
             if let Some(earlier) = earlier {
                 plan.endangered_buffers.extend(shrinking_buffers(earlier, &rule));
@@ -245,6 +247,12 @@ impl<'a> Planner<'a> {
             }
         }
     }
+}
+
+/// Passes the warnings about an entry on. A misspelt parameter is a mistake, as nobody reads the warnings of a pipeline.
+fn warn(plan: &mut Plan, entry: &str, found: Vec<String>) -> Result<(), String> {
+    found.iter().for_each(|warning| plan.warn(format!("{entry}: {warning}")));
+    found.into_iter().find(|warning| warning.contains(warnings::MISSPELT)).map_or(Ok(()), Err)
 }
 
 fn to_action(ActionEntry { id, name, params, fallbacks }: &ActionEntry) -> Action {
@@ -313,6 +321,7 @@ fn changed_fields(old: &Rule, new: &Rule) -> Vec<String> {
         ("enabled", old.enabled != new.enabled),
         ("on_action_failed", old.on_action_failed != new.on_action_failed),
         ("description", old.description != new.description),
+        ("concealed", old.annotations != new.annotations),
         ("actions", !is_alike),
     ]);
     names.extend(
@@ -379,15 +388,19 @@ pub fn dump(tables: &Tables) -> (Vec<ResourceEntry>, Vec<RuleEntry>) {
     }
     let resource = |mut resource: Resource| {
         resource.collapse();
+        let concealed = concealed::names_in(&resource.annotations);
+        concealed::mask(&mut resource.config, &concealed);
         let Resource { id, type_name, config, description, disabled, .. } = mask_resource_secrets(resource);
-        ResourceEntry { id, type_name, description, enabled: disabled.then_some(false), config: config.0 }
+        ResourceEntry { id, type_name, description, enabled: disabled.then_some(false), config: config.0, concealed }
     };
     let rule = |mut rule: Rule| {
         rule.collapse();
+        let concealed = concealed::names_in(&rule.annotations);
+        for_each_action_mut(&mut rule.actions, &mut |action| concealed::mask(&mut action.params, &concealed));
         let Rule { id, rawsql, actions, enabled, on_action_failed, description, dialect, .. } = mask_rule_secrets(rule);
         let dialect = Some(if dialect.is_classic() { DialectName::Classic } else { DialectName::Extended });
         let (actions, enabled) = (actions.into_iter().map(action).collect(), (!enabled).then_some(false));
-        RuleEntry { id, description, enabled, dialect, rawsql, on_action_failed, actions }
+        RuleEntry { id, description, enabled, dialect, rawsql, on_action_failed, actions, concealed }
     };
     let mut rules = tables.rules.all();
     rules.sort_by_key(|rule| rule.created_at);

@@ -64,7 +64,9 @@ pub async fn plan(admin: &Admin, entries: &[TenantEntry], plan: &mut Plan) -> Wr
     let mut all = BTreeSet::from_iter(dump(node).into_iter().map(|tenant| tenant.name));
     let removed = plan.removals(SECTION, |key| all.contains(&key.1));
     for EntryKey(_, name, ..) in &removed {
-        plan.report.needs_yes.push(format!("the tenant {name} is deleted with all its data"));
+        plan.report
+            .needs_yes
+            .push(format!("the tenant {name} is deleted with all its data and logins, also those of other sets"));
         all.remove(name);
     }
     all.extend(entries.iter().map(|entry| entry.name.clone()));

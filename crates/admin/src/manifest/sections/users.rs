@@ -158,6 +158,9 @@ fn compare(node: &Node, user: &Declared) -> std::result::Result<Option<(User, Ve
         let missing = || ("", "a new user needs password, password_env, password_file or password_hash".to_owned());
         return (entry.password.is_some() || hash.is_some()).then_some(None).ok_or_else(missing);
     };
+    if is_moved && entry.password.is_none() && hash.is_none() {
+        return Err(super::moved_without_secret("password"));
+    }
     if entry.scram && known.scram.is_none() && entry.password.is_none() {
         return Err(("scram", "SCRAM needs the password again".to_owned()));
     }

@@ -13,6 +13,8 @@ use crate::manifest::entries::Manifest;
 
 /// The endings of a field that names the place of a secret.
 const SOURCES: [&str; 2] = ["_env", "_file"];
+/// `NAME_env: {value: TEXT}` is a parameter or header whose own name has such an ending.
+const PLAIN: &str = "value";
 const SECRET_BYTES_MAX: u64 = 512 << 10;
 const TIMES: [&str; 2] = ["until", "expired"];
 
@@ -66,11 +68,13 @@ pub struct Reader {
     pub faults: Vec<LineFault>,
     /// See [`super::Files::conceal`].
     pub secrets: Vec<String>,
+    /// The parameters and headers of the present resource or rule that have come from a variable or file.
+    concealed: Vec<Value>,
 }
 
 impl Reader {
     pub fn new(mode: Secrets) -> Reader {
-        Reader { mode, directory: PathBuf::new(), faults: Vec::new(), secrets: Vec::new() }
+        Reader { mode, directory: PathBuf::new(), faults: Vec::new(), secrets: Vec::new(), concealed: Vec::new() }
     }
 
     pub fn refuse(&mut self, line: u32, message: impl Into<String>) -> Value {
@@ -123,6 +127,10 @@ impl Reader {
                 self.refuse(line, format!("{name} is given twice"));
             }
         }
+        if known["concealed"].is_object() && !self.concealed.is_empty() {
+            let named = fields.entry("concealed").or_insert(json!([])).as_array_mut();
+            named.into_iter().for_each(|all| all.append(&mut self.concealed));
+        }
         let mut required = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
         if let Some(name) = required.find(|name| !fields.contains_key(*name)).filter(|_| self.faults.len() == faults) {
             let choices = choices(resolve(&known[name])).join(", ");
@@ -168,7 +176,9 @@ impl Reader {
                 let mut fields = Map::new();
                 for (key, line, value) in node.fields() {
                     let (name, value) = match split_source(key).filter(|_| may_name_secrets) {
+                        Some(_) if let Some(text) = value.field(PLAIN) => (key, self.read_parameters(text, false)),
                         Some((name, source)) => {
+                            self.concealed.push(name.into());
                             (name, self.read_concealed(source, line, value, name.ends_with("file")))
                         }
                         None if value.is_null() && value.text() != Some("null") => (key, self.refuse(line, NO_VALUE)),
@@ -283,4 +293,20 @@ fn unknown_field(key: &str, value: &Node, known: &Value) -> String {
         Some(meant) => format!("there is no field {key:.60}; did you mean {meant}?"),
         None => format!("there is no field {key:.60}; the fields are {}", Vec::from_iter(names()).join(", ")),
     }
+}
+
+/// Marks the parameters and headers of a dump whose names would read as those of a variable or file.
+pub fn with_plain_names(mut manifest: Value) -> Value {
+    fn mark(value: &mut Value, has_parameters: bool) {
+        value.as_array_mut().into_iter().flatten().for_each(|item| mark(item, false));
+        for (name, field) in value.as_object_mut().into_iter().flatten() {
+            if has_parameters && split_source(name).is_some() {
+                *field = json!({PLAIN: field.take()});
+            } else {
+                mark(field, if has_parameters { name == "headers" } else { name == "config" || name == "params" });
+            }
+        }
+    }
+    mark(&mut manifest, false);
+    manifest
 }
