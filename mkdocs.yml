@@ -37,6 +37,7 @@ extra:
     guide/mqtt-features.md#online-status-with-a-retained-will: [wills, LWT, testament] # the search ignores "will" in texts
     guide/sessions.md: [offline, persistence, durable]
     guide/single-sign-on.md: [OAuth, Azure]
+    guide/streams.md: [replay, history]
     guide/tenants.md: [tenancy, multitenancy]
     guide/upgrade.md#downgrade: [rollback]
 
@@ -66,6 +67,8 @@ nav:
       - guide/applications.md
       - guide/mqtt-features.md
       - guide/sessions.md
+      - guide/streams.md
+      - guide/work-queues.md
       - guide/listeners.md
       - guide/topic-rewriting.md
   - Security:

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
 # passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=shipped, ONLY=rules,
-# ONLY=gateways, ONLY=tenants, ONLY=views and ONLY=sinks run the commands of these names, which a full run includes. ONLY=operations runs that command, which it does not.
+# ONLY=gateways, ONLY=tenants, ONLY=views, ONLY=streams and ONLY=sinks run the commands of these names, which a full run includes. ONLY=operations runs that command, which it does not.
 # ONLY=compare runs all loads and nothing else, and ONLY=NAME,… some loads. ROUNDS=n repeats each. EMQX44=DIR adds an installation of EMQ X 4.4.
 #
 # BUILD=release measures the release instead of the quicker profile `measure`. ONLY=build ends when the programs are built.
@@ -51,6 +51,11 @@ for command in tenants views; do
 	"$bench" "$command" --ours "$ours" ${ONLY:+${PARTS:+--parts "$PARTS"}} ${ROUNDS:+--rounds "$ROUNDS"}
 	[[ -z ${ONLY:-} ]] || exit 0
 done
+if [[ ${ONLY:-streams} == streams ]]; then
+	nats=$(target_dir)/nats/usr/sbin/nats-server
+	"$bench" streams --ours "$ours" $([[ -x $nats ]] && echo --peer "nats-server=$nats") ${ONLY:+${PARTS:+--parts "$PARTS"}} ${ROUNDS:+--rounds "$ROUNDS"}
+	[[ -z ${ONLY:-} ]] || exit 0
+fi
 if [[ ${ONLY:-sinks} == sinks ]]; then
 	"$bench" sinks --ours "$ours" ${ONLY:+${PARTS:+--parts "$PARTS"}} ${ROUNDS:+--rounds "$ROUNDS"} \
 		${BACKLOG_MB:+--backlog "$BACKLOG_MB"}

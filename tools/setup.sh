@@ -220,19 +220,21 @@ heavy_sinks() {
 	conda s3 seaweedfs=4.18
 	conda minio minio-server
 	python_package chdb chdb 'chdb-core==26.*'
-	timescaledb
+	debian_13 timescaledb "postgresql-17-timescaledb postgresql-17" usr/lib/postgresql/17/bin/{initdb,postgres,psql}
 }
 
-# PostgreSQL 17 with TimescaleDB, which only Debian 13 has. They are unpacked with their libraries into a folder of cargo's target
-# directory, by an apt with a state of its own. Each program is replaced by a script that runs it with these libraries.
-timescaledb() {
-	local to mirror name deb loader libraries own
-	to=$(target_dir)/timescaledb
+# debian_13 FOLDER PACKAGES PROGRAM... : unpacks packages of Debian 13 with their libraries into a folder of cargo's target directory,
+# by an apt with a state of its own. Each program is replaced by a script that runs it with these libraries.
+debian_13() {
+	local to mirror name deb loader libraries own packages
+	to=$(target_dir)/$1
+	read -ra packages <<<"$2"
+	shift 2
 	[[ ! -e $to/installed ]] || return 0
 	apt_update
 	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
-	[[ -n $mirror ]] || { say "no mirror of Debian to install TimescaleDB: its test will be skipped"; return 0; }
-	say "installing TimescaleDB"
+	[[ -n $mirror ]] || { say "no mirror of Debian to install ${packages[0]}: it is left out"; return 0; }
+	say "installing ${packages[0]}"
 	rm -rf "$to"
 	mkdir -p "$to"/apt/{lists,archives}/partial
 	: >"$to/apt/status"
@@ -240,12 +242,12 @@ timescaledb() {
 	own=(-o "Dir::Etc::sourcelist=$to/apt/sources.list" -o Dir::Etc::sourceparts=- -o "Dir::State::lists=$to/apt/lists"
 		-o "Dir::Cache=$to/apt" -o "Dir::State::status=$to/apt/status")
 	quiet "apt-get could not fetch the lists of Debian 13" apt_get "${own[@]}" update
-	quiet "apt-get could not download TimescaleDB" apt_get "${own[@]}" install -y --download-only --no-install-recommends postgresql-17-timescaledb postgresql-17
+	quiet "apt-get could not download ${packages[0]}" apt_get "${own[@]}" install -y --download-only --no-install-recommends "${packages[@]}"
 	for deb in "$to"/apt/archives/*.deb; do dpkg-deb -x "$deb" "$to"; done
 	rm -rf "$to/apt"
 	loader=$(find "$to"/usr/lib/*-linux-gnu -maxdepth 1 -name 'ld-linux*' -print -quit)
 	libraries=${loader%/*}
-	for name in "$to"/usr/lib/postgresql/17/bin/{initdb,postgres,psql}; do
+	for name in "${@/#/$to/}"; do
 		mv "$name" "$name.real"
 		printf '#!/bin/sh\nexec "%s" --library-path "%s" --argv0 "$0" "$0.real" "$@"\n' "$loader" "$libraries" >"$name"
 		chmod +x "$name"
@@ -359,6 +361,7 @@ bench)
 	mosquitto_broker
 	command -v valgrind >/dev/null || apt valgrind
 	[[ -x /usr/sbin/nginx ]] || without_service nginx
+	debian_13 nats nats-server usr/sbin/nats-server
 	;;
 install) lab; install ;;
 containers) containers ;;

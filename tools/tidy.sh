@@ -15,8 +15,9 @@ cluster:
 consensus:
 store:
 model: mqtt cluster consensus config
-replica: mqtt cluster consensus config model
-broker: mqtt cluster consensus config model replica
+streams: mqtt consensus model
+replica: mqtt cluster consensus config model streams
+broker: mqtt cluster consensus config model streams replica
 control: mqtt cluster consensus broker config
 rules: mqtt
 pipeline: mqtt broker
@@ -52,13 +53,13 @@ for dir in crates/*/; do
 		[[ " ${row#*:} " == *" $u "* ]] || fault "crate $crate uses $u; allowed:${row#*:}"
 	done
 done
-for crate in mqtt cluster consensus model replica broker control rules pipeline protocols store config sim; do
+for crate in mqtt cluster consensus model streams replica broker control rules pipeline protocols store config sim; do
 	! $CARGO tree --locked -p "flockmq-$crate" -e normal --prefix none 2>/dev/null | grep -q '^tokio v' ||
 		fault "crate $crate reaches tokio"
 done
 
 # Pure crates use no clock, sockets, threads, files or unsafe code. A socket address is plain data. config reads files.
-for crate in mqtt cluster consensus model replica broker control rules pipeline protocols config; do
+for crate in mqtt cluster consensus model streams replica broker control rules pipeline protocols config; do
 	files='|fs'
 	[[ $crate == config ]] && files=
 	grep -q '^#!\[forbid(unsafe_code)\]' crates/$crate/src/lib.rs || fault "crates/$crate/src/lib.rs lacks #![forbid(unsafe_code)]"

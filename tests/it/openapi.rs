@@ -344,6 +344,35 @@ POST cluster/join {"node":"OTHER"}
 POST cluster/force-leave {"node":"OTHER"}
 "##;
 
+const DECLARATIONS: &str = r#"
+POST streams {"name":"s","filter":"job"}
+PUT streams/s {"max_age":"1h"}
+POST queues {"name":"q","filter":"job"}
+PUT queues/q {"max_deliveries":1}
+POST mqtt/publish {"topic":"job","payload":"x","qos":1}
+"#;
+
+const DECLARED: &str = "
+GET streams
+GET streams/s
+GET streams/s/messages
+GET queues
+GET queues/q
+GET queues/q/dead_letters
+POST queues/q/dead_letters/resend
+DELETE queues/q/dead_letters
+DELETE queues/q
+DELETE streams/s
+";
+
+fn crash_on_a_job(node: &Node) {
+    let mut worker = node.connect("worker").expiry(600).open();
+    worker.acknowledge_by_hand();
+    worker.subscribe("$share/q/job", 1).message();
+    drop(worker);
+    until("the job is a dead letter", || node.json(&["queues", "list"])[0]["dead_letters"] == 1);
+}
+
 /// Leaves a client with a message in flight, and returns the request that removes it.
 fn removal_of_a_message(node: &Node) -> String {
     let mut stalled = node.connect("stalled").keep().open();
@@ -433,6 +462,9 @@ fn every_path_answers_as_the_document_says() {
     ));
     call(VIEWS);
     call(&removal_of_a_message(&node));
+    call(DECLARATIONS);
+    crash_on_a_job(&node);
+    call(DECLARED);
     [CHANGES, REMOVALS].into_iter().for_each(&mut call);
     call(r#"POST messages/watches {"topic":"a"}"#);
     let watch = ask("POST /api/v4/messages/watches", r#"{"topic":"b"}"#).json();

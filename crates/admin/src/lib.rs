@@ -8,6 +8,7 @@ mod api;
 mod audit;
 mod concealing;
 pub mod ctl;
+mod declared;
 mod draining;
 mod exposures;
 mod http;

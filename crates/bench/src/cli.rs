@@ -17,8 +17,8 @@ use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
 use crate::{
-    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, shipped, sinks, soak, tables,
-    tenants, tls, transports, views,
+    Fallible, chaos, compare, durable, gateways, operations, process, relay, rules, shipped, sinks, soak, streams,
+    tables, tenants, tls, transports, views,
 };
 use commands::command;
 
@@ -51,6 +51,7 @@ pub fn main() -> ExitCode {
         Some(("sinks", m)) => run_parts(m, sinks::PARTS),
         Some(("gateways", m)) => run_parts(m, gateways::PARTS),
         Some(("tenants", m)) => run_parts(m, tenants::PARTS),
+        Some(("streams", m)) => run_parts(m, streams::PARTS),
         Some(("views", m)) => run_parts(m, views::PARTS),
         Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
@@ -362,6 +363,14 @@ mod tests {
         let words = "emqx_bench views --scale 0.005 --rounds 1 --ours".split(' ').chain(program.to_str());
         let m = command().try_get_matches_from(words).unwrap();
         run_parts(m.subcommand_matches("views").unwrap(), views::PARTS).unwrap();
+    }
+
+    #[test]
+    fn streams_are_measured_at_a_small_size() {
+        let program = std::env::current_exe().unwrap().with_file_name("../emqx");
+        let words = "emqx_bench streams --scale 0.005 --rounds 1 --ours".split(' ').chain(program.to_str());
+        let m = command().try_get_matches_from(words).unwrap();
+        run_parts(m.subcommand_matches("streams").unwrap(), streams::PARTS).unwrap();
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod sinks;
 mod soak;
 mod socket_options;
 pub mod stream;
+mod streams;
 mod tables;
 mod tenants;
 mod tls;

@@ -253,6 +253,10 @@ pub trait StorageEffects {
     /// Searches retained messages, as [`model::retained::Retained::matches`] does.
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool;
 
+    /// Passes a demand to [`streams::readers::serve`], which answers a read with [`crate::Shard::on_stream_read`]. Only a shard
+    /// whose catalog has had a stream, or whose sessions have a reader, calls it.
+    fn read_stream(&mut self, _demand: streams::readers::Demand) {}
+
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
     /// disk, [`crate::Shard::on_hold_released`] is called with the ticket. Returns false if there is no capacity for it. Called where
     /// [`crate::Settings::delayed`] is set.

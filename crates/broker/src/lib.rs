@@ -13,6 +13,7 @@ mod shard;
 mod stubs;
 
 pub use ::replica;
+pub use ::streams;
 pub use clients::directory::Directory;
 pub use clients::pending_conn::{ConnInfo, validate_connect};
 pub use clients::tickets::Tickets;

@@ -5,6 +5,7 @@ pub mod exclusive;
 pub(crate) mod group_backlog;
 pub(crate) mod lookup;
 pub(crate) mod publication_marks;
+pub(crate) mod stream_reads;
 pub(crate) mod subscriptions;
 pub(crate) mod targets;
 

@@ -33,6 +33,7 @@ mod fan_out;
 mod features;
 mod forward;
 mod gateway;
+mod history;
 mod in_place;
 mod late_input;
 mod observe;

@@ -18,6 +18,7 @@ use crate::reader::Reader;
 use crate::secrets::{hide_secrets_in_message, is_secret};
 use crate::settings::Settings;
 use crate::settings::modules::Modules;
+use crate::table::Kind;
 use crate::values::Values;
 use crate::warnings::warnings;
 use crate::{emqx5, lines, shipped, suggest, text_file, value};
@@ -202,7 +203,7 @@ impl<'a> Loader<'a> {
     /// Moves the values that were read from the files into new [`Layers`].
     fn take_layers(&mut self, environment: &Environment) -> Layers {
         if environment.prefers_loopback && shipped::uses_built_in_config(self.root) {
-            shipped::confine_to_loopback(&mut self.values);
+            confine_to_loopback(&mut self.values);
         }
         let files = Arc::new(std::mem::take(&mut self.values));
         Layers { files, environment: Arc::new(environment.clone()), ..Layers::default() }
@@ -478,4 +479,17 @@ impl<'a> Loader<'a> {
             self.add_problem(Phase::Datatypes, Some(origin), Some(&key), why);
         }
     }
+}
+
+/// Moves all ports that the built-in files open to 127.0.0.1.
+fn confine_to_loopback(values: &mut Values) {
+    for (key, (value, _)) in &mut values.entries {
+        let is_address =
+            key == "mqtt.sn.port" || find_declaration(key).is_some_and(|(_, row)| matches!(row.kind, Kind::Listen));
+        if let Some(port) = value.trim_start_matches("0.0.0.0:").parse::<u16>().ok().filter(|_| is_address) {
+            *value = format!("127.0.0.1:{port}");
+        }
+    }
+    let origin = Origin::Line { file: "etc/emqx.conf".to_owned(), line: 1 };
+    values.entries.insert("node.dist_use_interface".to_owned(), ("127.0.0.1".to_owned(), origin));
 }

@@ -2,10 +2,6 @@
 
 use std::path::Path;
 
-use crate::groups::find_declaration;
-use crate::table::Kind;
-use crate::{Origin, Values};
-
 /// The cookie of the shipped configuration, which everybody knows.
 pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
 
@@ -54,19 +50,6 @@ pub(crate) fn fallback_text(file: &Path) -> Option<&'static str> {
     let (path, text) = FILES.iter().find(|(path, _)| file.ends_with(path))?;
     let root = file.ancestors().nth(Path::new(path).components().count())?;
     uses_built_in_config(root).then_some(text)
-}
-
-/// Moves all ports that the built-in files open to 127.0.0.1.
-pub(crate) fn confine_to_loopback(values: &mut Values) {
-    for (key, (value, _)) in &mut values.entries {
-        let is_address =
-            key == "mqtt.sn.port" || find_declaration(key).is_some_and(|(_, row)| matches!(row.kind, Kind::Listen));
-        if let Some(port) = value.trim_start_matches("0.0.0.0:").parse::<u16>().ok().filter(|_| is_address) {
-            *value = format!("127.0.0.1:{port}");
-        }
-    }
-    let origin = Origin::Line { file: "etc/emqx.conf".to_owned(), line: 1 };
-    values.entries.insert("node.dist_use_interface".to_owned(), ("127.0.0.1".to_owned(), origin));
 }
 
 #[cfg(test)]

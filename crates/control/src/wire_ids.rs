@@ -30,7 +30,7 @@ pub const ACCESS: MapId = MapId(2);
 /// Registrations of devices.
 pub const REGISTRATIONS: MapId = MapId(3);
 
-/// The capabilities of this node in a handshake. Every member has all of them, but release 0.5 still looks for the last three.
+/// The capabilities of this node in a handshake. Release 0.5 has the first five, and still looks for the bits 2 to 4.
 ///
 /// | bit | the node |
 /// |---|---|
@@ -39,7 +39,9 @@ pub const REGISTRATIONS: MapId = MapId(3);
 /// | 2 | can take part in twelve session groups (ADR 0091) |
 /// | 3 | is of a later release than 0.4 |
 /// | 4 | keeps tenants apart (ADR 0136) |
-pub const CAPABILITIES: u64 = 0b1_1111;
+/// | 5 | applies the requests of streams and declared queues (ADR 0155) |
+pub const CAPABILITIES: u64 = 0b1_1111 | KNOWS_STREAMS;
+pub const KNOWS_STREAMS: u64 = 1 << 5;
 
 /// One-way message that carries a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;

@@ -28,7 +28,7 @@ export const scope = () => account.value?.tenant || visited.value;
 /** The address of a request. @param {string} path @param {Record<string, string | number | boolean | undefined>} [query] */
 export function urlOf(path, query = {}) {
   const isOwnLogin = path === "auth" || path === `change_pwd/${account.value?.username}`;
-  const all = Object.entries({ ...query, _tenant: isOwnLogin ? "" : visited.value });
+  const all = Object.entries({ ...query, _tenant: isOwnLogin ? "" : visited.value || query._tenant });
   const given = all.filter(([, value]) => value !== undefined && value !== "");
   const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
   return `api/v4/${path}${text && "?"}${text}`;

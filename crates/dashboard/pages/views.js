@@ -19,6 +19,7 @@ import { Plugins } from "./views/plugins.js";
 import { Rules } from "./views/rules.js";
 import { Security } from "./views/security.js";
 import { Settings } from "./views/settings.js";
+import { Streams } from "./views/streams.js";
 import { OwnUsage } from "./views/tenants/usage.js";
 import { Tenants } from "./views/tenants.js";
 import { Topics } from "./views/topics.js";
@@ -49,6 +50,7 @@ const GROUPS = [
     views: [
       { path: "clients", title: () => t("Clients"), page: Clients, audience: "all" },
       { path: "topics", title: () => t("Topics"), page: Topics, audience: "all" },
+      { path: "streams", title: () => t("Streams and queues"), page: Streams, audience: "all" },
       { path: "rules", title: () => t("Rules"), page: Rules },
       { path: "try", title: () => t("Try MQTT"), page: Try },
     ],

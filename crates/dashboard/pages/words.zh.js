@@ -11,6 +11,7 @@ import { queues } from "./zh/queues.js";
 import { rules } from "./zh/rules.js";
 import { shared } from "./zh/shared.js";
 import { sso } from "./zh/sso.js";
+import { streams } from "./zh/streams.js";
 import { tenants } from "./zh/tenants.js";
 import { tree } from "./zh/tree.js";
 
@@ -29,4 +30,5 @@ export const chinese = {
   ...tenants,
   ...sso,
   ...tree,
+  ...streams,
 };

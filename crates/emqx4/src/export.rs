@@ -177,6 +177,8 @@ impl ImportedData {
         self.setting_files = files.map_err(|_| unreadable("setting_files".into()))?.unwrap_or_default();
         let sets = serde_json::from_value::<Option<_>>(own["applied_sets1"].clone());
         self.applied_sets = sets.map_err(|_| unreadable("applied_sets1".into()))?.unwrap_or_default();
+        let declared = serde_json::from_value::<Option<_>>(own["declared1"].clone());
+        self.declared = declared.map_err(|_| unreadable("declared1".into()))?.unwrap_or_default();
         let deleted = serde_json::from_value::<Option<_>>(own[DELETED_TENANTS].clone());
         self.deleted_tenants = deleted.map_err(|_| unreadable(DELETED_TENANTS.into()))?.unwrap_or_default();
         for (list, parse) in [

@@ -93,6 +93,7 @@ impl ImportedData {
     pub fn retain_tenants(&mut self, is_wanted: impl Fn(Option<&str>) -> bool) {
         self.more_records
             .retain(|it| is_wanted(TenantRecord::parse(&it.key, &it.value).map(|(name, _)| name).as_deref()));
+        self.declared.retain(|id, _| is_wanted(id.split_once(' ').and_then(|(_, name)| mqtt::tenant::of(name))));
         self.retained.retain(|message| is_wanted(mqtt::tenant::of(message.view().topic)));
     }
 

@@ -27,6 +27,8 @@ pub struct ExportWriter<W: Write> {
     pub setting_files: BTreeMap<String, String>,
     /// See [`crate::ImportedData::applied_sets`].
     pub applied_sets: BTreeMap<String, Value>,
+    /// See [`crate::ImportedData::declared`].
+    pub declared: BTreeMap<String, Value>,
     /// The records of tenants. The lists of [`ExportWriter::write`] must have only those of the platform.
     pub tenants: ExportedTenants,
 }
@@ -40,6 +42,7 @@ impl<W: Write> ExportWriter<W> {
             acl_file: None,
             setting_files: BTreeMap::new(),
             applied_sets: BTreeMap::new(),
+            declared: BTreeMap::new(),
             tenants: ExportedTenants::default(),
         }
     }
@@ -130,6 +133,9 @@ impl<W: Write> ExportWriter<W> {
         }
         if !self.applied_sets.is_empty() {
             writeln!(self.out, "\"applied_sets1\":{},", json!(self.applied_sets))?;
+        }
+        if !self.declared.is_empty() {
+            writeln!(self.out, "\"declared1\":{},", json!(self.declared))?;
         }
         if !self.setting_files.is_empty() {
             writeln!(self.out, "\"setting_files\":{},", json!(self.setting_files))?;

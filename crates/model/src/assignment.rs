@@ -8,6 +8,8 @@ use sha2::{Digest, Sha256};
 
 /// The start of a marker, with the number of its format. The login in hexadecimal digits, a `/` and the filter follow.
 const PREFIX: &str = "$assigned1+";
+/// The start of the other kind of marker, which has the position of a subscription in a stream (ADR 0155).
+pub const CURSOR_PREFIX: &str = "$assigned1+@";
 const DIGITS: usize = 32;
 /// Maximum length of an assigned filter with its group and mountpoint, so that its marker fits the stored formats.
 pub const ASSIGNED_BYTES_MAX: usize = u16::MAX as usize - PREFIX.len() - DIGITS - 1;

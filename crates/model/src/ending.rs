@@ -67,6 +67,8 @@ pub enum ConnectionEndCause {
     Evacuated,
     /// This node could not keep the client's replicated session up to date.
     NoQuorum,
+    /// The client has jobs of a declared queue, and has acknowledged nothing for too long.
+    AckTimeout,
     /// The client's session moves from memory into the Raft log.
     Adopted,
     /// The client's listener was removed from the settings.
@@ -98,9 +100,17 @@ impl ConnectionEndCause {
             }
             ConnectionEndCause::Evacuated => "use_another_server",
             ConnectionEndCause::NoQuorum => "no_quorum",
+            ConnectionEndCause::AckTimeout => "ack_timeout",
             ConnectionEndCause::ListenerRemoved => "listener_removed",
             ConnectionEndCause::Adopted => "session_replicated",
         }
+    }
+
+    /// True if the client has ended the connection, or has fallen silent.
+    pub fn is_by_client(self) -> bool {
+        use ConnectionEndCause::{Gateway, KeepAlive, Lost, Normal, Refused};
+        matches!(self, Normal | Lost | KeepAlive | Refused(Reason::KeepAliveTimeout))
+            || matches!(self, Gateway(_, EndReason::Normal | EndReason::Lost | EndReason::TimedOut))
     }
 
     /// Like `name`, but returns the name of the reason code if the DISCONNECT has one other than success.

@@ -16,6 +16,7 @@ pub(crate) mod observe;
 mod publish;
 mod records;
 mod replica;
+mod streams;
 mod tenant_meters;
 
 use std::sync::Arc;

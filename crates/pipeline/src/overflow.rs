@@ -101,7 +101,7 @@ impl DeadLetterOverflow {
         let records = match answer {
             BufferAnswer::Read(reading) => reading.records,
             BufferAnswer::Applied(deleted) => return (Vec::new(), deleted),
-            BufferAnswer::Unavailable | BufferAnswer::Regrouped => {
+            BufferAnswer::Unavailable | BufferAnswer::Regrouped | BufferAnswer::Declared(_) => {
                 self.has_failed = true;
                 Vec::new()
             }

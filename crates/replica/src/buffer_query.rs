@@ -37,6 +37,8 @@ pub enum BufferOperation {
     /// A query about dead letters. Only the node with [`BufferStatus::is_reporter`] returns dead letters, except for
     /// [`DeadLetterQuery::Beyond`].
     DeadLetters(Arc<Buffer>, DeadLetterQuery),
+    /// A query about streams and declared queues.
+    Declared(streams::log::Query),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +89,7 @@ pub enum BufferAnswer {
     /// The change was applied to this many records or dead letters.
     Applied(u64),
     Read(BufferReadResult),
+    Declared(streams::log::Answer),
 }
 
 #[derive(Default)]

@@ -16,6 +16,7 @@ use crate::buffer_query::{
     BufferAnswer, BufferCursor, BufferOperation, BufferPoll, BufferQuery, BufferReadResult, BufferSelector, BufferSize,
     BufferSizes, BufferStatus, DeadLetterQuery,
 };
+use crate::declared::queries::DeclaredReads;
 use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::{Notice, ReplicaMode};
 use crate::queues::item::{BufferRecordId, QueueItem};
@@ -45,7 +46,8 @@ pub(crate) struct BufferConsumers {
     full: Option<BTreeSet<Arc<str>>>,
     /// Disk reads in progress, by ticket: the asker, and the answer that still lacks the record bytes.
     loads: BTreeMap<u64, (Asker, BufferReadResult)>,
-    answers: Vec<(u64, BufferAnswer)>,
+    pub declared: DeclaredReads,
+    pub answers: Vec<(u64, BufferAnswer)>,
     /// True if a read or a lease claim has begun after the Raft group's last turn, so that the group has to run again.
     pub needs_turn: bool,
     /// The sizes of the buffers in this subgroup; `None` until the node knows them.
@@ -66,7 +68,7 @@ pub(crate) struct BufferConsumers {
 
 /// The sender of a read request: a query of this node, by its number, or a guest.
 #[derive(Clone, Copy)]
-enum Asker {
+pub(crate) enum Asker {
     Own(u64),
     Guest { node: NodeKey, number: u64, needs_keys_only: bool },
 }
@@ -99,6 +101,13 @@ impl BufferConsumers {
     pub fn invalidate_cursors(&mut self) {
         self.history = self.history.wrapping_add(1);
         self.measured_at = None;
+        // A guest gives up by itself.
+        let own = self
+            .declared
+            .take_askers()
+            .into_iter()
+            .filter_map(|it| if let Asker::Own(own) = it { Some(own) } else { None });
+        self.answers.extend(own.map(|query| (query, BufferAnswer::Unavailable)));
         for (asker, reading) in std::mem::take(&mut self.loads).into_values() {
             self.answer_read(asker, BufferReadResult { status: reading.status, ..BufferReadResult::default() });
         }
@@ -154,6 +163,7 @@ impl Replica {
         let mut requests = Vec::new();
         let count = match what.operation {
             BufferOperation::Poll(buffer, poll) => return self.begin_poll(query, buffer, poll, now),
+            BufferOperation::Declared(what) => return self.query_declared(Asker::Own(query), what, now),
             BufferOperation::Close(buffer) => {
                 self.consumers.has_news = true;
                 let waiting = self.consumers.all.remove(&buffer.id).and_then(|consumer| consumer.waiting);
@@ -185,7 +195,7 @@ impl Replica {
         let polls = self.consumers.all.values_mut().filter_map(|consumer| Some(consumer.waiting.take()?.0));
         let forwarded = std::mem::take(&mut self.consumers.forwarded).into_values().map(|asked| asked.query);
         let proposed = self.group.unconfirmed_proposals().filter_map(|(tag, _)| match tag {
-            ProposalOrigin::Buffer { query, .. } => Some(*query),
+            ProposalOrigin::Buffer { query, .. } | ProposalOrigin::Declared(query) => Some(*query),
             _ => None,
         });
         let open = polls.chain(forwarded).chain(proposed);
@@ -314,6 +324,7 @@ impl Replica {
     pub(crate) fn serve_consumers(&mut self, now: Now) {
         let (mut all, mut full) = (std::mem::take(&mut self.consumers.all), BTreeSet::new());
         self.consumers.needs_turn = false;
+        self.serve_waiting_reads(now);
         let group = self.sessions().group;
         if group.is_subgroup() {
             self.exchange_buffer_frames(now);

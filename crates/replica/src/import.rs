@@ -15,12 +15,19 @@ use consensus::{Blob, BlobContents, EntryInfo, Fork, NodeKey, PendingPiece};
 use model::SessionGroup;
 use model::routing::groups::group_tag;
 use model::will_time::ConnectionEnd;
+use mqtt::MessageRef;
+use streams::block::{BLOCK_BYTES, Block};
+use streams::declaration::{Kind, split_id};
+use streams::log::{Change, Form};
 
+use crate::declared::Declared;
 use crate::queues::backlog::{Backlog, BlockPool};
 use crate::queues::item::{PRESUMED_WILL, QueueItem, WILL};
 use crate::queues::queue::{Queue, packet_id};
 use crate::relays::formats::{self, AppliedMarks};
-use crate::request::{AdoptedSession, Extension, ImportedSessionState, Recipient, Request, SessionParameters};
+use crate::request::{
+    AdoptedSession, DeclaredRequest, Extension, ImportedSessionState, Recipient, Request, SessionParameters,
+};
 use crate::session::{DetachReason, Session, SessionPresence};
 use crate::sessions::Sessions;
 use known::{ImportScope, KnownQueue, KnownQueues, QueueName, SurvivingQueues};
@@ -136,7 +143,9 @@ impl Sessions {
 
     /// The subgroup that imports a session. A buffer stays in its subgroup.
     fn subgroup_for_import(&self, session: &Session) -> SessionGroup {
-        if session.is_buffer() {
+        let is_at_home =
+            split_id(&session.id).is_some_and(|(kind, _)| kind == Kind::Stream || !self.group.is_subgroup());
+        if session.is_buffer() && !is_at_home {
             self.group.max(SessionGroup::FIRST)
         } else {
             SessionGroup::subgroup_for(session.id.as_bytes())
@@ -182,7 +191,7 @@ impl DivergedState {
             let fork = if has_ended_there { Fork::default() } else { self.fork };
             // Drop the wills that were published only because the other node seemed lost. That node knows which of its
             // clients really died, and these wills would arrive after newer messages of live clients.
-            if self.fork.index > 0 {
+            if self.fork.index > 0 && split_id(&source.client).is_none() {
                 source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
             }
             source.items = missing_in_other_queue(source.items, other, fork);
@@ -247,6 +256,9 @@ fn missing_in_other_queue(mut own: Backlog, other: Option<KnownQueue>, fork: For
 /// Encodes the request that imports a session into another Raft history. `at` is the last applied entry. If this history
 /// continued after that entry, the imported session expires later than necessary.
 fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: EntryInfo) {
+    if let Some(Declared { declaration, .. }) = Declared::decode(&session.facts) {
+        return Extension::Declared(DeclaredRequest::Change(Change::Declare(declaration))).encode_into(out);
+    }
     // A buffer stores its lease in `facts`. The lease is not imported, as it is valid only in its own Raft history.
     let facts = Raw(if session.is_buffer() { &[] } else { &session.facts });
     let terms = SessionParameters { id: &session.id, rules: session.rules, facts };
@@ -327,7 +339,7 @@ impl Iterator for Import {
             }
             let (blob, addressed) = self.pop()?;
             if is_new {
-                message_bytes += blob.len as usize;
+                message_bytes += (blob.len as usize).max(if addressed.is_sealed() { BLOCK_BYTES } else { 0 });
                 blobs.push(blob);
                 queues.push(Vec::new());
             }
@@ -341,6 +353,24 @@ impl Iterator for Import {
     }
 }
 
+impl ItemWithRecipient {
+    fn is_sealed(&self) -> bool {
+        split_id(&self.name).is_some() && matches!(self.item.form(), Form::Block(_) | Form::Index)
+    }
+
+    /// The messages of a block get new positions at the end of the other history's stream.
+    fn encode_block(&self, block: &[u8], out: &mut Vec<u8>) {
+        let (options, mut bytes) = (self.item.with_form(Form::Message).options, Vec::new());
+        let encode = |_, message: MessageRef<'_>| {
+            bytes.clear();
+            message.encode(&mut bytes);
+            let recipients = vec![(self.subgroup, Recipient::Session { id: &self.name, options, group: 0 })];
+            codec::put(out, &ImportRecord::Message { bytes: Raw(&bytes), recipients, is_will: false });
+        };
+        Block::open(block).and_then(|block| block.read(|_| true, encode));
+    }
+}
+
 fn encode_imported_messages(messages: &BlobContents, queues: &[Vec<ItemWithRecipient>]) -> Vec<u8> {
     let mut out = Vec::new();
     for (bytes, queues) in messages.iter().zip(queues) {
@@ -349,7 +379,9 @@ fn encode_imported_messages(messages: &BlobContents, queues: &[Vec<ItemWithRecip
                 true => (*subgroup, Recipient::Group { key: name, affinity: item.affinity }),
                 false => (*subgroup, Recipient::Session { id: name, options: item.options, group: item.group }),
             });
-        if let Some(bytes) = bytes {
+        if let Some(sealed) = queues.first().filter(|it| it.is_sealed()) {
+            bytes.iter().filter(|_| sealed.item.form() != Form::Index).for_each(|it| sealed.encode_block(it, &mut out));
+        } else if let Some(bytes) = bytes {
             let is_will = queues.iter().any(|ItemWithRecipient { item, .. }| (item.group, item.affinity) == (0, WILL));
             codec::put(
                 &mut out,

@@ -21,6 +21,7 @@ use model::timing::replica::{LOAN_MS, ROUTES_MS, START_MS, SWEEP_STEP_MS};
 
 use crate::buffers::BufferConsumers;
 use crate::copies::BackupCopyState;
+use crate::declared::timeouts::WorkerWatch;
 use crate::id_filter::IdFilter;
 use crate::notice::{Notice, Notices, ReplicaMode};
 use crate::queues::sweep::{QueueMetrics, Sweep, TopQueues};
@@ -49,6 +50,7 @@ pub(crate) enum ProposalOrigin {
     Limits,
     Buffer { query: u64, count: u64 },
     Claim(Arc<str>),
+    Declared(u64),
 }
 
 impl ProposalTag for ProposalOrigin {
@@ -101,8 +103,7 @@ pub struct ReplicaMetrics {
 
 /// A committed batch whose routes are not yet known to every node.
 struct UnroutedBatch {
-    /// The shard and the number of its batch; `None` for an import.
-    origin: Option<(u16, u64)>,
+    origin: ProposalOrigin,
     entry: u64,
     until: u64,
 }
@@ -146,6 +147,7 @@ pub struct Replica {
     /// True if a read has begun after the Raft group's last turn.
     has_new_fetches: bool,
     sweep: Sweep,
+    workers: WorkerWatch,
     sweep_at: u64,
     /// The ticket of the running disk read of the background scrub.
     pub(crate) scrubbing: Option<u64>,
@@ -185,6 +187,7 @@ impl Replica {
             fetches: BTreeMap::new(),
             has_new_fetches: false,
             sweep: Sweep::new(now),
+            workers: WorkerWatch::default(),
             sweep_at: 0,
             scrubbing: None,
             withheld: Vec::new(),
@@ -424,7 +427,8 @@ impl Replica {
             self.scrubbing = (!blobs.is_empty()).then(|| self.group.load_blobs(None, blobs));
         }
         self.offer_work_queues(now);
-        let requests = self.sweep.step(self.group.machine(), now);
+        let mut requests = self.sweep.step(self.group.machine(), now);
+        self.workers.step(self.group.machine(), now, &mut requests);
         let is_busy = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Replica));
         if self.group.leader(now) != Some(self.node) || !self.sessions().supports_extensions() || is_busy {
             return;
@@ -452,16 +456,16 @@ impl Replica {
             self.copying.on_proposal_applied(&tag);
             self.consumers.on_proposal_applied(&tag);
             imported += usize::from(matches!(tag, ProposalOrigin::Import));
-            let (origin, has_routes) = match tag {
+            let has_routes = match tag {
                 ProposalOrigin::Shard { shard, batch, has_routes } => {
                     self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
-                    (Some((shard, batch)), has_routes)
+                    has_routes
                 }
-                tag => (None, matches!(tag, ProposalOrigin::ImportBarrier)),
+                _ => matches!(tag, ProposalOrigin::ImportBarrier | ProposalOrigin::Declared(_)),
             };
             if has_routes {
                 let entry = self.subscribed_in();
-                self.unrouted.push_back(UnroutedBatch { origin, entry, until: now.at + ROUTES_MS });
+                self.unrouted.push_back(UnroutedBatch { origin: tag, entry, until: now.at + ROUTES_MS });
             }
         }
         imported + self.notify_routed_batches(now)

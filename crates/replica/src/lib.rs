@@ -14,6 +14,7 @@
 //! | `shortage` | the admission of messages, and the queues on which a shortage falls |
 //! | `copies` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers` | the buffers of sinks |
+//! | `declared` | streams and declared queues |
 //! | `views` | lists and traces for operators |
 //!
 //! The side of a shard is in `broker::sessions::quorum`. The crate is pure: it has no clock, sockets, threads or randomness of its own.
@@ -22,6 +23,7 @@
 mod buffer_query;
 mod buffers;
 mod copies;
+mod declared;
 pub mod division;
 mod filters;
 pub mod id_filter;

@@ -187,6 +187,31 @@ pub enum Extension<'a> {
     /// Removes the plain QoS 0 messages from this queue position on, as the connection has sent their direct copies. Needs state
     /// machine version 4.
     DropQos0(AttachmentToken, u64),
+    Declared(#[serde(borrow)] DeclaredRequest<'a>),
+}
+
+/// A request about streams and declared queues. Their creation needs state machine version 5.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum DeclaredRequest<'a> {
+    Change(#[serde(borrow)] streams::log::Change<'a>),
+    /// A worker has ended its connection. No message at or after this position has been sent.
+    Abandoned(AttachmentToken, u64),
+    /// The job with this packet identifier is a dead letter.
+    Rejected(AttachmentToken, u16, streams::log::Failure),
+    /// Ends the connection of a worker, unless it has made progress since the leader has looked.
+    TimedOut {
+        node: NodeKey,
+        handle: AttachmentToken,
+        progress: u64,
+    },
+    /// Gives the waiting jobs of the shared group with this key to idle workers.
+    Serve(&'a str),
+    /// Queues messages of a stream, each with its options, and stores the marker of the cursor after them.
+    Advance {
+        handle: AttachmentToken,
+        cursor: &'a str,
+        messages: Vec<(u32, CheckedMessageBytes<'a>)>,
+    },
 }
 
 /// The direct QoS 0 messages that a connection had not sent at its end, and those that came later.
@@ -629,6 +654,10 @@ pub(crate) fn has_subscription(mut proposal: &[u8]) -> bool {
     std::iter::from_fn(|| codec::take::<Request<'_>>(&mut proposal)).any(|request| match request {
         Request::Session(_, update) | Request::Absent(_, update) => matches!(update, SessionUpdate::Subscribe(_)),
         Request::Prepare(_, subscriptions) => !subscriptions.is_empty(),
+        Request::Publish { frame, .. } => matches!(
+            Extension::parse(frame.0),
+            Some(Extension::Declared(DeclaredRequest::Change(streams::log::Change::Declare(_))))
+        ),
         _ => false,
     })
 }

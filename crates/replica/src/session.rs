@@ -10,6 +10,7 @@ use model::will_time::ConnectionEnd;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
+use crate::declared::Declared;
 use crate::lazy_list::LazyList;
 use crate::notice::BacklogSummary;
 use crate::queues::item::QueueItem;
@@ -109,7 +110,7 @@ impl Session {
         }
     }
 
-    /// True if the session stores the records or the dead letters of a sink, and has no client.
+    /// True if the session has no client: it is the buffer of a sink, a relay queue, a stream or a declared queue.
     pub fn is_buffer(&self) -> bool {
         self.id.starts_with('\0')
     }
@@ -310,10 +311,13 @@ pub(crate) fn connected_at(mut facts: &[u8]) -> Option<Epoch> {
     codec::take::<ConnectionFacts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
 }
 
-fn limits(rules: SessionRules, mut facts: &[u8]) -> QueueLimits {
-    let facts = codec::take::<ConnectionFacts<'_>>(&mut facts);
-    let (in_flight, bytes, refuses_at, qos0) =
-        facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at, f.qos0_max)).unwrap_or_default();
+fn limits(rules: SessionRules, facts: &[u8]) -> QueueLimits {
+    let Some(ConnectionFacts { window: in_flight, queue_bytes_max: bytes, refuses_at, qos0_max: qos0, .. }) =
+        codec::take(&mut &*facts)
+    else {
+        let plain = QueueLimits { count: rules.queue_max.into(), ..QueueLimits::default() };
+        return Declared::decode(facts).map_or(plain, |declared| declared.limits());
+    };
     QueueLimits {
         count: refuses_at.unwrap_or(rules.queue_max).into(),
         bytes,

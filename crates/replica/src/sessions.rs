@@ -4,10 +4,13 @@
 mod adoption;
 mod audience;
 pub(crate) mod buffers;
+mod declarations;
 pub(crate) mod delayed;
 mod division;
+mod entry;
 mod events;
 mod groups;
+pub(crate) mod jobs;
 mod limits;
 mod machine;
 mod merge;
@@ -21,6 +24,7 @@ mod relays;
 mod release;
 mod renumbering;
 mod silence;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod tracing;
@@ -31,7 +35,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::once;
 use std::sync::Arc;
 
-use consensus::{EntryInfo, JournaledBytes, MACHINE_VERSION_2, NodeKey, WorkSinceCheckpoint};
+use ::streams::cursor::Cursor;
+use consensus::{EntryInfo, JournaledBytes, NodeKey, WorkSinceCheckpoint};
+use model::assignment::CURSOR_PREFIX;
 use model::routing::routes::split_shared_filter;
 use model::routing::subscription::Target;
 use model::will_time::ConnectionEnd;
@@ -39,6 +45,7 @@ use model::{QueueStepKind, SessionGroup};
 use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::declared::Declarations;
 use crate::division::DivisionState;
 use crate::filters::{Subscriber, SubscriptionIndex};
 use crate::notice::{FlushBarrier, Notice, StoredProfile, WantedEvents};
@@ -131,6 +138,8 @@ pub struct Sessions {
     pub(crate) detached: BTreeMap<NodeKey, (usize, usize)>,
     /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
     pub(crate) buffers: BTreeSet<u32>,
+    /// The streams and declared queues among them.
+    pub(crate) declared: Declarations,
     /// The absent sessions that may not read all messages of their subscriptions, by slot.
     readers: BTreeMap<u32, AbsentReader>,
     /// Messages that were not queued for these sessions while this node was the leader, until a shard has counted them.
@@ -213,6 +222,7 @@ impl Sessions {
             silent: BTreeSet::new(),
             detached: BTreeMap::new(),
             buffers: BTreeSet::new(),
+            declared: Declarations::default(),
             readers: BTreeMap::new(),
             denied: 0,
             work_queues: WorkQueues::new(),
@@ -258,27 +268,10 @@ impl Sessions {
         self.group
     }
 
-    pub(crate) fn has_version_3(&self) -> bool {
-        self.counters.machine_version >= MACHINE_VERSION_3
-    }
-
-    pub fn has_version_4(&self) -> bool {
-        self.counters.machine_version >= MACHINE_VERSION_4
-    }
-
-    /// True while the rules of release 0.6 apply, which they do only if no member has 0.5.
-    pub fn has_version_5(&self) -> bool {
-        self.counters.machine_version >= MACHINE_VERSION_5
-    }
-
     /// True if messages in flight keep their packet identifiers for as long as possible, see [`renumbering`].
     #[inline]
     fn renumbers_sparingly(&self) -> bool {
         self.counters.forked_until > 0 && self.has_version_4()
-    }
-
-    pub fn supports_extensions(&self) -> bool {
-        self.counters.machine_version >= MACHINE_VERSION_2
     }
 
     pub fn len(&self) -> usize {
@@ -304,8 +297,17 @@ impl Sessions {
         Sessions::for_group(self.group, self.notices.len(), self.seed)
     }
 
-    fn spend_budget(&mut self, steps: u64) {
-        self.budget = self.budget.saturating_sub(steps);
+    /// A merge of two Raft histories may have left several.
+    fn forget_cursor(&mut self, slot: u32, subscription: &str) {
+        let is_own = |it: &&Subscription| {
+            it.filter.starts_with(CURSOR_PREFIX)
+                && it.filter.ends_with(subscription)
+                && Cursor::from_marker(&it.filter).is_some_and(|cursor| cursor.subscription == subscription)
+        };
+        for marker in Vec::from_iter(self.table[slot].markers().iter().filter(is_own).cloned()) {
+            self.work.needs_new_version = true;
+            self.set_subscription(slot, &marker.filter, None);
+        }
     }
 
     /// The slot of a connection's session, if the connection is still attached to that session.
@@ -325,6 +327,7 @@ impl Sessions {
             SessionUpdate::Subscribe(subscription) => self.subscribe(slot, subscription),
             SessionUpdate::Unsubscribe(filter) => {
                 let old = self.set_subscription(slot, filter, None);
+                self.forget_cursor(slot, filter);
                 old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
                 self.return_to_groups(slot, old.is_none().then_some(filter));
                 if let Some(old) = old.filter(|_| self.group.is_subgroup()) {
@@ -388,13 +391,9 @@ impl Sessions {
     }
 
     fn remove(&mut self, slot: u32) -> Session {
+        let fill = QueueFill::from_queue(&self.table[slot].queue());
+        self.account_queue_change(&QueueOwner::Session(slot), fill, QueueFill::default(), 0);
         self.remove_from_indexes(slot);
-        self.account_queue_change(
-            &QueueOwner::Session(slot),
-            QueueFill::from_queue(&self.table[slot].queue()),
-            QueueFill::default(),
-            0,
-        );
         let session = self.table.remove(slot);
         for subscription in &session.subscriptions {
             self.filters.update_subscription(
@@ -435,6 +434,7 @@ impl Sessions {
         }
         if session.is_buffer() {
             self.buffers.insert(slot);
+            self.declared.insert(slot, &session.facts);
             return;
         }
         self.readers.extend(AbsentReader::from_session(session).map(|reader| (slot, reader)));
@@ -453,7 +453,7 @@ impl Sessions {
             return;
         }
         if self.buffers.remove(&slot) {
-            return;
+            return self.declared.remove(slot);
         }
         self.readers.remove(&slot);
         if let Some(index) = session.silent_since() {

@@ -42,6 +42,16 @@ pub struct Delivery {
     pub qos: QoS,
     pub is_retained: bool,
     pub packet_id: u16,
+    properties: Vec<u8>,
+}
+
+impl Delivery {
+    pub fn user_property(&self, wanted: &str) -> Option<&str> {
+        Properties::from_trusted_bytes(&self.properties).iter().find_map(|property| match property {
+            Property::User((name, value)) if name == wanted => Some(value),
+            _ => None,
+        })
+    }
 }
 
 /// A packet of the broker, as far as the checks need it.
@@ -272,6 +282,7 @@ impl Client {
                         qos: publish.qos,
                         is_retained: publish.retain,
                         packet_id: publish.packet_id,
+                        properties: publish.properties.raw().to_vec(),
                     }));
                 }
             }

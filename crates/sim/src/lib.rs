@@ -39,6 +39,6 @@ pub use run::{Counts, Options, run_seed};
 pub use seeds::{
     ADDITIONS, CHAOS, DELIVERY, DIVIDED, DIVIDING, EVACUATIONS, EXCLUSIVE, KINDS, OPERATIONS, QUORUM, QUORUM_BURSTS,
     QUORUM_CROWDS, QUORUM_DAMAGE, QUORUM_PAIRS, QUORUM_ROUTINE, QUORUM_SMALL, QUORUM_STORIES, STORED, WITH_RACKS,
-    WITH_SINK, parse_seed, seed_name,
+    WITH_SINK, WITH_STREAMS, parse_seed, seed_name,
 };
 pub use violation::Check;

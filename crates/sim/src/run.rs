@@ -5,6 +5,7 @@ mod answers;
 mod check;
 mod cluster;
 mod dead_host;
+mod declared;
 mod device;
 mod devices;
 mod events;
@@ -12,6 +13,7 @@ mod faults;
 mod groups;
 mod history;
 mod outages;
+mod patrons;
 mod periods;
 mod phases;
 mod plan;
@@ -37,6 +39,7 @@ use crate::world::World;
 use device::Device;
 pub use history::Counts;
 use history::History;
+use patrons::Patrons;
 use plan::Plan;
 use sink::Sink;
 use troubles::Troubles;
@@ -46,6 +49,9 @@ const PATIENCE_MS: u64 = 30_000;
 
 enum Timer {
     Act(usize),
+    /// A client of the streams acts; a worker among them crashes.
+    Patron(usize),
+    DropPatron(usize),
     /// The operator joins nodes, and the checks look at the cluster.
     Watch,
     Fault,
@@ -91,6 +97,7 @@ struct Run<'a> {
     /// The join that runs on each host, and the run of its process.
     joins: BTreeMap<usize, (CommandId, u64)>,
     devices: Vec<Device>,
+    patrons: Patrons,
     history: History,
     troubles: Troubles,
     /// See [`crate::WITH_SINK`].
@@ -135,6 +142,9 @@ impl Run<'_> {
         let (plan, shards) = (Plan::draw(world.seed, &mut world.rng), world.shards);
         world.log(|| format!("-- {shards} shards, {plan:?}"));
         world.has_bursts = plan.has_bursts;
+        if plan.has_streams {
+            world.declarations = patrons::declarations();
+        }
         world.hosts = (0..plan.hosts).map(|n| plan.host(n, &mut world.rng)).collect();
         Run {
             denied,
@@ -145,6 +155,7 @@ impl Run<'_> {
             is_retired: vec![false; plan.hosts],
             joins: BTreeMap::new(),
             devices: Vec::new(),
+            patrons: Patrons::default(),
             history: History::default(),
             troubles: Troubles::new(plan.hosts),
             sink: plan.replication.buffer_bytes_max.map(|_| Sink::default()),

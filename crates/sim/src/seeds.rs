@@ -29,6 +29,8 @@ pub const QUORUM_CROWDS: u64 = QUORUM + (1 << 29);
 pub const QUORUM_SMALL: u64 = QUORUM + (1 << 30);
 /// Added to any seed of `quorum`, it gives a run of that kind with a sink and `at_least_once`.
 pub const WITH_SINK: u64 = 1 << 32;
+/// Added to a seed of `quorum` without stories, routine, crowds or a sink, it gives a run whose clients use streams and a declared queue.
+pub const WITH_STREAMS: u64 = 1 << 27;
 /// Added to any seed of `quorum`, it gives a run of that kind with one session group on up to nine hosts in racks.
 pub const WITH_RACKS: u64 = 1 << 31;
 /// Instead of [`WITH_RACKS`]: the same hosts with twelve groups from the start.
@@ -56,8 +58,9 @@ pub const KINDS: [(&str, u64); 14] = [
     ("pipeline", DELIVERY),
 ];
 /// Each has the mask of its bits.
-pub const ADDITIONS: [(&str, u64, u64); 4] = [
+pub const ADDITIONS: [(&str, u64, u64); 5] = [
     ("sink", WITH_SINK, WITH_SINK),
+    ("streams", WITH_STREAMS, WITH_STREAMS),
     ("racks", WITH_RACKS, DIVIDING),
     ("twelve", DIVIDED, DIVIDING),
     ("division", DIVIDING, DIVIDING),

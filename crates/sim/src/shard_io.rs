@@ -8,6 +8,7 @@ use broker::replica::SessionGroup;
 use broker::retained::RetainedSearch;
 use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
+use broker::streams::readers::Demand;
 use broker::{
     AllowedPackets, ByteChain, Completion, ConnId, ConnectionEffects, ConnectionEndCause, Event, InterestChange,
     NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
@@ -88,6 +89,7 @@ pub struct ShardIo {
     /// The open queries to an ACL back end. A scenario answers them.
     pub acl_queries: Vec<(WillQuery, Vec<(Operation, String)>)>,
     pub rule: Option<Rule>,
+    pub stream_readers: Option<futures_channel::mpsc::UnboundedSender<Demand>>,
     pub actions: crate::actions::Actions,
     /// The group, the number and the time of each batch that the shard has sent, and that is not confirmed yet.
     pub unconfirmed: Vec<(SessionGroup, u64, u64)>,
@@ -113,6 +115,7 @@ impl ShardIo {
             memory: Default::default(),
             acl_queries: Vec::new(),
             rule: None,
+            stream_readers: None,
             actions: Default::default(),
             refused: 0,
         }
@@ -328,6 +331,10 @@ impl StorageEffects for ShardEffects<'_> {
 
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
         self.control.driver().store.retained.matches(search, self.now.unix, into)
+    }
+
+    fn read_stream(&mut self, demand: Demand) {
+        self.io.stream_readers.as_ref().map(|readers| readers.unbounded_send(demand));
     }
 
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {

@@ -32,6 +32,7 @@ checks! {
     Exclusive = "exclusive",
     Expiry = "expiry",
     Homes = "homes",
+    Jobs = "jobs",
     Limits = "limits",
     Live = "live",
     Matching = "matching",
@@ -49,6 +50,11 @@ checks! {
     Retained = "retained",
     Sharing = "sharing",
     Sink = "sink",
+    StreamAcked = "stream-acked",
+    StreamOrder = "stream-order",
+    StreamReader = "stream-reader",
+    StreamResume = "stream-resume",
+    StreamTrim = "stream-trim",
     Wills = "wills",
 }
 

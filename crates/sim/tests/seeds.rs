@@ -179,3 +179,16 @@ fn a_group_without_a_quorum_stops_no_other_topic() {
     let first = QUORUM_STORIES + DIVIDED;
     assert!((first..first + 100).any(|seed| runs(seed, 1, 1_000)[0].outages > 0));
 }
+
+#[test]
+fn streams_keep_their_promises_and_no_job_is_lost() {
+    let all = [runs(QUORUM_BURSTS + WITH_STREAMS, 12, CHAOS), runs(QUORUM_PAIRS + WITH_STREAMS, 12, CHAOS)].concat();
+    assert_seen!(all, acknowledged, gaps, dead_letters, elections, snapshots, merges);
+    assert_eq!(runs(QUORUM_BURSTS + WITH_STREAMS, 1, CHAOS), all[..1], "a seed repeats its run");
+}
+
+#[test]
+fn streams_and_queues_survive_a_division() {
+    let all = runs(QUORUM_BURSTS + DIVIDING + WITH_STREAMS, 3, 5_000);
+    assert!(all.iter().all(|counts| counts.divisions > 0 && counts.acknowledged > 0));
+}

@@ -80,6 +80,9 @@ fn disconnect_reason_text(cause: ConnectionEndCause) -> String {
         ConnectionEndCause::Kicked => "An operator or a ban ended the session.",
         ConnectionEndCause::Overfull => "More messages waited for the client than force_shutdown_policy allows.",
         ConnectionEndCause::Overload => "The node was short of memory, and most of it was used for this client.",
+        ConnectionEndCause::AckTimeout => {
+            "It had jobs of a declared queue, and acknowledged nothing within its time-out."
+        }
         ConnectionEndCause::NoQuorum => "The node could not reach a quorum of disks for a persistent session.",
         ConnectionEndCause::Adopted => "Its session moved from memory to the disks of the cluster.",
         ConnectionEndCause::ListenerRemoved | ConnectionEndCause::Gateway(_, EndReason::Shutdown) => {

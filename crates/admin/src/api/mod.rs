@@ -23,6 +23,7 @@ pub mod coordinator;
 pub mod dashboard_sessions;
 pub mod data;
 mod dead_letters;
+pub(crate) mod declared;
 pub mod delayed;
 mod doctor;
 pub mod draining;

@@ -26,6 +26,8 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("clients", clients::ENDPOINTS, clients::QUERIES),
     EndpointGroup("sessions", absent::ENDPOINTS, absent::QUERIES),
     EndpointGroup("queues", super::queues::ENDPOINTS, crate::queues::reader::RESPONDERS),
+    EndpointGroup("declared_queues", super::declared::QUEUES, &[]),
+    EndpointGroup("streams", super::declared::STREAMS, &[]),
     EndpointGroup("history", history::ENDPOINTS, history::QUERIES),
     EndpointGroup("durable", durable::ENDPOINTS, durable::QUERIES),
     EndpointGroup("limits", limits::ENDPOINTS, limits::QUERIES),

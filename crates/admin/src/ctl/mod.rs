@@ -19,6 +19,7 @@ pub(crate) mod cluster;
 pub(crate) mod command;
 pub(crate) mod conf;
 pub(crate) mod data;
+mod declared;
 mod draining;
 mod durable;
 pub(crate) mod failure;
@@ -68,6 +69,8 @@ static TOPICS: &[&[Command]] = &[
     clients::COMMANDS,
     sessions::COMMANDS,
     queues::COMMANDS,
+    declared::QUEUES,
+    declared::STREAMS,
     subscriptions::COMMANDS,
     durable::COMMANDS,
     draining::COMMANDS,

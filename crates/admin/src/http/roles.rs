@@ -43,7 +43,7 @@ pub(crate) fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     let is_upkeep = matches!(
         topic.split('/').collect::<Vec<_>>()[..],
         ["web_hook", "dead_letters", ..]
-            | ["rules" | "bridges" | "buffers", _, "dead_letters", ..]
+            | ["rules" | "bridges" | "buffers" | "queues", _, "dead_letters", ..]
             | ["rules", _, "reset_metrics"]
     ) && !topic.contains("//");
     match *method {

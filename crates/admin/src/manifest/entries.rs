@@ -10,6 +10,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::declared::entries::{QueueEntry, StreamEntry};
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -40,6 +42,10 @@ pub struct Manifest {
     pub resources: Vec<ResourceEntry>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<RuleEntry>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<QueueEntry>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<StreamEntry>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

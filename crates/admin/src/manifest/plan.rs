@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::owners::{EntryKey, Section};
+use crate::rest::refusal::Mistake;
 
 const PROBLEMS_MAX: usize = 50;
 const WARNINGS_MAX: usize = 50;
@@ -55,9 +56,6 @@ pub struct Problem {
     pub field: String,
     pub message: String,
 }
-
-/// A mistake in one entry: a field, which may be empty, and the cause.
-pub type Mistake = (&'static str, String);
 
 /// Collects the findings of all sections.
 #[derive(Default)]

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use super::entries::Manifest;
 use super::owners::{Owners, Section, check_set_name};
 use super::plan::{ChangeKind, Plan, Report};
-use super::sections::{self, accounts, acl, bans, settings, tenants, users};
+use super::sections::{self, accounts, acl, bans, declared, settings, tenants, users};
 use super::{backlog, progress};
 use crate::access::records;
 use crate::api::manifest::settle;
@@ -51,6 +51,7 @@ struct Writes {
     tenants: tenants::Writes,
     settings: Option<EditRequest>,
     rules: sections::rules::Writes,
+    declared: declared::Writes,
     acl: acl::Writes,
     bans: bans::Writes,
     users: users::Writes,
@@ -67,6 +68,7 @@ pub fn check(manifest: Manifest) -> Plan {
     acl::check(&manifest.acl, &mut plan);
     bans::check(&manifest.bans, &mut plan);
     accounts::check(&manifest.accounts, &manifest.api_keys, &mut plan);
+    declared::check(&manifest.queues, &manifest.streams, &mut plan);
     let scratch = std::env::temp_dir().join(format!("emqx-check-{:x}", u128::from_ne_bytes(platform::random::bytes())));
     let (tables, environment) = (Tables::default(), Environment::new("emqx@127.0.0.1", &scratch));
     sections::rules::Planner::new(&tables, &environment, None).plan(&manifest.resources, &manifest.rules, &mut plan);
@@ -161,15 +163,17 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let settings = settings::plan(admin, &manifest.settings, &Requester::from_request(request), plan).await;
     let users = users::plan(node, manifest.users, &manifest.settings, plan).await?;
     let (acl, bans) = (acl::plan(node, &manifest.acl, plan), bans::plan(node, &manifest.bans, plan));
-    let declared = accounts::check(&manifest.accounts, &manifest.api_keys, plan);
-    let accounts = accounts::plan(admin, declared, request, plan).await?;
+    let checked = accounts::check(&manifest.accounts, &manifest.api_keys, plan);
+    let accounts = accounts::plan(admin, checked, request, plan).await?;
+    let checked = declared::check(&manifest.queues, &manifest.streams, plan);
+    let declared = declared::plan(node, checked, plan).await;
     let of_node = if node.settings().rule_engine.is_extended { Dialect::Extended } else { Dialect::Classic };
     let dialect =
         manifest.settings.get("rule_engine.dialect").and_then(|name| Dialect::from_name(name)).unwrap_or(of_node);
     let (tables, environment) = (admin.rules.lock().await?.clone(), admin.integration.engine.environment());
     let rules = sections::rules::Planner::new(&tables, &environment, Some(dialect));
     let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
-    Ok(Writes { tenants, settings, rules, acl, bans, users, accounts })
+    Ok(Writes { tenants, settings, rules, declared, acl, bans, users, accounts })
 }
 
 /// Returns the members that have not confirmed the changes.
@@ -180,7 +184,8 @@ async fn write_sections(
     yes: bool,
     request: &Request,
 ) -> Result<Vec<String>> {
-    let (node, Writes { tenants, settings, rules, mut acl, bans, mut users, accounts }) = (&admin.node, writes);
+    let (node, Writes { tenants, settings, rules, declared, mut acl, bans, mut users, accounts }) =
+        (&admin.node, writes);
     tenants.write(admin).await?;
     if let Some(edits) = settings {
         progress::begin_step("settings", 0);
@@ -188,6 +193,7 @@ async fn write_sections(
     }
     // The first message of a new user finds its rules, and its rights.
     rules.write(admin, yes).await?;
+    declared.write(node).await?;
     progress::begin_step("ACL rules and bans", 0);
     acl.write(node).await?;
     bans.write(node).await?;
@@ -215,7 +221,8 @@ pub async fn dump(admin: &Arc<Admin>, request: &Request) -> Result<Manifest> {
     run_blocking(move || {
         let (tenants, users, acl, bans) =
             (tenants::dump(&node), users::dump(&node), acl::dump(&node), bans::dump(&node));
-        Manifest { settings, tenants, users, acl, bans, accounts, api_keys, resources, rules }
+        let (queues, streams) = declared::dump(&node);
+        Manifest { settings, tenants, users, acl, bans, accounts, api_keys, resources, rules, queues, streams }
     })
     .await
 }

@@ -73,7 +73,17 @@ impl MessageFormat {
     /// Runs on the background thread.
     pub(super) fn show(&self, raw: &RawMessage, now: u64) -> Result<QueuedMessage> {
         platform::background::yield_if_busy();
-        let message = mqtt::message::decode(&raw.bytes)
+        let (shown, to) = (self.show_at(&raw.bytes, raw.checksum, now)?, &raw.placement);
+        Ok(QueuedMessage { qos: to.qos, retain: to.retain, mqueue_priority: to.priority, ..shown })
+    }
+
+    /// Shows a message with the flags of its publisher.
+    pub fn show_stored(&self, bytes: &[u8]) -> Result<QueuedMessage> {
+        self.show_at(bytes, None, platform::Clock::epoch().0)
+    }
+
+    fn show_at(&self, bytes: &[u8], sum: Option<u64>, now: u64) -> Result<QueuedMessage> {
+        let message = mqtt::message::decode(bytes)
             .map_err(|_| Refusal::new(Code::Unknown, "read_failed", "a queued message cannot be decoded"))?;
         let (size, created) = (message.payload.len(), message.created.0);
         let text = (self.encoding == PayloadEncoding::Plain).then(|| str::from_utf8(message.payload).ok()).flatten();
@@ -82,13 +92,13 @@ impl MessageFormat {
             None if self.encoding == PayloadEncoding::None => (self.encoding, None),
             None => (PayloadEncoding::Base64, Some(STANDARD.encode(&message.payload[..size.min(self.truncate)]))),
         };
-        let sum = raw.checksum.unwrap_or_else(|| checksum(&raw.bytes));
+        let sum = sum.unwrap_or_else(|| checksum(bytes));
         Ok(QueuedMessage {
             msgid: msgid(created, sum),
             topic: self.namespace.show(message.topic),
-            qos: raw.placement.qos,
-            retain: raw.placement.retain,
-            mqueue_priority: raw.placement.priority,
+            qos: message.qos as u8,
+            retain: message.retain,
+            mqueue_priority: 0,
             from_clientid: self.namespace.show(&String::from_utf8_lossy(message.publisher_id())),
             publish_at: created,
             age_ms: now.saturating_sub(created),

@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 
 pub type Result<T> = std::result::Result<T, Refusal>;
 
+/// A mistake in one entry: a field, which may be empty, and the cause.
+pub type Mistake = (&'static str, String);
+
 /// Error numbers of the REST API v4.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {

@@ -81,6 +81,9 @@ impl Sweep<'_> {
             sweep.topic_ids(name).await?;
         }
         sweep.registrations().await?;
+        if mode == SweepMode::Remove {
+            crate::declared::changes::delete_of_tenants(node, |name| sweep.tenants.contains_key(name)).await.ok()?;
+        }
         sweep.records().await?;
         Some(sweep.found)
     }

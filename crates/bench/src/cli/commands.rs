@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command, value_parser};
 
-use crate::{durable, gateways, operations, rules, shipped, sinks, tenants, views};
+use crate::{durable, gateways, operations, rules, shipped, sinks, streams, tenants, views};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -118,6 +118,7 @@ pub(super) fn command() -> Command {
         .subcommand(sinks_command())
         .subcommand(tenants_command())
         .subcommand(views_command())
+        .subcommand(streams_command())
         .subcommand(operations_command())
         .subcommand(devices_command())
         .subcommand(fleet_command())
@@ -149,6 +150,19 @@ fn views_command() -> Command {
         .mut_args(|arg| match arg.get_id().as_str() {
             "parts" => arg.default_values(part_names(views::PARTS)).value_parser(part_names(views::PARTS)),
             "scale" => arg.help("multiplies the numbers of messages and topics"),
+            _ => arg,
+        })
+}
+
+fn streams_command() -> Command {
+    tenants_command()
+        .name("streams")
+        .about("Measures streams beside JetStream, with nodes that it starts on this host")
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "parts" => arg.default_value("peers").value_parser(part_names(streams::PARTS)),
+            "peer" => arg.hide(false).help("nats-server, or nats-server=PROGRAM"),
+            "rounds" => arg.default_value("2"),
+            "scale" => arg.help("multiplies the numbers of messages and devices"),
             _ => arg,
         })
 }

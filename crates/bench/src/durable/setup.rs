@@ -20,7 +20,7 @@ pub(crate) struct Setup {
     pub settings: &'static str,
     /// It runs under callgrind.
     pub is_counted: bool,
-    /// The HTTP API listens on the port that is meant for WebSocket.
+    /// The HTTP API, or the own protocol of NATS, listens on the port that is meant for WebSocket.
     pub has_api: bool,
     /// FlockMQ runs with the `etc` of its installation. `{port}` in `settings` then stands for the MQTT port of each node.
     pub is_shipped: bool,
@@ -127,8 +127,8 @@ impl Setup {
                 mosquitto(own.plain, &data) + "autosave_on_changes true\nautosave_interval 1\n"
             }
             Kind::FlashMq => flashmq(own.plain, &data),
-            Kind::Nats => nats(own, all, &data, ""),
-            Kind::NatsAlways => nats(own, all, &data, ", sync_interval: always"),
+            Kind::Nats => nats(own, all, &data, "", self.has_api),
+            Kind::NatsAlways => nats(own, all, &data, ", sync_interval: always", self.has_api),
         };
         let file = home.join("etc/broker.conf");
         fs::write(&file, settings + self.settings)?;
@@ -250,12 +250,13 @@ fn flashmq(port: u16, data: &str) -> String {
 }
 
 /// No client uses TLS here, so that port serves the routes between the servers.
-fn nats(own: Ports, all: &[Ports], data: &str, sync: &str) -> String {
-    let (Ports { plain, tls, .. }, replicas) = (own, all.len());
+fn nats(own: Ports, all: &[Ports], data: &str, sync: &str, has_api: bool) -> String {
+    let (Ports { plain, tls, web }, replicas) = (own, all.len());
+    let native = if has_api { i32::from(web) } else { -1 };
     let mut settings = format!(
         "server_name: n{plain}\n\
          host: 127.0.0.1\n\
-         port: -1\n\
+         port: {native}\n\
          jetstream {{ store_dir: \"{data}\"{sync} }}\n\
          mqtt {{ listen: \"127.0.0.1:{plain}\", max_ack_pending: 100, stream_replicas: {replicas} }}\n"
     );

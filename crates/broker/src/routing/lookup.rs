@@ -4,7 +4,7 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use model::Destination;
-use model::routing::groups::{CandidateDestination, GroupTargets, group_key};
+use model::routing::groups::{CandidateDestination, GroupTargets, group_key, shared_key};
 use model::routing::routes::{DestinationInterest, GroupCount, Interest, split_shared_filter};
 use replica::SessionGroups;
 use smallvec::SmallVec;
@@ -72,6 +72,12 @@ impl Subscriptions {
         // During the division a member may have a route in the undivided group and in its subgroup.
         if found.candidates.iter().any(|c| c.destination.session_group().is_some_and(|group| group.is_subgroup())) {
             found.candidates.retain(|c| c.destination != Destination::LOG);
+        }
+        if self.streams.catalog.has_queues()
+            && found.candidates.iter().any(|c| c.destination.is_log())
+            && self.streams.catalog.needs_persistent_workers(&shared_key(name, filter))
+        {
+            found.candidates.retain(|c| c.destination.is_log());
         }
         let without_quorum = interest.knowledge().without_quorum;
         if !without_quorum.is_empty() {

@@ -15,6 +15,7 @@ use model::{Destination, Options};
 
 use crate::clients::client::Client;
 use crate::routing::assignments::{Assignments, Via};
+use crate::routing::stream_reads::StreamReads;
 use crate::sessions::handoff::holders::{ClientIdHash, HolderChange, SessionLifetime};
 use crate::{Effects, InterestChange, Selection, Ticket};
 
@@ -41,6 +42,7 @@ pub struct Subscriptions {
     /// same filter until the later request is answered.
     exclusive: BTreeMap<(FilterId, u32), Ticket>,
     pub(crate) assignments: Assignments,
+    pub(crate) streams: StreamReads,
     /// Number of all subscriptions.
     pub(crate) count: u64,
     /// Number of shared subscriptions, which are included in `count`.
@@ -88,6 +90,7 @@ impl Subscriptions {
             served: HashMap::with_hasher(FixedState::with_seed(0)),
             exclusive: BTreeMap::new(),
             assignments: Assignments::default(),
+            streams: StreamReads::default(),
             count: 0,
             shared_count: 0,
             has_unawaited_routes: false,
@@ -111,6 +114,11 @@ impl Subscriptions {
 
     pub(crate) fn set_selection(&mut self, selection: Selection) {
         self.selection = selection;
+        self.groups_version += 1;
+    }
+
+    pub(crate) fn set_catalog(&mut self, catalog: Arc<streams::catalog::Catalog>) {
+        self.streams.catalog = catalog;
         self.groups_version += 1;
     }
 
@@ -263,6 +271,7 @@ impl Subscriptions {
         let Some(number) = ended.group() else {
             let Some(filter) = self.index.filter_arc(ended.filter).cloned() else { return };
             self.release_exclusive(slot, ended.filter, fx);
+            self.streams.cancel(slot, &filter, fx);
             self.remove_plain(slot, ended.filter, &filter, -i32::from(client.is_served_by_log(&ended)), fx);
             self.update_persistent_counts(client, Some(ended), None, &filter, fx);
             return;

@@ -18,7 +18,7 @@ mod acks;
 mod admission;
 mod adopt;
 mod attach;
-mod attachment;
+pub(crate) mod attachment;
 mod batches;
 mod commits;
 mod division;

@@ -153,10 +153,12 @@ impl RaftOutbox {
         for (text, options) in all.iter().filter(|(text, _)| !is_marker(text) && !assigned.contains(text.as_str())) {
             let filter = client.strip_mountpoint(split_shared_filter(text).map_or(text.as_str(), |(_, filter)| filter));
             let operation = Options::unpack(*options).acl_operation();
-            if permissions.depends_on_back_end(&client, operation, filter)
-                && !fx.is_server_made_filter(filter, Profile(&client).into())
-            {
-                wanted.push((operation, filter.to_owned()));
+            for right in subscriptions.streams.catalog.rights(client.mountpoint(), filter) {
+                if permissions.depends_on_back_end(&client, operation, &right)
+                    && !fx.is_server_made_filter(filter, Profile(&client).into())
+                {
+                    wanted.push((operation, right.into_owned()));
+                }
             }
         }
         (client, wanted)

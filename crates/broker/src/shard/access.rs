@@ -1,11 +1,10 @@
 //! Checks of permissions: for packets, for wills, and for subscriptions after a change of the rules.
 
-use config::ReadCheck;
 use model::access::{
     Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, WillDropCause,
-    is_checked_at_subscribe,
 };
 use model::{ConnId, DropReason, Settings, Stats};
+use mqtt::topic::ParsedFilter;
 use mqtt::{Message, MessageRef, Now, Packet};
 
 use super::check_filter;
@@ -33,18 +32,18 @@ impl Shard {
 
     /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
     pub fn missing_verdicts(&mut self, conn: ConnId, packet: &Packet<'_>, now: Now) -> Vec<(Operation, String)> {
-        self.acl().collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
+        let mut acl = self.acl();
+        let subscriptions = acl.subscriptions;
+        acl.collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
             (Packet::Publish(publish), State::Connected { session, .. }) => {
                 let operation = Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
                 need(operation, session.topic_of(publish).unwrap_or_default());
             }
             (Packet::Subscribe(subscribe), State::Connected { .. }) => {
                 for wanted in subscribe.filters() {
-                    if let Ok(parsed) = check_filter(wanted.filter, &client.zone)
-                        && is_checked_at_subscribe(parsed, &client.zone)
-                    {
-                        need(Operation::Subscribe { qos: wanted.options.qos }, parsed.filter());
-                    }
+                    let parsed = check_filter(wanted.filter, &client.zone).into_iter();
+                    let rights = parsed.flat_map(|parsed| subscriptions.rights_at_subscribe(client, parsed));
+                    rights.for_each(|filter| need(Operation::Subscribe { qos: wanted.options.qos }, &filter));
                 }
             }
             _ => {}
@@ -193,9 +192,12 @@ impl AclCheck<'_> {
         fx: &impl Effects,
     ) -> bool {
         let client = &mut self.clients[slot];
-        client.zone.acl_read_check == ReadCheck::Delivery
+        let mut rights = self.subscriptions.rights_at_subscribe(client, ParsedFilter::Plain(filter)).peekable();
+        rights.peek().is_none()
             || fx.is_server_made_filter(filter, Profile(client).into())
-            || self.permissions.check_locally(client, operation, filter, now, self.stats) != Some(Verdict::Deny)
+            || rights.all(|it| {
+                self.permissions.check_locally(client, operation, &it, now, self.stats) != Some(Verdict::Deny)
+            })
     }
 
     /// Begins the authorization of a packet, and returns the ACL checks that need a back end. The closure `list` enumerates

@@ -44,6 +44,11 @@ impl Shard {
             && looks_left > 0
             && !found
         {
+            if let Some(cursor) = replay.cursor() {
+                client.mailbox.replays_mut().pop_front();
+                self.subscriptions.streams.ask(self.subscriptions.destination.number(), slot, client, cursor, fx);
+                continue;
+            }
             batch.clear();
             let after = replay.after.take();
             let mut search = RetainedSearch { filter: &replay.filter, after, messages_left: limit, looks_left };

@@ -39,7 +39,12 @@ impl Shard {
                 ));
         let matches =
             |it: &Subscription| mqtt::topic::matches(self.subscriptions.index.filter(it.filter), message.topic);
-        (is_doubtful && !client.subscriptions().iter().any(matches)).then_some(DropReason::DeliveryNotAuthorized)
+        let is_read = || {
+            let readers = self.subscriptions.streams.cursors_of(slot, client);
+            readers.iter().any(|it| mqtt::topic::matches(&it.filter, message.topic))
+        };
+        (is_doubtful && !client.subscriptions().iter().any(matches) && !is_read())
+            .then_some(DropReason::DeliveryNotAuthorized)
     }
 
     /// Takes the messages that a client must not get out of its inflight window and its mailbox. The caller gives them to

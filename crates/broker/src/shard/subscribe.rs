@@ -111,6 +111,13 @@ impl Shard {
             fx.report_event(Event::Denied { client, operation, topic: wanted.filter });
         }
         let subscribed = allowed?;
+        let reader = self.subscriptions.streams.check_declared(
+            (slot, &self.clients[slot]),
+            &self.sessions,
+            (subscribed, wanted.options.qos as u8),
+            packet.properties,
+            fx,
+        )?;
         if let Some(events) = events {
             events.allowed.push((filter_for_event(subscribed), wanted.options));
         }
@@ -145,7 +152,9 @@ impl Shard {
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties: packet.properties };
             events.made.push((filter_with_group(group.as_deref(), &filter), options, request));
         }
-        if group.is_none() && should_send_retained(retain_handling, added) {
+        if let Some(cursor) = reader {
+            self.subscriptions.streams.begin_reader(slot, &mut self.clients[slot], &mut self.sessions, &cursor);
+        } else if group.is_none() && should_send_retained(retain_handling, added) {
             self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
         }
         Ok(options.qos)
@@ -163,6 +172,15 @@ impl Shard {
         for (text, asked) in all {
             let is_open = |it: &ParsedFilter<'_>| !self.clients[slot].is_barred_from_unmounted(it.filter());
             let Some(parsed) = ParsedFilter::parse(&text, None).filter(is_open) else { continue };
+            let Ok(reader) = self.subscriptions.streams.check_declared(
+                (slot, &self.clients[slot]),
+                &self.sessions,
+                (parsed, asked.qos as u8),
+                Properties::NONE,
+                fx,
+            ) else {
+                continue;
+            };
             let options =
                 self.clients.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
             let (group, filter) = self.clients[slot].group_and_mounted_filter(parsed);
@@ -171,7 +189,9 @@ impl Shard {
             let retain_handling = asked.retain_handling;
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, ..SubscribeDetails::default() };
             self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
-            if group.is_none() && should_send_retained(retain_handling, added) {
+            if let Some(cursor) = reader {
+                self.subscriptions.streams.begin_reader(slot, &mut self.clients[slot], &mut self.sessions, &cursor);
+            } else if group.is_none() && should_send_retained(retain_handling, added) {
                 self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
             }
         }
@@ -299,6 +319,15 @@ impl Shard {
         if matches!(subscribed, ParsedFilter::Exclusive(_)) || !self.clients[slot].accepts_subscriptions() {
             return false;
         }
+        let Ok(reader) = self.subscriptions.streams.check_declared(
+            (slot, &self.clients[slot]),
+            &self.sessions,
+            (subscribed, wanted.qos as u8),
+            Properties::NONE,
+            fx,
+        ) else {
+            return false;
+        };
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         if filter_with_group(group.as_deref(), &filter).len() > ASSIGNED_BYTES_MAX
             || self.clients[slot].is_barred_from(&filter)
@@ -315,7 +344,10 @@ impl Shard {
         }
         let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
         self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
-        if group.is_none() && added.is_new && retain_handling != RetainHandling::Never {
+        if let Some(cursor) = reader {
+            self.subscriptions.streams.begin_reader(slot, &mut self.clients[slot], &mut self.sessions, &cursor);
+            self.start_retained_replay(slot, fx);
+        } else if group.is_none() && added.is_new && retain_handling != RetainHandling::Never {
             self.clients.schedule_retained_replay(slot, &filter, options, &self.settings);
             self.start_retained_replay(slot, fx);
         }
@@ -363,9 +395,9 @@ impl AclCheck<'_> {
             return Err(Reason::QuotaExceeded);
         }
         let operation = Operation::Subscribe { qos: wanted.options.qos };
-        let is_checked = is_checked_at_subscribe(original, zone);
+        let mut rights = self.subscriptions.rights_at_subscribe(client, original);
         if client.is_barred_from_unmounted(subscribed.filter())
-            || (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
+            || rights.any(|filter| self.authorize(slot, operation, &filter, now, fx) == Verdict::Deny)
             || self.permissions.denies_membership(slot, subscribed, wanted.options.qos, self.clients)
             || self.permissions.denies_gateway_read(slot, original.filter(), wanted.options.qos, self.clients, fx)
         {
@@ -396,6 +428,18 @@ impl Directory {
 }
 
 impl Subscriptions {
+    /// The filters that the ACL has to allow at a SUBSCRIBE. No check of a delivery covers the right to the history of a stream.
+    #[inline]
+    pub(super) fn rights_at_subscribe<'a>(
+        &self,
+        client: &Client,
+        wanted: ParsedFilter<'a>,
+    ) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+        let (catalog, is_checked) = (&self.streams.catalog, is_checked_at_subscribe(wanted, &client.zone));
+        let count = if is_checked { 2 } else { catalog.address(client.mountpoint(), wanted.filter()).iter().count() };
+        catalog.rights(client.mountpoint(), wanted.filter()).take(count)
+    }
+
     /// True if a SUBSCRIBE would only change the options of a subscription.
     fn has_subscribed(&self, slot: u32, subscribed: ParsedFilter<'_>, clients: &Directory) -> bool {
         let (group, filter) = clients[slot].group_and_mounted_filter(subscribed);

@@ -149,7 +149,9 @@ impl Shard {
         let all: Vec<_> = client.subscriptions().iter().filter(is_own).map(each).collect();
         let mut ended = Vec::new();
         for (key, operation, filter) in all {
-            if denied.contains(&filter) || !self.acl().still_may_subscribe(slot, operation, &filter, now, fx) {
+            let (catalog, mount) = (&self.subscriptions.streams.catalog, self.clients[slot].mountpoint());
+            let is_denied = catalog.rights(mount, &filter).any(|right| denied.iter().any(|it| *it == right));
+            if is_denied || !self.acl().still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);
                 self.sessions.session_changed(slot, Changed::Permission, &mut self.clients, &self.subscriptions);
                 ended.push(filter);

@@ -188,6 +188,7 @@ pub struct Handshake {
     binding: Vec<u8>,
     /// True if the HELLO is that of a release before 0.5.
     is_peer_old: bool,
+    required_capabilities: u64,
     refused_old_peer: Option<NodeName>,
 }
 
@@ -246,6 +247,7 @@ impl Handshake {
             began_unix: now.unix,
             binding: Vec::new(),
             is_peer_old: false,
+            required_capabilities: 0,
             refused_old_peer: None,
         }
     }
@@ -313,11 +315,18 @@ impl Handshake {
         self.refused_old_peer.is_some() && (self.dialled_name.is_none() || self.purpose == ConnectionPurpose::Probe)
     }
 
+    /// Refuses a peer that lacks one of these capabilities. A probe announces none, and is accepted.
+    pub fn require(&mut self, capabilities: u64) {
+        self.required_capabilities = capabilities;
+    }
+
     fn refuse_if_old(&mut self, peer: &Peer, out: &mut Vec<u8>) -> Result<(), Cause> {
-        if !self.is_peer_old {
+        let is_capable =
+            peer.capabilities == 0 || peer.capabilities & self.required_capabilities == self.required_capabilities;
+        if !self.is_peer_old && is_capable {
             return Ok(());
         }
-        self.refused_old_peer = Some(peer.name.clone());
+        self.refused_old_peer = self.is_peer_old.then(|| peer.name.clone());
         write_frame(out, REFUSE, |out| put_cause(out, Cause::IncompatibleVersion));
         Err(Cause::IncompatibleVersion)
     }

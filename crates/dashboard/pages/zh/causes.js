@@ -252,6 +252,7 @@ export const causes = {
   asleep_timeout: "休眠超时",
   frame_error: "帧错误",
   closed: "连接已关闭",
+  ack_timeout: "确认超时",
   keepalive_timeout: "保活超时",
   takeovered: "被新连接接管",
   discarded: "被新会话取代",

@@ -106,7 +106,9 @@ fn decode_page(
     let reading = match answer {
         // The buffer has no dead letters, or another node reports them.
         BufferAnswer::Applied(_) => return Ok((Vec::new(), 0)),
-        BufferAnswer::Unavailable | BufferAnswer::Regrouped => return Err("the Raft log does not answer".into()),
+        BufferAnswer::Unavailable | BufferAnswer::Regrouped | BufferAnswer::Declared(_) => {
+            return Err("the Raft log does not answer".into());
+        }
         BufferAnswer::Read(reading) => reading,
     };
     let count = reading.status.dead_letters as usize;

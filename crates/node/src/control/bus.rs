@@ -117,6 +117,7 @@ pub(super) async fn run_handshake(
     old_nodes: &OldNodes,
 ) -> Result<PeerConnection, Cause> {
     let limit = Duration::from_millis(cluster::bus::handshake::TIME_LIMIT);
+    handshake.require(old_nodes.required_capabilities());
     let running = async {
         let encrypted = wire.is_tls();
         let broken = |e: io::Error| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::NodeName;
@@ -20,9 +21,9 @@ const FORGET_AFTER: Duration = Duration::from_secs(90);
 /// An old node that is met within this time after the start was running before this node.
 const START_PERIOD: Duration = Duration::from_secs(30);
 
-/// The old nodes that handshakes have met recently. All clones share one list.
+/// The old nodes that handshakes have met recently. All clones share one list, and the flag of [`OldNodes::refuse_release_0_5`].
 #[derive(Clone, Debug, Default)]
-pub struct OldNodes(Arc<Mutex<BTreeMap<NodeName, OldNode>>>);
+pub struct OldNodes(Arc<Mutex<BTreeMap<NodeName, OldNode>>>, Arc<AtomicBool>);
 
 #[derive(Debug)]
 struct OldNode {
@@ -34,6 +35,14 @@ struct OldNode {
 }
 
 impl OldNodes {
+    pub(crate) fn refuse_release_0_5(&self, refuses: bool) {
+        self.1.store(refuses, Ordering::Relaxed);
+    }
+
+    pub(super) fn required_capabilities(&self) -> u64 {
+        if self.1.load(Ordering::Relaxed) { control::wire_ids::KNOWS_STREAMS } else { 0 }
+    }
+
     pub(super) fn record(&self, name: &NodeName, is_authenticated: bool) {
         let (mut all, now) = (self.0.lock(), Instant::now());
         if all.len() < OLD_NODES_MAX || all.contains_key(name) {

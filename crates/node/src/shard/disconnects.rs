@@ -63,6 +63,7 @@ pub(super) fn log_client_disconnected(
         ConnectionEndCause::KeepAlive | ConnectionEndCause::Gateway(_, EndReason::TimedOut | EndReason::Overslept) => {
             abnormal("a client was disconnected: it was silent for longer than its keep-alive allows")
         }
+        ConnectionEndCause::AckTimeout => abnormal("a worker was disconnected: it has acknowledged no job in time"),
         ConnectionEndCause::NoQuorum => abnormal("a client was disconnected: this node reaches no quorum of disks"),
         ConnectionEndCause::Lost | ConnectionEndCause::Gateway(_, EndReason::Lost) => {
             abnormal("a client's connection has ended without a DISCONNECT")

@@ -13,6 +13,7 @@ use broker::collections::shrink::Shrink;
 use broker::retained::{RetainRefusal, RetainedSearch};
 use broker::routing::routes::{Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
+use broker::streams::readers::Demand;
 use broker::{
     AllowedPackets, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason, Drops, Event,
     InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket,
@@ -77,6 +78,7 @@ pub struct ShardEffects {
     retaining: RetainedWriteBatch,
     pub(super) observers: Observers,
     pub(super) reviews: PendingReviews,
+    pub(super) stream_readers: Option<tokio::sync::mpsc::UnboundedSender<Demand>>,
     holds: u32,
     /// The malformed packet that causes the next disconnect, kept for its log line.
     pub(super) bad_packet: Option<BadPacket>,
@@ -118,6 +120,7 @@ impl ShardEffects {
             retaining: RetainedWriteBatch::default(),
             observers: Observers::default(),
             reviews: PendingReviews::default(),
+            stream_readers: None,
             holds: 0,
             bad_packet: None,
             traffic: Traffic::default(),
@@ -501,6 +504,10 @@ impl StorageEffects for ShardEffects {
 
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
         self.shared.retained.read().matches(search, self.epoch, into)
+    }
+
+    fn read_stream(&mut self, demand: Demand) {
+        self.stream_readers.as_ref().map(|readers| readers.send(demand));
     }
 
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {

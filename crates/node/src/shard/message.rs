@@ -8,6 +8,8 @@ use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
 use broker::access::{Grant, WillQuery};
 use broker::routing::routes::Destination;
 use broker::stats::{Gauges, Stats};
+use broker::streams::catalog::Catalog;
+use broker::streams::readers::{Batch, Demand};
 use broker::{ClientInfo, ReviewResult, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
@@ -22,6 +24,7 @@ use net::tls::identity::CertNames;
 use net::wire::Wire;
 use platform::histogram::Histogram;
 use platform::inbox::Sender;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
 use super::frame_batch::FrameBatch;
@@ -213,7 +216,14 @@ pub enum ShardCommand {
     /// Returns and resets the counts of dropped and refused messages.
     TakeDrops(Reply<broker::Drops>),
     /// Replaces the filters of an observer. `routed` is dropped when all nodes know them.
-    Subscribe { id: u64, filters: Vec<String>, routed: Reply<()> },
+    Subscribe {
+        id: u64,
+        filters: Vec<String>,
+        routed: Reply<()>,
+    },
+    /// Replaces the streams and declared queues, and the place to which their readers turn.
+    SetCatalog(Arc<Catalog>, UnboundedSender<Demand>),
+    StreamRead(Box<Batch>),
     /// Checks the permissions of all clients again.
     RecheckAcl,
     /// Switches to the current sources of authentication and authorization.
@@ -221,7 +231,10 @@ pub enum ShardCommand {
     /// The answers of the ACL sources about a will.
     WillAnswered(WillQuery, Vec<AclAnswer>),
     /// Replaces the settings of the shard's state machine.
-    Configure { settings: Box<broker::Settings>, reply: Reply<()> },
+    Configure {
+        settings: Box<broker::Settings>,
+        reply: Reply<()>,
+    },
     /// Replaces the rules of all listeners. New connections get them at once, existing ones by [`ShardCommand::RenewSome`].
     Renew(Arc<ListenerGeneration>),
     /// Applies the latest listener settings to some of the clients. Replies true while more clients are left.
@@ -245,7 +258,11 @@ pub enum ShardCommand {
     /// Like `Reviewed`, for one message of a [`ShardCommand::PublishAll`] batch.
     BatchReviewed(Box<(BatchUnderReview, Message, ReviewResult)>),
     /// Publishes all messages or none. See [`crate::Publisher::publish`].
-    PublishAll { messages: Vec<Message>, admission: FullQueuePolicy, reply: Reply<Option<oneshot::Receiver<()>>> },
+    PublishAll {
+        messages: Vec<Message>,
+        admission: FullQueuePolicy,
+        reply: Reply<Option<oneshot::Receiver<()>>>,
+    },
     /// Tells for each message whether its topic has subscribers.
     HaveSubscribers(Vec<Message>, Reply<Vec<bool>>),
     /// Returns the routes that only the replicated sessions have. Must be sent to shard 0.
@@ -253,7 +270,10 @@ pub enum ShardCommand {
     /// The metrics of the shard.
     Metrics(Reply<Box<ShardMetrics>>),
     /// Closes the listening sockets of a listener. Its clients stay connected.
-    Unlisten { listener: Arc<String>, reply: Reply<()> },
+    Unlisten {
+        listener: Arc<String>,
+        reply: Reply<()>,
+    },
     /// Accepts clients on this socket, which replaces any earlier socket of the listener.
     Listen(Arc<Listener>, ListenSocket),
     /// Closes all listeners. Their clients stay connected.
@@ -263,7 +283,10 @@ pub enum ShardCommand {
     /// Number of connections with output that the kernel has not taken yet.
     Unflushed(Reply<usize>),
     /// Restores sessions that were read from disk, each with its zone.
-    Restore { sessions: Vec<(StoredSession, Arc<Zone>)>, reply: Reply<()> },
+    Restore {
+        sessions: Vec<(StoredSession, Arc<Zone>)>,
+        reply: Reply<()>,
+    },
     /// Disconnects all clients, as a stop does, but keeps the listeners open.
     DisconnectAll,
     /// Ends all clients and sessions.

@@ -5,6 +5,7 @@ use consensus::{Bytes, NodeKey, Now};
 use model::timing::replica::QUERY_MS;
 use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
+use streams::log::{Answer, Query};
 
 use super::{Asker, ForwardedQuery, encode_deletions};
 use crate::buffer_query::{BufferAnswer, BufferOperation, BufferReadResult, BufferStatus, DeadLetterQuery};
@@ -39,6 +40,8 @@ enum BufferFrame<'a> {
     },
     /// The ids of all sessions of buffers, each with the length of its queue.
     Sessions(Vec<(&'a str, u64)>),
+    Query(Query),
+    Answer(Option<Answer>),
 }
 
 impl Replica {
@@ -47,7 +50,7 @@ impl Replica {
         let (buffer, is_wanted) = match &operation {
             BufferOperation::Survey(buffer, _) | BufferOperation::DeadLetters(buffer, _) => (Some(buffer), None),
             BufferOperation::Delete(is_wanted) => (None, Some(is_wanted.clone())),
-            BufferOperation::Poll(..) | BufferOperation::Finish(..) | BufferOperation::Close(_) => (None, None),
+            _ => (None, None),
         };
         let status = buffer.map(|buffer| self.inspect_buffer(buffer).0).unwrap_or_default();
         let is_known = self.consumers.sizes.is_some();
@@ -69,17 +72,33 @@ impl Replica {
                 return self.consumers.answers.push((query, answer));
             }
         };
+        self.forward_frame(&frame, ForwardedQuery { query, until: now.at + QUERY_MS, status, is_wanted });
+    }
+
+    pub(crate) fn forward_declared_query(&mut self, query: u64, what: Query, now: Now) {
+        let (status, is_wanted) = Default::default();
+        self.forward_frame(
+            &BufferFrame::Query(what),
+            ForwardedQuery { query, until: now.at + QUERY_MS, status, is_wanted },
+        );
+    }
+
+    pub(crate) fn send_declared_answer(&mut self, to: NodeKey, number: u64, answer: Option<Answer>) {
+        self.send_numbered_frame(to, number, &BufferFrame::Answer(answer));
+    }
+
+    fn forward_frame(&mut self, frame: &BufferFrame<'_>, asked: ForwardedQuery) {
         let Some(upstream) = self.upstream().filter(|_| self.consumers.forwarded.len() < OPEN_MAX) else {
-            return self.consumers.answers.push((query, BufferAnswer::Unavailable));
+            return self.consumers.answers.push((asked.query, BufferAnswer::Unavailable));
         };
-        let (number, until) = (self.consumers.last_forwarded.wrapping_add(1), now.at + QUERY_MS);
+        let number = self.consumers.last_forwarded.wrapping_add(1);
         self.consumers.last_forwarded = number;
-        self.consumers.forwarded.insert(number, ForwardedQuery { query, until, status, is_wanted });
-        self.send_numbered_frame(upstream, number, &frame);
+        self.consumers.forwarded.insert(number, asked);
+        self.send_numbered_frame(upstream, number, frame);
     }
 
     /// Takes a frame that another node of this group has sent by [`Replica::send_buffer_frame`].
-    pub(crate) fn receive_buffer_frame(&mut self, from: NodeKey, bytes: &Bytes, _: Now) {
+    pub(crate) fn receive_buffer_frame(&mut self, from: NodeKey, bytes: &Bytes, now: Now) {
         let Some((number, frame)) = codec::take::<(u64, BufferFrame<'_>)>(&mut &bytes[..]) else { return };
         let serves = !self.is_guest() && self.mode == ReplicaMode::Ready && self.consumers.loads.len() < OPEN_MAX;
         let asker = |needs_keys_only| Asker::Guest { node: from, number, needs_keys_only };
@@ -97,7 +116,19 @@ impl Replica {
                 self.send_buffer_frame(from, answer);
                 self.consumers.needs_turn = true;
             }
-            BufferFrame::Survey { .. } | BufferFrame::Beyond { .. } | BufferFrame::ListSessions => {}
+            BufferFrame::Query(query) if !self.is_guest() && self.consumers.declared.len() < OPEN_MAX => {
+                self.query_declared(asker(false), query, now)
+            }
+            BufferFrame::Survey { .. }
+            | BufferFrame::Beyond { .. }
+            | BufferFrame::ListSessions
+            | BufferFrame::Query(_) => {}
+            BufferFrame::Answer(answer) => {
+                let answer = answer.map_or(BufferAnswer::Unavailable, BufferAnswer::Declared);
+                self.consumers
+                    .answers
+                    .extend(self.consumers.forwarded.remove(&number).map(|asked| (asked.query, answer)));
+            }
             BufferFrame::Read { count, marks, records } => {
                 let Some(asked) = self.consumers.forwarded.remove(&number) else { return };
                 let own = |(created, Raw(record)): (u64, Raw<'_>)| (Epoch(created), bytes.slice_ref(record));

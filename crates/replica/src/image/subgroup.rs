@@ -6,6 +6,7 @@ use std::sync::Arc;
 use consensus::{Blob, NodeKey};
 use model::SessionGroup;
 use model::delayed::group_of;
+use streams::declaration::{Kind, split_id};
 
 use super::{ImageRecord, SessionsImage};
 use crate::division::DivisionProgress;
@@ -86,10 +87,14 @@ impl FinalState {
     }
 }
 
-/// A client's session belongs to one subgroup. A buffer may exist in all subgroups, but only the first one has its records.
+/// A client's session or a stream belongs to one subgroup. The others get only the terms of a declared queue. A buffer may exist in all
+/// subgroups, but only the first one has its records.
 fn session_in_subgroup(session: &Session, subgroup: SessionGroup) -> Option<Session> {
-    if !session.is_buffer() {
-        return (SessionGroup::subgroup_for(session.id.as_bytes()) == subgroup).then(|| session.clone());
+    let kind = split_id(&session.id).map(|(kind, _)| kind);
+    if !session.is_buffer() || kind.is_some() {
+        let is_home = SessionGroup::subgroup_for(session.id.as_bytes()) == subgroup;
+        let terms = || Session { subscriptions: Box::default(), queue: SessionQueue::default(), ..session.clone() };
+        return if is_home { Some(session.clone()) } else { (kind == Some(Kind::Queue)).then(terms) };
     }
     let mut buffer = Session { facts: facts_in_subgroup(session, subgroup)?, ..session.clone() };
     if subgroup != SessionGroup::FIRST {

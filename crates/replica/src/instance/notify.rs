@@ -43,6 +43,7 @@ impl Replica {
         for (ticket, contents) in self.group.take_loaded() {
             self.copying.on_blobs_loaded(ticket, &contents);
             self.consumers.on_blobs_loaded(ticket, &contents);
+            self.on_declared_loaded(ticket, &contents);
             self.finish_load_for_guest(ticket, &contents);
             self.scrubbing.take_if(|own| *own == ticket);
             if let Some((shard, number, _)) = self.fetches.remove(&ticket) {

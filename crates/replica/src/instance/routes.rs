@@ -2,8 +2,10 @@
 
 use consensus::{MarkedEntryProgress, Now};
 use model::routing::routes::{Change, RouteKnowledge};
+use streams::log::Answer;
 
-use crate::instance::Replica;
+use crate::buffer_query::BufferAnswer;
+use crate::instance::{ProposalOrigin, Replica};
 use crate::notice::{Notice, ReplicaMode};
 
 impl Replica {
@@ -72,8 +74,13 @@ impl Replica {
             self.group.marked_progress_of_peers().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
         while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
             match done.origin {
-                Some((shard, batch)) => self.group.machine_mut().notify_shard(shard, Notice::Routed(batch)),
-                None => imported += 1,
+                ProposalOrigin::Shard { shard, batch, .. } => {
+                    self.group.machine_mut().notify_shard(shard, Notice::Routed(batch))
+                }
+                ProposalOrigin::Declared(query) => {
+                    self.consumers.answers.push((query, BufferAnswer::Declared(Answer::Applied)))
+                }
+                _ => imported += 1,
             }
         }
         imported

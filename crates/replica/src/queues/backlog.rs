@@ -5,6 +5,7 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 
 use consensus::{Blob, codec};
@@ -177,6 +178,29 @@ impl Backlog {
         let mut earlier = std::mem::replace(self, later);
         earlier.retain_in_blocks(|block| block.last.position >= position, |item| item.position < position);
         earlier
+    }
+
+    /// Replaces the items with these positions, and returns their number. The positions must be in ascending order.
+    pub fn replace(&mut self, positions: RangeInclusive<u64>, new: &[QueueItem]) -> u64 {
+        let after = self.blocks.partition_point(|block| block.last.position <= *positions.end());
+        let later = self.blocks.split_off((after + 1).min(self.blocks.len()));
+        let touched = self.blocks.split_off(self.blocks.partition_point(|it| it.last.position < *positions.start()));
+        let (mut items, mut count) = (touched.iter().flat_map(Block::iter).peekable(), 0);
+        while let Some(item) = items.next_if(|item| item.position <= *positions.end()) {
+            if positions.contains(&item.position) {
+                self.adjust_totals(&item, -1);
+                count += 1;
+            } else {
+                append(&mut self.blocks, &item);
+            }
+        }
+        for item in new {
+            self.adjust_totals(item, 1);
+            append(&mut self.blocks, item);
+        }
+        items.for_each(|item| append(&mut self.blocks, &item));
+        self.blocks.extend(later);
+        count
     }
 
     pub fn prepend(&mut self, earlier: Backlog) {

@@ -157,6 +157,11 @@ impl Queue {
         None
     }
 
+    /// True if the connection would get a new item at once.
+    pub fn hands_over_next(&self, time: u64) -> bool {
+        self.backlog.len == 0 && self.window_admits(self.next, self.windowed_flow_control(time))
+    }
+
     #[inline]
     fn move_to_window(&mut self, item: QueueItem, flow: FlowControl) -> QueueItem {
         debug_assert!(flow != FlowControl::Stopped, "only a connection gets messages");
@@ -426,6 +431,10 @@ impl QueueContents {
     pub fn find_in_flight(&self, sum: u64) -> Option<(u16, u8)> {
         let item = self.window.iter().find(|item| item.stored.is_some_and(|it| it.blob.sum == sum))?;
         Some((packet_id(item.position), item.qos()))
+    }
+
+    pub fn in_flight(&self, id: u16) -> Option<QueueItem> {
+        self.find_by_packet_id(id).map(|at| self.window[at])
     }
 
     fn find_by_packet_id(&self, id: u16) -> Option<usize> {

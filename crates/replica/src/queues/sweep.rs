@@ -3,6 +3,7 @@
 
 use consensus::{Blob, Now};
 use model::timing::replica::{EXPIRY_MS, SCRUB_FIRST_MS, SCRUB_PAUSE_MS};
+use streams::declaration::split_id;
 
 use crate::queues::queue::Queue;
 use crate::queues::walk::QueueOwner;
@@ -59,9 +60,9 @@ pub struct TopQueues {
 }
 
 impl TopQueues {
-    fn add(&mut self, name: &str, queue: &Queue) {
+    fn add(&mut self, name: &str, queue: &Queue, is_kept: bool) {
         let Some(created) = oldest_message_time(queue) else { return };
-        if self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
+        if !is_kept && self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
             self.oldest = Some(QueueMetrics::new(name, queue));
         }
         let rank = self.largest.partition_point(|other| other.bytes >= queue.bytes());
@@ -103,8 +104,10 @@ impl Sweep {
                 (self.survey, self.expires) = (std::mem::take(&mut self.unfinished), now.at >= self.expire_at);
                 break;
             };
-            self.unfinished.add(name, &queue);
-            if self.expires && queue.backlog.may_have_expired(now.unix) {
+            // Streams and dead letters wait for nobody, and keep expired messages.
+            let is_kept = split_id(name).is_some();
+            self.unfinished.add(name, &queue, is_kept);
+            if self.expires && !is_kept && queue.backlog.may_have_expired(now.unix) {
                 owner.slot().map_or(Extension::ExpireInGroup(name), Extension::Expire).encode_into(&mut requests);
             }
         }

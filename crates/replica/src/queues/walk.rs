@@ -39,6 +39,7 @@ impl QueueOwner {
 
     /// Returns the tenant of the owner with this client id or group key. It is empty outside the tenants.
     pub fn tenant<'a>(&self, name: &'a str) -> &'a str {
+        let name = streams::declaration::split_id(name).map_or(name, |(_, name)| name);
         let qualified = if self.slot().is_some() { Some(name) } else { mqtt::tenant::reserved_target(name) };
         qualified.and_then(mqtt::tenant::of).unwrap_or_default()
     }

@@ -43,6 +43,7 @@ pub(super) enum Displacement {
     TakenOver,
     Discarded,
     NoQuorum,
+    AckTimeout,
 }
 
 /// The events that a connection or an operator causes. The leader reports all others.
@@ -67,6 +68,9 @@ impl ShardNotice {
             Notice::Inherits(to) => ShardNotice::Inherits(to),
             Notice::Displaced(to, ConnectionEndCause::TakenOver) => ShardNotice::Displaced(to, Displacement::TakenOver),
             Notice::Displaced(to, ConnectionEndCause::Discarded) => ShardNotice::Displaced(to, Displacement::Discarded),
+            Notice::Displaced(to, ConnectionEndCause::AckTimeout) => {
+                ShardNotice::Displaced(to, Displacement::AckTimeout)
+            }
             Notice::Displaced(to, _) => ShardNotice::Displaced(to, Displacement::NoQuorum),
             Notice::Answer(to, AttachAnswer::Attached(session)) => ShardNotice::Attached(to, session),
             Notice::Answer(to, AttachAnswer::NoSession) => ShardNotice::NoSession(to),
@@ -94,6 +98,9 @@ impl ShardNotice {
             ShardNotice::Displaced(to, Displacement::TakenOver) => Notice::Displaced(to, ConnectionEndCause::TakenOver),
             ShardNotice::Displaced(to, Displacement::Discarded) => Notice::Displaced(to, ConnectionEndCause::Discarded),
             ShardNotice::Displaced(to, Displacement::NoQuorum) => Notice::Displaced(to, ConnectionEndCause::NoQuorum),
+            ShardNotice::Displaced(to, Displacement::AckTimeout) => {
+                Notice::Displaced(to, ConnectionEndCause::AckTimeout)
+            }
             ShardNotice::Attached(to, session) => Notice::Answer(to, AttachAnswer::Attached(session)),
             ShardNotice::NoSession(to) => Notice::Answer(to, AttachAnswer::NoSession),
             ShardNotice::AskAgain(to, at) => Notice::Answer(to, AttachAnswer::AskAgain { rival_at: at.map(Epoch) }),

@@ -12,6 +12,7 @@ use model::routing::subscription::Target;
 use model::timing::replica::NEW_MEMBER_MS;
 use model::{DropReason, QueueStepKind, SessionGroup};
 use mqtt::Message;
+use streams::log::Failure;
 
 use super::Sessions;
 use super::messages::delivery_options;
@@ -28,7 +29,7 @@ use crate::session::{Session, connected_at};
 /// inflight limit, and more if it acknowledges quickly.
 const IN_FLIGHT_MAX: u16 = 256;
 /// Maximum number of messages that one request moves from a work queue to members.
-const SERVED_MAX: usize = 8_192;
+pub(super) const SERVED_MAX: usize = 8_192;
 /// Maximum number of messages, and of bytes, that members without replicated sessions get in one step.
 const YIELD_MAX: usize = 1_000;
 const YIELD_BYTES: u64 = 4 << 20;
@@ -67,6 +68,9 @@ impl Sessions {
             && let Some(attempt) = step.attempt_of_log().filter(|_| self.has_version_3())
         {
             return self.queue_for_untried_member(key, step, attempt, arrival);
+        }
+        if self.declared.queue(key).is_some() {
+            return self.queue_job(key, pick, reach, arrival);
         }
         let (mut like, mut own) = (QueueItem { group: group_tag(key), ..QueueItem::default() }, None);
         let member = match pick {
@@ -118,6 +122,9 @@ impl Sessions {
             let like = QueueItem { options, group, affinity, ..QueueItem::default() };
             self.trace_step(arrival, (Some(member.session()), Some(key)), QueueStepKind::Queued);
             self.change_queue(member.session(), |editor| editor.publish(arrival, like));
+        } else if let Some((letters, _)) = self.declared.queue(key) {
+            let job = QueueItem { stored: Some(arrival.stored), ..QueueItem::default() };
+            self.add_dead_letter(letters, job, Failure::NotAuthorized);
         } else if self.at.is_author {
             let item = QueueItem { stored: Some(arrival.stored), group, ..QueueItem::default() };
             let next = PassStep(step.0 - attempt + PassStep::TRIES_MAX);
@@ -135,6 +142,7 @@ impl Sessions {
             let session = &self.table[member.session()];
             let qos = delivery_options(*member, session, stored).qos;
             (qos > 0 || session.rules.keeps_qos0)
+                && !session.is_buffer()
                 && !self.is_member_queue_full(*member)
                 && !message.is_some_and(|it| self.denies_absent_reader(member.session(), it.view().topic, qos))
         })
@@ -156,7 +164,7 @@ impl Sessions {
     }
 
     /// True if the member can take another message of its groups within its own limits.
-    fn member_has_capacity(&self, member: Target) -> bool {
+    pub(super) fn member_has_capacity(&self, member: Target) -> bool {
         let session = &self.table[member.session()];
         let queue = session.queue();
         let limits = if queue.has_limits() { queue.limits } else { session.queue_limits() };
@@ -181,6 +189,9 @@ impl Sessions {
     /// Moves messages from a work queue to a connected member while it has capacity. A message with an affinity goes to its
     /// own member.
     fn serve_group_member(&mut self, key: &str, member: Target) {
+        if self.declared.queue(key).is_some() {
+            return self.serve_jobs(key, Some(member));
+        }
         for _ in 0..SERVED_MAX {
             let first = self
                 .work_queues
@@ -197,7 +208,7 @@ impl Sessions {
         }
     }
 
-    fn assign_to_member(&mut self, key: &str, member: Target, item: QueueItem) {
+    pub(super) fn assign_to_member(&mut self, key: &str, member: Target, item: QueueItem) {
         if let Some(stored) = item.stored {
             let options = delivery_options(member, &self.table[member.session()], &stored).pack();
             self.trace_items([item], (Some(member.session()), Some(key)), QueueStepKind::Queued);
@@ -270,6 +281,9 @@ impl Sessions {
 
     /// Hands some messages of a group's work queue to a shard, for members without replicated sessions.
     pub(super) fn hand_group_messages_to_shard(&mut self, node: NodeKey, shard: u16, key: &str) {
+        if self.declared.queue(key).is_some_and(|(_, terms)| !terms.allows_clean) {
+            return;
+        }
         let (key, mut bytes): (Arc<str>, _) = (key.into(), 0);
         let taken: Vec<QueueItem> = self.change_work_queue(&key, |editor| {
             let next =
@@ -322,6 +336,11 @@ impl Sessions {
         let items = (queue.shared_group_count() > 0).then(|| queue.iter(0)).into_iter().flatten();
         for item in items.filter(|item| item.group != 0 && item.qos() > 0 && item.stored.is_some()) {
             match session.subscriptions.iter().find(|s| group_tag(&s.filter) == item.group) {
+                _ if !may_return_to_group(&item, sent)
+                    && let Some((letters, _)) = self.queue_of_job(session, &item) =>
+                {
+                    self.add_dead_letter(letters, item, Failure::InDoubt)
+                }
                 own if !may_return_to_group(&item, sent) => {
                     self.trace_items(
                         [item],

@@ -218,6 +218,7 @@ impl Machine for Sessions {
     /// mistake a new message for a duplicate.
     fn begin_fork(&mut self, is_first: bool) {
         self.counters.forked_until = u64::MAX;
+        self.fork_streams(is_first);
         // Add 3,000: with exact thirds, a node that splits off twice would reach the other node's packet identifiers.
         let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
         for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {

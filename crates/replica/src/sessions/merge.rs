@@ -195,6 +195,9 @@ impl Sessions {
             Recipient::Session { id, options, group } => {
                 let like = QueueItem { options, group, ..QueueItem::default() };
                 if let Some(slot) = self.table.find(id) {
+                    if self.declared.by_slot.contains_key(&slot) {
+                        self.date_next_item(slot);
+                    }
                     self.change_queue(slot, |editor| editor.push(&stored.into(), like));
                 }
             }

@@ -394,6 +394,9 @@ impl Sessions {
             self.denied += u64::from(self.at.is_author) * messages.len() as u64;
         } else if is_wanted {
             self.work.needs_new_version |= !is_logged && self.has_version_4();
+            if !self.declared.by_slot.is_empty() && self.table[target.session()].is_buffer() {
+                self.date_next_item(target.session());
+            }
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
             // A subgroup sees only about a twelfth of the subscribers of a broadcast.
             let is_shared =

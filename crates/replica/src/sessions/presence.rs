@@ -6,6 +6,7 @@ use model::routing::routes::split_shared_filter;
 use model::will_time::ConnectionEnd;
 use model::{ConnectionEndCause, QueueStepKind, SessionChange};
 use mqtt::Epoch;
+use streams::log::Failure;
 
 use super::Sessions;
 use crate::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, LOGS_QOS0, Notice};
@@ -142,6 +143,7 @@ impl Sessions {
     /// Frees a session for a new connection, which is on this node and shard. Returns false if the session has ended.
     fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: (NodeKey, u16)) -> bool {
         if self.table[slot].is_attached() {
+            self.fail_oldest_job(slot, u64::MAX, Failure::Disconnected);
             self.evict_connection(slot, cause, DetachReason::Disconnected);
         } else {
             self.expire_session(slot);

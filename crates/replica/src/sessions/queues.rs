@@ -164,10 +164,13 @@ impl Sessions {
     pub(super) fn change_work_queue<R>(&mut self, key: &str, change: impl FnOnce(&mut QueueEditor<'_>) -> R) -> R {
         let (key, mut queue) = self.work_queues.remove_entry(key).unwrap_or_else(|| (key.into(), Queue::default()));
         let (before, earlier_qos0) = (QueueFill::from_queue(&queue), queue.backlog.qos0);
-        queue.limits = self.filters.groups.get(&key).map_or(QueueLimits::default(), |members| {
-            let limits = self.table[members.nth(0).session()].queue_limits();
-            QueueLimits { count: limits.count * u64::from(members.count().members), ..limits }
-        });
+        queue.limits = match self.declared.queue(&key) {
+            Some((slot, _)) => self.declared.by_slot[&slot].limits(),
+            None => self.filters.groups.get(&key).map_or(QueueLimits::default(), |members| {
+                let limits = self.table[members.nth(0).session()].queue_limits();
+                QueueLimits { count: limits.count * u64::from(members.count().members), ..limits }
+            }),
+        };
         // Positions have no meaning in a work queue, and are not stored in snapshots.
         queue.next = 0;
         let mut editor = QueueEditor {
@@ -190,6 +193,14 @@ impl Sessions {
         }
         self.account_queue_change(&QueueOwner::Group(key), before, after, dropped);
         result
+    }
+
+    /// Makes the position of the next item its time in microseconds, unless that would not ascend. Returns the position.
+    #[inline(never)]
+    pub(super) fn date_next_item(&mut self, slot: u32) -> u64 {
+        let (queue, now) = (self.table[slot].queue_mut(), self.at.unix.saturating_mul(1_000).min(u64::MAX / 2));
+        queue.next = queue.next.max(now);
+        queue.next
     }
 
     pub(super) fn shorten_session_queue(&mut self, slot: u32, most: BacklogSize) {
@@ -261,11 +272,11 @@ impl Sessions {
 
     /// Counts dropped messages. Every node drops them, but only one node reports the drops.
     #[inline]
-    fn count_drops(&mut self, owner: &QueueOwner, reason: DropReason, dropped: u64) {
+    pub(super) fn count_drops(&mut self, owner: &QueueOwner, reason: DropReason, dropped: u64) {
         self.work.needs_new_version |= dropped > 0;
         if dropped > 0 && self.at.is_author {
             let name = match owner {
-                QueueOwner::Session(slot) => &*self.table[*slot].id,
+                QueueOwner::Session(slot) => self.table[*slot].id.trim_start_matches('\0'),
                 QueueOwner::Group(key) => key,
             };
             self.dropped += dropped;
@@ -279,6 +290,9 @@ impl Sessions {
         self.crowded.extend(is_crowded.then(|| (owner.clone(), is_full)));
         let filters = match owner {
             _ if was_full == is_full => Vec::new(),
+            QueueOwner::Session(slot) if let Some(own) = self.declared.by_slot.get(slot) => {
+                vec![own.declaration.filter.as_str().into()]
+            }
             QueueOwner::Session(slot) => self.table[*slot]
                 .subscriptions
                 .iter()

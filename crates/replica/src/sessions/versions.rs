@@ -10,9 +10,8 @@
 //! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
 //! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
 //!
-//! Version 5, of release 0.6, has the rules of version 4 (ADR 0144). Release 0.5 must be able to read its checkpoints, and replays
-//! its entries as version 4. So a rule that depends on [`Sessions::has_version_5`] sets `work.needs_new_version` when it changes
-//! the outcome, and [`Sessions::change_machine_version`] drops the state of that rule when the version falls.
+//! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). Release 0.5 must be able to read its other checkpoints,
+//! and replays its entries as version 4 (ADR 0144). So a rule of version 5 sets `work.needs_new_version` when it changes the outcome.
 
 use consensus::NodeKey;
 
@@ -22,7 +21,7 @@ use crate::notice::Notice;
 use crate::queues::item::QueueItem;
 use crate::queues::pace::DeliveryRate;
 use crate::relays::formats;
-use crate::request::{Extension, Recipient, Request};
+use crate::request::{BacklogSize, Extension, Recipient, Request};
 use crate::run::RequestReader;
 
 impl Sessions {
@@ -107,7 +106,9 @@ impl Sessions {
             }
             Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
             Extension::Abandon(key) if !self.filters.groups.contains_key(key) => self.abandon_work_queue(key),
-            Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
+            Extension::Expire(slot)
+                if self.table.pages.get(slot).is_some() && !self.declared.by_slot.contains_key(&slot) =>
+            {
                 self.report_expired(slot);
                 self.count_expired(|all| {
                     all.change_queue(slot, |editor| {
@@ -138,9 +139,13 @@ impl Sessions {
             Extension::Will(request) => self.apply_will_request(from, request),
             Extension::Delayed(request) => self.apply_delayed_request(from, request, others.proposal),
             Extension::Buffer(id, request) => self.apply_buffer_request(from, id, request),
+            Extension::Declared(request) => self.apply_declared_request(from, request, others.proposal),
             Extension::Relay(request) => self.apply_relay_request(from, request, others.proposal),
             Extension::Divide(step) => self.apply_divide_step(from, step),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
+            Extension::Shorten(slot, BacklogSize::Bytes(most)) if self.declared.by_slot.contains_key(&slot) => {
+                self.shorten_stream(slot, most)
+            }
             Extension::Shorten(slot, most) if self.has_version_3() => self.shorten_session_queue(slot, most),
             Extension::ShortenGroup(key, most) if self.has_version_3() => self.shorten_work_queue(key, most),
             Extension::Limit { id, attached_in, queue, expiry } if self.has_version_3() => {

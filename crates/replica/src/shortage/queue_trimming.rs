@@ -293,7 +293,10 @@ impl TrimRound {
             size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
         };
         let tenant = owner.tenant(name);
-        let is_shortened = self.need.is_shortening && !is_buffer && !queue.limits.refuses;
+        let declared = owner.slot().and_then(|slot| sessions.declared.by_slot.get(&slot));
+        // Blocks take next to no memory.
+        let drops_oldest = declared.map_or(!is_buffer && !queue.limits.refuses, |it| it.drops_oldest() && !is_memory);
+        let is_shortened = self.need.is_shortening && drops_oldest;
         let Some(findings) = &mut self.findings else {
             if size > 0 {
                 let own = self.tenants.entry(tenant.into()).or_default();
@@ -324,6 +327,7 @@ impl TrimRound {
         findings.items.short += if is_short { size - qos0 } else { 0 };
         match session {
             _ if is_short && findings.spares_short => {}
+            _ if let Some(own) = declared => _ = findings.filters.insert(own.declaration.filter.as_str().into(), 1),
             _ if is_buffer => _ = findings.buffers.insert(name.into()),
             _ if findings.filters.len() >= FILTERS_MAX => {}
             Some(session) => {

@@ -16,6 +16,7 @@ use model::{
 use mqtt::packet::SubscriptionOptions;
 use mqtt::topic::ParsedFilter;
 
+use crate::declared::Declared;
 use crate::instance::ProposalOrigin;
 use crate::request::{ConnectionFacts, Extension, Request, SessionUpdate, Subscription};
 use crate::session::{Session, SessionPresence};
@@ -129,19 +130,22 @@ impl Replicas {
             let own = slots.start / groups..pages.slot_end().min(slots.end / groups);
             has_more |= own.end < pages.slot_end();
             for session in own.filter_map(|slot| pages.get(slot)) {
-                if let Some(tenant) = mqtt::tenant::of(&session.id)
-                    && (session.is_attached() || session.is_offline_client())
+                let declared = streams::declaration::split_id(&session.id).map(|(_, name)| name);
+                if let Some(tenant) = mqtt::tenant::of(declared.unwrap_or(&session.id))
+                    && (session.is_attached() || session.is_offline_client() || declared.is_some())
                     && participant.lists_sessions_of(session.node)
                 {
                     // The shard of a connected client counts its subscriptions.
-                    let subscriptions = if session.is_attached() { 0 } else { session.subscription_count() };
+                    let subscriptions = if session.is_offline_client() { session.subscription_count() } else { 0 };
+                    let key = Declared::decode(&session.facts).map(|it| it.declaration.subscription());
+                    let jobs = key.and_then(|key| participant.sessions().work_queues.get(&*key));
                     count(CountedSession {
                         tenant,
-                        is_persistent: session.rules.expiry > 0,
+                        is_persistent: session.rules.expiry > 0 && declared.is_none(),
                         subscriptions,
                         filter_bytes: sampled_mean(session.subscriptions.iter().map(|it| it.filter.len())),
                         mailbox_bytes: 0,
-                        replicated_bytes: session.queue().bytes(),
+                        replicated_bytes: session.queue().bytes() + jobs.map_or(0, |it| it.bytes()),
                     });
                 }
             }

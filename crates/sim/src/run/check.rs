@@ -2,6 +2,7 @@
 
 pub(super) mod acked;
 pub(super) mod converged;
+pub(super) mod declared;
 pub(super) mod delayed;
 pub(super) mod duplicates;
 pub(super) mod exclusive;

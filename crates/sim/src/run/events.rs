@@ -51,6 +51,8 @@ impl Run<'_> {
     pub(super) fn take_timer(&mut self, timer: Timer) {
         match timer {
             Timer::Act(device) => self.act(device),
+            Timer::Patron(n) => self.patron_acts(n),
+            Timer::DropPatron(n) => self.crash_worker(n),
             Timer::Watch => self.watch(),
             Timer::Fault => self.fault(),
             Timer::PowerCut(host) => self.cut_power(host),
@@ -68,6 +70,11 @@ impl Run<'_> {
     fn take_report(&mut self, report: Report) {
         let now = self.world.now;
         match report {
+            Report::Arrived { attempt, bytes, is_end } if self.plan.has_streams => {
+                self.patron_receives(attempt, &bytes, is_end)
+            }
+            Report::ConnectRead { .. } | Report::Closed { .. } | Report::EndSeen { .. } | Report::Refused(_)
+                if self.plan.has_streams => {}
             Report::Arrived { attempt, bytes, is_end } => self.device_receives(attempt, &bytes, is_end),
             Report::ConnectRead { attempt } => self.connect_is_read(attempt),
             Report::Served { host } => self.note_client(host),

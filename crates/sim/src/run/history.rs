@@ -123,6 +123,8 @@ pub struct Counts {
     pub dead_letters: u64,
     /// Messages that have met a full buffer.
     pub full_buffers: u64,
+    /// Messages of a stream that have told their reader of a gap.
+    pub gaps: u64,
 }
 
 #[derive(Default)]

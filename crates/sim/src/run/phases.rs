@@ -23,7 +23,7 @@ impl Run<'_> {
             self.run_until("the cluster is founded", Run::is_whole);
             self.troubles = Troubles::new(self.plan.hosts);
             self.troubles.slow.note_if(self.is_divided(), self.world.now);
-            self.add_devices();
+            if self.plan.has_streams { self.add_patrons() } else { self.add_devices() }
         }
         self.phase = Phase::Traffic;
         if self.sink.is_some() && !self.plan.is_routine {
@@ -45,7 +45,11 @@ impl Run<'_> {
         if self.plan.layout == Layout::Dividing {
             self.run_until("the log is divided", |run| run.is_divided() && run.is_whole());
         }
-        self.recover();
+        if self.plan.has_streams {
+            self.recover_patrons()
+        } else {
+            self.recover()
+        }
         self.history.counts.simulated_ms = self.world.now;
         self.history.counts
     }

@@ -138,6 +138,7 @@ pub(super) struct Plan {
     /// See the ranges of the seeds.
     pub has_bursts: bool,
     pub has_stories: bool,
+    pub has_streams: bool,
     pub is_pair: bool,
     pub is_routine: bool,
     /// A lost record or an absence would bring a snapshot, which replaces the damaged messages before anybody reads them.
@@ -193,6 +194,7 @@ impl Plan {
 
     fn with_quorum(seed: u64, rng: &mut StdRng) -> Plan {
         let (has_sink, seed) = (seed & WITH_SINK != 0, seed & !WITH_SINK);
+        let (has_streams, seed) = (seed & WITH_STREAMS != 0, seed & !WITH_STREAMS);
         let layout = match seed & DIVIDING {
             WITH_RACKS => Layout::OneGroup,
             DIVIDED => Layout::Divided,
@@ -259,6 +261,7 @@ impl Plan {
             memory_max: (has_crowd && rng.random()).then_some(CROWD_MEMORY_BYTES),
             has_bursts: seed >= QUORUM_BURSTS,
             has_stories,
+            has_streams,
             is_pair,
             is_routine,
             uses_exclusive: rng.random_ratio(1, 4),

@@ -48,6 +48,7 @@ impl World {
         self.break_streams(&old);
         self.apply_settings(host);
         self.apply_acl(host);
+        self.serve_declarations(host);
         self.begin_life(host);
         self.drain(host);
     }
@@ -109,7 +110,7 @@ impl World {
     }
 
     /// Lets the procedures of a node go on as soon as its process is not paused.
-    fn wake_tasks(&mut self, host: usize) -> Option<Handle> {
+    pub fn wake_tasks(&mut self, host: usize) -> Option<Handle> {
         self.push(self.now, Event::Call { host, run: self.hosts[host].run, shard: None, call: Box::new(|_, _| {}) });
         Some(self.hosts[host].process.as_ref()?.tasks.handle.clone())
     }

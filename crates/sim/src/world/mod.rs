@@ -3,6 +3,7 @@
 
 mod clients;
 mod control;
+mod declared;
 mod delayed;
 mod dials;
 mod event;
@@ -69,6 +70,8 @@ pub struct World {
     /// The zone of the sessions that a node restores from its disk.
     pub zone: Arc<Zone>,
     pub shards: usize,
+    /// The streams and declared queues.
+    pub declarations: broker::streams::keeper::Records,
     /// A shard takes the packets that have arrived together as bursts.
     pub has_bursts: bool,
     /// Queues, threads and the links of clients take no time.
@@ -99,6 +102,7 @@ impl World {
             outcomes: BTreeMap::new(),
             zone: Arc::default(),
             shards,
+            declarations: Default::default(),
             has_bursts: false,
             is_instant: false,
             reports: VecDeque::new(),

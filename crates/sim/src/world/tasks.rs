@@ -33,6 +33,7 @@ pub struct Handle(Rc<Requests>);
 struct Requests {
     life: Rc<Life>,
     now: Cell<cluster::Now>,
+    is_divided: Cell<bool>,
     calls: RefCell<Vec<(Turn, Call)>>,
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
     woken: Arc<WakeFlag>,
@@ -64,6 +65,10 @@ impl Tasks {
 impl Handle {
     pub fn life(&self) -> &Rc<Life> {
         &self.0.life
+    }
+
+    pub(super) fn has_divided_journals(&self) -> bool {
+        self.0.is_divided.get()
     }
 
     /// Starts a procedure in the next [`World::drain`].
@@ -112,12 +117,14 @@ impl control::Timer for Handle {
 impl World {
     /// Lets the procedures of a node go on, and schedules their calls. Returns true if any was ready.
     pub(super) fn poll_tasks(&mut self, host: usize) -> bool {
+        let is_divided = self.hosts[host].disk.journals.is_divided;
         let Some((process, now)) = self.process(host) else { return false };
         let (run, Tasks { running, handle: Handle(requests) }) = (process.run, &mut process.tasks);
         if !requests.woken.0.swap(false, Ordering::Relaxed) {
             return false;
         }
         requests.now.set(now);
+        requests.is_divided.set(is_divided);
         running.extend(requests.spawned.take());
         let waker = Waker::from(requests.woken.clone());
         while running.poll_next_unpin(&mut Context::from_waker(&waker)) == Poll::Ready(Some(())) {}

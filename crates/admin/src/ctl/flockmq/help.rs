@@ -14,7 +14,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("Settings, backups", "conf listeners plugins modules pem_cache data"),
     ("Cluster", "cluster durable rebalance eviction"),
     ("Clients", "clients sessions subscriptions routes topics"),
-    ("Messages", "queues retainer"),
+    ("Messages", "streams queues retainer"),
     ("Logins and rights", "users clientid acl banned tenants security"),
     ("API keys, accounts", "mgmt admins"),
     ("Rules and sinks", "rules resources buffers bridges exhook rule-actions resource-types"),

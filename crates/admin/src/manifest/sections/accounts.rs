@@ -7,8 +7,9 @@ use config::secrets::HIDDEN;
 use crate::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
 use crate::manifest::entries::{AccountEntry, ApiKeyEntry};
 use crate::manifest::owners::{EntryKey, Section};
-use crate::manifest::plan::{Mistake, Plan, differing};
+use crate::manifest::plan::{Plan, differing};
 use crate::manifest::progress;
+use crate::rest::refusal::Mistake;
 use crate::rest::{Request, Result};
 use crate::state::Admin;
 

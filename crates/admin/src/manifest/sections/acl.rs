@@ -10,7 +10,8 @@ use super::{login_of, split_tenant};
 use crate::access::acl::{self, IfExists};
 use crate::manifest::entries::{AclEntry, AclVerdict};
 use crate::manifest::owners::{EntryKey, Section};
-use crate::manifest::plan::{Mistake, Plan, differing};
+use crate::manifest::plan::{Plan, differing};
+use crate::rest::refusal::Mistake;
 use crate::rest::{Namespace, Result};
 
 const SECTION: Section = Section::Acl;

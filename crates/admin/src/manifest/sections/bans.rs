@@ -10,7 +10,8 @@ use crate::access::bans::{self, now_secs};
 use crate::access::records;
 use crate::manifest::entries::BanEntry;
 use crate::manifest::owners::{EntryKey, Section};
-use crate::manifest::plan::{Mistake, Plan, differing};
+use crate::manifest::plan::{Plan, differing};
+use crate::rest::refusal::Mistake;
 use crate::rest::{Namespace, Result};
 
 const SECTION: Section = Section::Bans;

@@ -4,6 +4,7 @@
 pub mod accounts;
 pub mod acl;
 pub mod bans;
+pub mod declared;
 pub mod rules;
 pub mod settings;
 pub mod tenants;
@@ -11,7 +12,7 @@ pub mod users;
 
 use auth::Kind;
 
-use super::plan::Mistake;
+use crate::rest::refusal::Mistake;
 
 /// Returns the kind and the name that `username` or `clientid` give; `None` without both.
 fn login_of<'a>(

@@ -15,8 +15,9 @@ use crate::access::users::{self, UserStore};
 use crate::access::{moved_users, records};
 use crate::manifest::entries::UserEntry;
 use crate::manifest::owners::{EntryKey, Section};
-use crate::manifest::plan::{Mistake, Plan, differing};
+use crate::manifest::plan::{Plan, differing};
 use crate::manifest::progress;
+use crate::rest::refusal::Mistake;
 use crate::rest::{Refusal, Result};
 
 const SECTION: Section = Section::Users;

@@ -9,12 +9,14 @@ use model::{ConnId, ConnectionEndCause, SessionChange};
 use mqtt::packet::Disconnect;
 use mqtt::{Now, Reason};
 use replica::notice::LoggedWill;
+use replica::request::DeclaredRequest;
 
 use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::sessions::ShardSessions;
 use crate::sessions::calls::changes::Changed;
 use crate::sessions::calls::tracing::trace_ended_session;
 use crate::sessions::claims::claim;
+use crate::sessions::quorum::attachment::Attachment;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::transit::Transit;
 use crate::{Directory, Effects, Event, EventKind, Profile, Shard};
@@ -139,6 +141,10 @@ impl Shard {
         }
         if !matches!(cause, ConnectionEndCause::NoQuorum | ConnectionEndCause::Discarded) {
             self.sessions.leave_stand_in(slot, now, &mut self.clients, &mut self.subscriptions, fx);
+        }
+        if self.subscriptions.streams.catalog.has_queues() && cause.is_by_client() {
+            let abandoned = |own: &Attachment| Some(DeclaredRequest::Abandoned(own.handle, own.sent));
+            self.sessions.outbox.push_declared(slot, abandoned);
         }
         self.detach_replicated_session(slot, now, fx);
     }

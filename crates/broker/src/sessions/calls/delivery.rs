@@ -6,6 +6,9 @@ use model::{DropReason, Options};
 use mqtt::session::{DeliveryOutcome, EncodeCache};
 use mqtt::{Message, MessageRef, QoS};
 use replica::queues::queue::packet_id;
+use replica::request::{CheckedMessageBytes, DeclaredRequest};
+use streams::cursor::Cursor;
+use streams::log::Failure;
 
 use crate::clients::client::{Client, State};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
@@ -111,6 +114,9 @@ impl ShardSessions {
         fx: &mut impl Effects,
     ) {
         if outcome != DeliveryOutcome::Sent {
+            if outcome != DeliveryOutcome::Expired && queued.group != 0 {
+                self.outbox.reject_job(slot, packet_id(queued.publication.0), Failure::TooLarge);
+            }
             self.outbox.report_drop_to_raft_log(slot, queued);
         } else if client.is_stored() && queued.options().qos == 2 {
             self.session_log.store_before_output(slot, client, fx);
@@ -130,6 +136,36 @@ impl ShardSessions {
     /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.
     pub(crate) fn delays_retained(&mut self, slot: u32) -> bool {
         self.outbox.attachment_mut(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())
+    }
+
+    /// True if a session survives the loss of its node.
+    pub(crate) fn outlives_node(&self, client: &Client) -> bool {
+        client.is_replicated() && client.expiry > 0
+    }
+
+    /// Queues a batch of a stream, and stores the cursor after it. Returns false if the session is leaving the Raft log.
+    pub(crate) fn queue_history(
+        &mut self,
+        slot: u32,
+        client: &mut Client,
+        mut batch: Vec<(Options, Message)>,
+        cursor: &Cursor,
+    ) -> bool {
+        if self.outbox.attachment(slot).is_some_and(|own| own.switch.is_some()) {
+            return false;
+        }
+        let is_replicated = client.is_replicated();
+        for (options, message) in batch.extract_if(.., |(options, _)| !is_replicated || options.qos == 0) {
+            self.queue_retained(slot, client, message, options);
+        }
+        if is_replicated {
+            let (cursor, bytes) = (&cursor.to_string(), |message| CheckedMessageBytes(Message::as_bytes(message)));
+            let messages = Vec::from_iter(batch.iter().map(|(options, message)| (options.pack(), bytes(message))));
+            self.outbox.delay_replays(slot, client.serial);
+            self.outbox
+                .push_declared(slot, |own| Some(DeclaredRequest::Advance { handle: own.handle, cursor, messages }));
+        }
+        true
     }
 
     /// Queues a retained message for a new subscription. The caller has checked the capacity of the mailbox.

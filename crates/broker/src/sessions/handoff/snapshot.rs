@@ -8,6 +8,7 @@ use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, Now};
 
 use crate::clients::client::{DisconnectedSession, State};
+use crate::clients::mailbox::RetainedReplay;
 use crate::clients::will::{Will, WillPermission};
 use crate::routing::publication_marks::PublicationMarks;
 use crate::routing::subscriptions::Subscriptions;
@@ -90,6 +91,7 @@ impl MigrationDedup {
         publications: &PublicationMarks,
     ) -> MovingSession {
         let client = &clients[slot];
+        let readers = subscriptions.streams.asked_by(slot).map(RetainedReplay::from_cursor);
         let allowed_will =
             client.will.as_ref().filter(|will| !will.lacks_consent() || will.permission == WillPermission::Provisional);
         let mut session = MovingSession {
@@ -97,7 +99,7 @@ impl MigrationDedup {
             expiry_secs: client.expiry,
             messages: self.in_doubt_messages(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
             will: allowed_will.map(|will| (will.message.clone(), will.delay)),
-            replays: client.mailbox.replays().cloned().collect(),
+            replays: client.mailbox.replays().cloned().chain(readers).collect(),
             marks: publications.recent_marks(now.0 / 1000),
             received: self.received_publications(slot),
             discards_older: client.info.discards_older,

@@ -5,6 +5,7 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::session::Request;
 use replica::request::SessionUpdate;
 use smallvec::SmallVec;
+use streams::log::Failure;
 
 use crate::clients::client::State;
 use crate::sessions::quorum::wait::AfterCommit;
@@ -24,6 +25,9 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         debug_assert!(self.sessions.outbox.attachment_mut(slot).is_some(), "a replicated session is attached");
+        if ack.reason.is_error() && self.subscriptions.streams.catalog.has_queues() {
+            self.sessions.outbox.reject_job(slot, ack.packet_id, Failure::Refused(ack.reason.code()));
+        }
         if ack.kind != AckKind::Puback {
             self.commit_ack_before_reply(slot, ack, now, fx);
             return 0;

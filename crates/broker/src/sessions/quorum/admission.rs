@@ -37,11 +37,6 @@ impl Shard {
         self.settings.is_delayed(message.topic) && !model::delayed::is_malformed(message.topic, message.created)
     }
 
-    /// True if the batches up to a position are committed, which means that they are on a quorum of disks.
-    pub fn is_batch_committed(&self, position: LogPosition) -> bool {
-        self.sessions.outbox.is_committed_for_all(position)
-    }
-
     /// True if a message is for replicated sessions, but a Raft log refuses it because a disk, memory or a queue is full.
     pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
         let (outbox, topic) = (&self.sessions.outbox, message.view().topic);

@@ -7,9 +7,12 @@ use std::sync::Arc;
 use consensus::{Blob, codec};
 use mqtt::{Message, MessageRef, Now};
 use replica::records::{self};
-use replica::request::{CheckedMessageBytes, ConnAddress, Extension, Request, SessionProbe, SessionUpdate};
+use replica::request::{
+    CheckedMessageBytes, ConnAddress, DeclaredRequest, Extension, Request, SessionProbe, SessionUpdate,
+};
 use replica::run::encode_taken_series;
 use replica::{Buffer, LogPosition, RequestBatch, SessionGroup, SessionGroups};
+use streams::log::Failure;
 
 use super::attachment::Attachment;
 use super::feed::FetchRequester;
@@ -104,17 +107,40 @@ impl RaftOutbox {
     /// Requests to queue a retained message for the connection with this serial number, as only the Raft log assigns packet
     /// identifiers.
     pub(crate) fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
+        let Some(since) = self.attachment(slot).map(|own| own.received.max(own.backlog.end)) else { return };
+        self.delay_replays(slot, serial);
+        let message = CheckedMessageBytes(message.as_bytes());
+        self.push_session_change(slot, SessionUpdate::Retained { message, options, since });
+    }
+
+    /// Lets further retained messages and batches of streams wait until the current batch is committed.
+    pub(crate) fn delay_replays(&mut self, slot: u32, serial: u64) {
         let Some(attachment) = self.attachment_mut(slot) else { return };
-        let (group, since) = (attachment.group, attachment.received.max(attachment.backlog.end));
         if !std::mem::replace(&mut attachment.awaits_retained, true) {
-            let (batch, never, then) = (self.next_batch(), Now(u64::MAX), AfterCommit::Retained);
+            let (group, never, then) = (attachment.group, Now(u64::MAX), AfterCommit::Retained);
+            let batch = self.next_batch();
             self.push_wait(
                 group,
                 CommitWait { batch, slot, serial, since: never, until: never, is_patient: false, then },
             );
         }
-        let message = CheckedMessageBytes(message.as_bytes());
-        self.push_session_change(slot, SessionUpdate::Retained { message, options, since });
+    }
+
+    /// Makes a request about the jobs or the readers of a client, if its session is replicated.
+    #[cold]
+    pub(crate) fn push_declared<'a>(
+        &mut self,
+        slot: u32,
+        request: impl FnOnce(&Attachment) -> Option<DeclaredRequest<'a>>,
+    ) {
+        if let Some((group, request)) = self.attachment(slot).and_then(|own| Some((own.group, request(own)?))) {
+            self.push_extension(group, &Extension::Declared(request));
+        }
+    }
+
+    /// Tells the Raft log that a message is a dead letter, if it is the job of a declared queue.
+    pub(crate) fn reject_job(&mut self, slot: u32, id: u16, cause: Failure) {
+        self.push_declared(slot, |own| own.is_member.then_some(DeclaredRequest::Rejected(own.handle, id, cause)));
     }
 
     /// Keeps a message until this node has the routes of all earlier subscriptions.
@@ -192,7 +218,7 @@ impl RaftOutbox {
     }
 
     /// The position that covers all requests to these groups so far. During the division it also covers the undivided group.
-    pub(crate) fn latest_position(&self, groups: SessionGroups) -> LogPosition {
+    pub fn latest_position(&self, groups: SessionGroups) -> LogPosition {
         let groups = self.resolve(groups).union(SessionGroups::UNDIVIDED);
         let of_group = |group: SessionGroup| {
             let (outbox, is_staged) = (&self[group], self.staged.groups().contains(group));
@@ -214,7 +240,7 @@ impl RaftOutbox {
 
     /// Like [`RaftOutbox::is_committed`], but also for the shared groups that this node did not know when it made the requests.
     /// Only then may the source of a message forget it.
-    pub(crate) fn is_committed_for_all(&self, position: LogPosition) -> bool {
+    pub fn is_committed_for_all(&self, position: LogPosition) -> bool {
         let has_missed = |group: SessionGroup| {
             let GroupOutbox { unrouted, second_commits, .. } = &self[group];
             let is_kept =

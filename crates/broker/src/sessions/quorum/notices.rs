@@ -132,8 +132,11 @@ impl Shard {
     fn close_displaced(&mut self, to: ConnAddress, cause: ConnectionEndCause, now: Now, fx: &mut impl Effects) {
         self.open_session_by_serial(to.serial, now, fx);
         if self.sessions.outbox.attachment_mut(to.slot).is_some_and(|own| own.serial == to.serial) {
-            let reason =
-                if cause == ConnectionEndCause::NoQuorum { Reason::ServerBusy } else { Reason::SessionTakenOver };
+            let reason = match cause {
+                ConnectionEndCause::NoQuorum => Reason::ServerBusy,
+                ConnectionEndCause::AckTimeout => Reason::AdministrativeAction,
+                _ => Reason::SessionTakenOver,
+            };
             self.acl().leave_will_to_log(to.slot, now, fx);
             self.disconnect_with_reason(to.slot, reason, cause, now, fx);
         }

@@ -11,6 +11,7 @@ use mqtt::{Epoch, Now, Reason};
 use replica::SessionGroup;
 use replica::notice::{AttachAnswer, AttachedSession, LOGS_QOS0};
 use replica::request::{Request, SessionProbe, SessionUpdate, Subscription};
+use streams::cursor::Cursor;
 
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending::PendingAnswers;
@@ -249,6 +250,10 @@ impl RaftOutbox {
             is_announced |= index.add(slot, client, group, filter, Options::unpack(s.options), fx).is_announced;
         }
         for marker in subscriptions.iter().map(|s| &*s.filter).filter(|text| is_marker(text)) {
+            if let Some(cursor) = Cursor::from_marker(marker) {
+                client.mailbox.restore_reader(&cursor);
+                continue;
+            }
             let is_own = parse_marker(marker).is_some_and(|(login, _)| login == client.login_digest());
             if !(is_own && index.restore_marker(slot, client, marker)) {
                 self.push_session_change(slot, SessionUpdate::Unsubscribe(marker));

@@ -15,13 +15,7 @@ use crate::Shard;
 use crate::sessions::quorum::outbox::RaftOutbox;
 
 impl Shard {
-    /// All records so far with these order keys are in the Raft log once this position
-    /// [is committed](Shard::is_batch_committed). `subgroups` are the groups of the keys in a divided cluster.
-    pub fn latest_record_batch(&self, subgroups: SessionGroups) -> LogPosition {
-        self.sessions.outbox.latest_position(subgroups)
-    }
-
-    /// Queues records for the Raft log, and returns [their position](Shard::latest_record_batch). `None` if a buffer has
+    /// Queues records for the Raft log, and returns [their position](super::batches::RaftOutbox::latest_position). `None` if a buffer has
     /// back-pressure.
     pub fn log_all_records(&mut self, records: &mut Records) -> Option<LogPosition> {
         if records
@@ -34,7 +28,7 @@ impl Shard {
         let subgroups = records.list().iter().map(|record| Buffer::group_for(record.key, true)).collect();
         self.with_records_required(PublishOrigin::Feature(QoS::AtLeastOnce), |shard| shard.log_records(records))
             .ok()?;
-        Some(self.latest_record_batch(subgroups))
+        Some(self.raft_log().latest_position(subgroups))
     }
 
     /// Queues records for their sink buffers in the Raft log.

@@ -190,6 +190,7 @@ impl RaftOutbox {
             && (self.is_being_filled(group, last)
                 || self.is_committed(LogPosition { groups: group.into(), batch: last }));
         if is_idle
+            && !subscriptions.streams.catalog.needs_persistent_workers(key)
             && fx.pressure() == Pressure::None
             && matches!(subscriptions.least_loaded_member(key, clients), Some((.., 0)))
         {

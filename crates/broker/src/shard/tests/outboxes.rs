@@ -176,7 +176,7 @@ fn no_message_passes_one_that_the_end_of_the_undivided_group_has_made_void() {
     for options in [V5, ConnectOptions { version: Version::V311, ..PERSISTENT }] {
         let (mut harness, p, q) = shard(options);
         harness.publish_only(p, "whole", "1", 1, false);
-        let void = harness.machines[0].shard.latest_record_batch(SessionGroups::SUBGROUPS);
+        let void = harness.machines[0].shard.raft_log().latest_position(SessionGroups::SUBGROUPS);
         notify(&mut harness, UNDIVIDED, [Notice::Dividing]);
         // A packet that has waited for a back end arrives in spite of the pause.
         harness.machines[0].driver.paused.retain(|conn| *conn != p.conn);
@@ -194,7 +194,7 @@ fn no_message_passes_one_that_the_end_of_the_undivided_group_has_made_void() {
         }
         assert_eq!((harness.got(q).len(), harness.closed(q)), (1, None));
         let shard = &harness.machines[0].shard;
-        assert!(shard.raft_log().is_batch_lost(void) && !shard.is_batch_committed(void));
+        assert!(shard.raft_log().is_batch_lost(void) && !shard.raft_log().is_committed_for_all(void));
     }
 }
 
@@ -202,13 +202,13 @@ fn no_message_passes_one_that_the_end_of_the_undivided_group_has_made_void() {
 fn a_wipe_refuses_the_waits_of_the_subgroups_and_returns_to_the_undivided_group() {
     let (mut harness, p, _) = divided(V5);
     harness.publish_only(p, "both", "1", 1, false);
-    let void = harness.machines[0].shard.latest_record_batch(SessionGroups::SUBGROUPS);
+    let void = harness.machines[0].shard.raft_log().latest_position(SessionGroups::SUBGROUPS);
     notify(&mut harness, UNDIVIDED, [Notice::Undivided, Notice::Mode(ReplicaMode::Ready)]);
     harness.publish_only(p, "a", "2", 1, false);
-    let next = harness.machines[0].shard.latest_record_batch(SessionGroups::SUBGROUPS);
+    let next = harness.machines[0].shard.raft_log().latest_position(SessionGroups::SUBGROUPS);
     assert_eq!(batches(&mut harness).iter().map(|batch| batch.group).collect::<Vec<_>>(), [UNDIVIDED]);
     confirm(&mut harness, UNDIVIDED);
     assert_eq!(harness.got(p), [REFUSED, ACCEPTED]);
     let shard = &harness.machines[0].shard;
-    assert!(shard.raft_log().is_batch_lost(void) && shard.is_batch_committed(next));
+    assert!(shard.raft_log().is_batch_lost(void) && shard.raft_log().is_committed_for_all(next));
 }

@@ -77,6 +77,18 @@ function kinds() {
       todo: t("Mend the client, or remove that message."),
       more: clients,
     },
+    queue_dead_letters: {
+      title: t("A queue has dead letters"),
+      text: t("These jobs have failed too often, or a worker has refused them."),
+      todo: t("Mend the workers and resend the jobs, or delete them."),
+      more: { view: "streams", title: t("Streams and queues") },
+    },
+    stream_gap: {
+      title: t("A reader has missed messages"),
+      text: t("The stream had dropped them before the reader came."),
+      todo: t("Raise the limits of the stream, or let the reader come earlier."),
+      more: { view: "streams", title: t("Streams") },
+    },
     sessions_diverged: {
       title: t("Copies of the sessions have diverged"),
       text: t("Acknowledged messages may be lost."),

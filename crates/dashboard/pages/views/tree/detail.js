@@ -10,6 +10,7 @@ import { Card, Facts } from "../../parts/page.js";
 import { href } from "../../route.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
+import { TopicHistory } from "../streams/history.js";
 import { levelName, useLevel } from "./level.js";
 import { latest } from "./live.js";
 import { numberPaths, Plot, preview, Value } from "./value.js";
@@ -64,6 +65,7 @@ export function Detail({ tree, topic, onWatch, onDeleted }) {
     }
     ${paths.length > 0 && html`<${Plot} samples=${samples} paths=${paths} />`}
     ${(samples.length > 0 || pinned) && html`<${History} samples=${samples} pinned=${pinned} pin=${pin} />`}
+    <${TopicHistory} topic=${topic} />
   `;
 }
 

@@ -22,10 +22,10 @@ pub(super) async fn wait_for_log(node: &Node, subgroups: SessionGroups) {
 }
 
 async fn wait_until_logged(node: &Node, shard: usize, subgroups: SessionGroups) -> Option<()> {
-    let batch = node.query_shard(shard, move |view| view.shard.latest_record_batch(subgroups)).await.ok()?;
+    let batch = node.query_shard(shard, move |view| view.shard.raft_log().latest_position(subgroups)).await.ok()?;
     while !node
         .query_shard(shard, move |view| {
-            view.shard.is_batch_committed(batch) || view.shard.raft_log().is_batch_lost(batch)
+            view.shard.raft_log().is_committed_for_all(batch) || view.shard.raft_log().is_batch_lost(batch)
         })
         .await
         .ok()?

@@ -36,6 +36,11 @@ impl Worker {
                 let ticket = shard.subscribe_feature(id, &filters, fx);
                 fx.observers.unrouted.extend(ticket.zip(Some(routed)));
             }
+            ShardCommand::SetCatalog(catalog, readers) => {
+                shard.set_catalog(catalog);
+                fx.stream_readers = Some(readers);
+            }
+            ShardCommand::StreamRead(batch) => shard.on_stream_read(*batch, fx),
             ShardCommand::RecheckAcl => self.recheck_acl(now),
             ShardCommand::Renew(generation) => self.begin_settings_renewal(generation),
             ShardCommand::RenewSome(reply) => send_reply(reply, self.apply_settings_to_next_clients(now)),

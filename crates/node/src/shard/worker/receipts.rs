@@ -54,7 +54,8 @@ impl Worker {
         self.receipts.retain(|receipt| !receipt.batch.is_some_and(|batch| self.shard.raft_log().is_batch_lost(batch)));
         let has_ended = |PendingReceipt { batch, tickets, reply }: &mut PendingReceipt| {
             while tickets.pop_if(|ticket| !self.shard.tickets().has_pending_waits(*ticket)).is_some() {}
-            (tickets.is_empty() && batch.is_none_or(|batch| self.shard.is_batch_committed(batch))) || reply.is_closed()
+            (tickets.is_empty() && batch.is_none_or(|batch| self.shard.raft_log().is_committed_for_all(batch)))
+                || reply.is_closed()
         };
         self.receipts.extract_if(.., has_ended).for_each(|receipt| send_reply(receipt.reply, ()));
     }

@@ -1,0 +1,160 @@
+/** Streams and declared queues: their lists, and the forms for their limits. */
+
+import { useAnswer } from "../answer.js";
+import { may, request, scope, segment } from "../api.js";
+import { bytes, duration, number } from "../format.js";
+import { html } from "../html.js";
+import { numberColumn } from "../parts/columns.js";
+import { ask, note } from "../parts/dialog.js";
+import { topicText } from "../parts/names.js";
+import { Badge, Page, State, Tabs } from "../parts/page.js";
+import { buttonColumn, Table } from "../parts/table.js";
+import { useTenants } from "../parts/tenant.js";
+import { href } from "../route.js";
+import { t } from "../words.js";
+import { StreamPage } from "./streams/history.js";
+import { DeadLetters } from "./streams/letters.js";
+
+/**
+ * @typedef {{ name: string, tenant?: string, filter: string, is_full: boolean } & Record<string, any>} Declared
+ * @typedef {"streams" | "queues"} Kind
+ */
+
+/** @param {{ parts: string[] }} props */
+export function Streams({ parts: [tab, name, tenant] }) {
+  const kind = tab === "queues" ? "queues" : "streams";
+  if (name !== undefined) return html`<${kind === "queues" ? DeadLetters : StreamPage} name=${name} tenant=${tenant} />`;
+  const tabs = [
+    { name: "streams", title: t("Streams") },
+    { name: "queues", title: t("Declared queues") },
+  ];
+  return html`
+    <${Page} title=${t("Streams and queues")}>
+      <${Tabs} tabs=${tabs} current=${kind} href=${(/** @type {string} */ one) => href(["streams", one])} />
+      <${Declarations} key=${kind} kind=${kind} />
+    <//>
+  `;
+}
+
+/** @param {Kind} kind @param {Partial<Declared>} old @returns {import("../parts/dialog.js").Field[]} */
+function limitFields(kind, old) {
+  /** @type {(name: string, label: string, usual: string, rest?: object) => import("../parts/dialog.js").Field} */
+  const field = (name, label, usual, rest = {}) => ({ name, label, value: String(old[name] ?? usual), required: true, ...rest });
+  const size = field("max_bytes", t("Maximum size"), "1GB");
+  if (kind === "streams") {
+    const choices = [
+      { value: "drop_oldest", label: t("drop the oldest messages") },
+      { value: "refuse", label: t("refuse publishers") },
+    ];
+    const age = field("max_age", t("Maximum age"), "7d", { note: t("Lower limits delete the oldest messages.") });
+    return [age, size, field("overflow", t("When it is full"), "drop_oldest", { type: "select", choices })];
+  }
+  return [
+    field("ack_timeout", t("Time for an acknowledgement"), "60s"),
+    field("max_deliveries", t("Deliveries of a job"), "5", { type: "number" }),
+    field("max_jobs", t("Maximum number of jobs"), "1000000", { type: "number" }),
+    size,
+    field("allow_clean", t("Workers may have QoS 0 or a clean session"), "false", { type: "checkbox" }),
+  ];
+}
+
+/** @param {Kind} kind @param {Record<string, string>} values */
+function bodyOf(kind, { tenant, ...values }) {
+  const typed = kind === "queues" && {
+    max_deliveries: Number(values.max_deliveries),
+    max_jobs: Number(values.max_jobs),
+    allow_clean: values.allow_clean === "true",
+  };
+  return { ...values, ...typed, tenant: tenant || undefined };
+}
+
+/** The tenant of a request about this stream or queue. Inside a tenant it is implied. @param {Declared} one */
+const ownerOf = (one) => (scope() ? undefined : one.tenant);
+
+/** @param {Kind} kind @returns {import("../parts/table.js").Column<Declared>[]} */
+function stateColumns(kind) {
+  if (kind === "streams") {
+    return [
+      numberColumn(t("Messages"), (one) => one.messages),
+      numberColumn(t("Size"), (one) => one.bytes, bytes),
+      { title: t("Limits"), cell: (one) => `${one.max_age} · ${one.max_bytes}` },
+    ];
+  }
+  const letters = (/** @type {Declared} */ one) =>
+    one.dead_letters ? html`<${Badge} kind="bad">${number(one.dead_letters)}<//>` : number(one.dead_letters);
+  return [
+    numberColumn(t("Waiting"), (one) => one.waiting),
+    numberColumn(t("Oldest message"), (one) => one.oldest_age_ms, duration),
+    numberColumn(t("In progress"), (one) => one.working),
+    numberColumn(t("Workers"), (one) => one.workers),
+    { ...numberColumn(t("Dead letters"), (one) => one.dead_letters), cell: letters },
+  ];
+}
+
+/** @param {{ kind: Kind }} props */
+function Declarations({ kind }) {
+  /** @type {import("../answer.js").Live<Declared[]>} */
+  const found = useAnswer(kind);
+  const tenants = useTenants();
+  /** @type {(method: string, one: Declared | null, body?: object) => Promise<void>} */
+  const send = async (method, one, body) => {
+    await request(method, one ? `${kind}/${segment(one.name)}` : kind, {
+      body,
+      query: { _tenant: one ? ownerOf(one) : undefined },
+    });
+    note(method === "DELETE" ? t("Deleted: {n}", { n: one?.name ?? "" }) : t("The limits apply now."));
+    found.reload();
+  };
+  const names = [
+    { name: "name", label: t("Name"), required: true },
+    { name: "filter", label: t("Topic filter"), required: true, note: t("It cannot change later.") },
+  ];
+  const title = kind === "streams" ? t("Create a stream") : t("Declare a queue");
+  const create = () =>
+    ask({
+      title,
+      fields: [...names, ...tenants.fields, ...limitFields(kind, {})],
+      yes: t("Save"),
+      action: (values) => send("POST", null, bodyOf(kind, values)),
+    });
+  const edit = (/** @type {Declared} */ one) =>
+    ask({
+      title: one.name,
+      fields: limitFields(kind, one),
+      yes: t("Save"),
+      action: (values) => send("PUT", one, bodyOf(kind, values)),
+    });
+  const remove = (/** @type {Declared} */ one) =>
+    ask({
+      title: t("Delete {name}?", one),
+      text: t("Its messages are deleted on all nodes, and cannot be restored."),
+      yes: t("Delete"),
+      isDanger: true,
+      action: () => send("DELETE", one),
+    });
+  const link = (/** @type {Declared} */ one) => html`
+    <a href=${href(["streams", kind, one.name, ...[ownerOf(one) ?? []].flat()])}>${one.name}</a>
+    ${one.is_full && html` <${Badge} kind="bad">${t("refuses publishers")}<//>`}
+  `;
+  /** @type {import("../parts/table.js").Column<Declared>[]} */
+  const columns = [
+    { title: t("Name"), by: (one) => one.name, cell: link },
+    ...tenants.columns,
+    { title: t("Topic filter"), cell: (one) => topicText(one.subscription ?? one.filter) },
+    ...stateColumns(kind),
+    ...buttonColumn(
+      may("administrator"),
+      (/** @type {Declared} */ one) =>
+        html`<button onClick=${() => edit(one)}>${t("Change")}</button><button onClick=${() => remove(one)}>${t("Delete")}</button>`,
+    ),
+  ];
+  const empty =
+    kind === "streams"
+      ? t("There is no stream. A stream keeps the history of topics, which any client can replay.")
+      : t("There is no declared queue. It is a shared subscription that loses no job.");
+  return html`
+    <div class="tools">${may("administrator") && html`<button class="main" onClick=${create}>${title}</button>`}</div>
+    <${State} of=${found} />
+    <${Table} caption=${kind === "streams" ? t("Streams") : t("Declared queues")} columns=${columns} rows=${found.data} empty=${empty} />
+  `;
+}

@@ -1,0 +1,25 @@
+//! The calls of the feature that serves streams and declared queues (ADR 0155). It asks the Raft log through [`Node::sink_buffers`].
+
+use std::sync::Arc;
+
+use broker::streams::catalog::Catalog;
+use broker::streams::readers::{Batch, Demand};
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::Node;
+use crate::shard::message::ShardCommand;
+
+impl Node {
+    /// Tells the shards the declarations. Each reader has at most one demand in `readers`. While there are declarations, no node of
+    /// release 0.5 is let in.
+    pub fn set_catalog(&self, catalog: Catalog, readers: &UnboundedSender<Demand>) {
+        self.dialer.bus.old_nodes.refuse_release_0_5(catalog != Catalog::default());
+        let catalog = Arc::new(catalog);
+        self.shards.iter().for_each(|shard| shard.tell(ShardCommand::SetCatalog(catalog.clone(), readers.clone())));
+    }
+
+    /// Answers a [`Demand`].
+    pub fn deliver_history(&self, batch: Batch) {
+        self.shards[usize::from(batch.id.shard)].tell(ShardCommand::StreamRead(Box::new(batch)));
+    }
+}

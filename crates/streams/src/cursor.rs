@@ -1,0 +1,178 @@
+//! The position of a subscription in a stream. A session stores it as a *marker* beside that subscription.
+
+use std::fmt;
+
+use model::assignment::CURSOR_PREFIX;
+use mqtt::Epoch;
+
+use crate::log::Horizon;
+
+/// The place at which a new reader begins, in microseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    At(u64),
+    /// The end of the stream. The time of the SUBSCRIBE counts if the first read comes late.
+    Latest(u64),
+}
+
+/// The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    NewAtEnd = 0,
+    New = 1,
+    Reading = 2,
+    /// Messages before the position were gone before the reader got them, and it has not been told.
+    AfterGap = 3,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    /// The filter of the subscription, with its mountpoint.
+    pub subscription: String,
+    pub stream: String,
+    /// The topics to read. A stream that is made again with more topics does not widen them.
+    pub filter: String,
+    /// The reader has got all its messages before this position.
+    pub position: u64,
+    stage: Stage,
+    /// The history in which `position` counts, and the last position that it has in common with any other. For a new
+    /// reader, that is the time of its SUBSCRIBE.
+    history: u32,
+    common: u64,
+}
+
+impl Cursor {
+    /// `now` is given if the first read may come much later.
+    pub fn new(subscription: String, stream: String, filter: String, start: Start, now: Option<Epoch>) -> Cursor {
+        let (position, stage) = match start {
+            Start::At(position) => (position, Stage::New),
+            Start::Latest(position) => (position, Stage::NewAtEnd),
+        };
+        Cursor {
+            subscription,
+            stream,
+            filter,
+            position,
+            stage,
+            history: 0,
+            common: now.map_or(u64::MAX, |now| now.0.saturating_mul(1_000)),
+        }
+    }
+
+    pub fn is_new(&self) -> bool {
+        matches!(self.stage, Stage::New | Stage::NewAtEnd)
+    }
+
+    /// Adapts the position to the state of the stream. Returns true if it has gone back, so that a read from it is useless.
+    pub fn align(&mut self, horizon: Horizon) -> bool {
+        let asked = self.position;
+        match self.stage {
+            Stage::NewAtEnd => self.position = asked.min(horizon.end),
+            Stage::Reading | Stage::AfterGap if self.history != horizon.history.id => {
+                let continued = horizon.history.former.into_iter().find(|(id, _)| *id == self.history);
+                self.position = continued.map_or(self.common, |(_, end)| asked.min(end));
+            }
+            _ => {}
+        }
+        self.stage = match self.stage {
+            Stage::New | Stage::NewAtEnd if self.position.max(self.common) >= horizon.trimmed_until => Stage::Reading,
+            _ if self.position < horizon.trimmed_until => Stage::AfterGap,
+            stage => stage,
+        };
+        (self.history, self.common) = (horizon.history.id, self.common.min(self.position));
+        self.advance(horizon.trimmed_until, horizon);
+        self.position < asked
+    }
+
+    /// True if the messages of this history from the position `since` on have all that the reader lacks.
+    pub fn continues(&self, horizon: Horizon, since: u64) -> bool {
+        !self.is_new() && self.history == horizon.history.id && self.position >= since
+    }
+
+    /// Moves on to a position of an [aligned](Cursor::align) history.
+    pub fn advance(&mut self, position: u64, horizon: Horizon) {
+        self.position = self.position.max(position);
+        if !horizon.is_forked {
+            self.common = self.position;
+        }
+    }
+
+    pub fn mark_gap(&mut self) {
+        self.stage = Stage::AfterGap;
+    }
+
+    /// Returns true once after each gap.
+    pub fn take_gap(&mut self) -> bool {
+        std::mem::replace(&mut self.stage, Stage::Reading) == Stage::AfterGap
+    }
+
+    /// The inverse of `to_string`.
+    pub fn from_marker(marker: &str) -> Option<Cursor> {
+        let (numbers, texts) = marker.strip_prefix(CURSOR_PREFIX)?.split_once('/')?;
+        let mut numbers = numbers.split('.').map(|digits| u64::from_str_radix(digits, 16).ok());
+        let mut next = || numbers.next()?;
+        let (position, common, history) = (next()?, next()?, next()?.try_into().ok()?);
+        let stage = *[Stage::NewAtEnd, Stage::New, Stage::Reading, Stage::AfterGap].get(next()? as usize)?;
+        let (stream, texts) = texts.split_at_checked(next()? as usize)?;
+        let (filter, subscription) = texts.split_at_checked(next()? as usize)?;
+        let [subscription, stream, filter] = [subscription, stream, filter].map(str::to_owned);
+        Some(Cursor { subscription, stream, filter, position, stage, history, common })
+    }
+}
+
+/// Writes the marker.
+impl fmt::Display for Cursor {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Cursor { subscription, stream, filter, position, stage, history, common } = self;
+        write!(out, "{CURSOR_PREFIX}{position:x}.{common:x}.{history:x}.{:x}", *stage as u8)?;
+        write!(out, ".{:x}.{:x}/{stream}{filter}{subscription}", stream.len(), filter.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::History;
+
+    fn cursor(start: Start) -> Cursor {
+        Cursor::new("$stream/m".into(), "m".into(), "é/#".into(), start, Some(Epoch(1)))
+    }
+
+    #[test]
+    fn a_marker_of_format_1_stays_readable() {
+        let stored = "$assigned1+@ff.3e8.0.1.1.4/mé/#$stream/m";
+        assert_eq!(cursor(Start::At(255)).to_string(), stored);
+        assert_eq!(Cursor::from_marker(stored), Some(cursor(Start::At(255))));
+        assert!(model::assignment::is_marker(stored) && model::assignment::parse_marker(stored).is_none());
+        assert_eq!(Cursor::from_marker(&stored.replace(".4/", ".1/")), None);
+    }
+
+    #[test]
+    fn what_was_trimmed_before_the_subscription_is_no_gap() {
+        let mut late = cursor(Start::At(0));
+        assert!(!late.align(Horizon { end: 2_000, trimmed_until: 1_001, ..Horizon::default() }) && late.take_gap());
+        let (mut own, horizon) = (cursor(Start::At(0)), Horizon { end: 90, trimmed_until: 10, ..Horizon::default() });
+        assert!(!own.align(horizon) && !own.take_gap());
+        assert!(!own.align(Horizon { trimmed_until: 11, ..horizon }));
+        assert_eq!((own.position, own.take_gap(), own.take_gap()), (11, true, false));
+    }
+
+    #[test]
+    fn a_reader_goes_back_to_the_fork_only_in_a_history_that_does_not_continue_its_own() {
+        let fork = |mut horizon: Horizon, id, end| {
+            horizon.history.fork(id, horizon.end);
+            Horizon { end, is_forked: true, ..horizon }
+        };
+        let before = Horizon { end: 20, history: History { id: 1, ..History::default() }, ..Horizon::default() };
+        let (mut own, alone) = (cursor(Start::Latest(99)), fork(before, 2, 50));
+        assert!(own.align(before) && !own.align(alone));
+        own.advance(50, alone);
+        let position_in = |horizon| {
+            let mut own = own.clone();
+            own.align(horizon);
+            own.position
+        };
+        let others = [fork(alone, 3, 70), fork(Horizon { end: 30, ..alone }, 4, 70), fork(before, 5, 70)];
+        assert_eq!(others.map(position_in), [50, 30, 20]);
+    }
+}

@@ -1,0 +1,138 @@
+//! The definition of a queue or a stream. Its encoding is a format in the Raft log and in the replicated records.
+
+use consensus::codec;
+use model::SessionGroup;
+use model::routing::groups::shared_key;
+use serde::{Deserialize, Serialize};
+
+const RECORD_FORMAT: u8 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    Queue,
+    Stream,
+}
+
+impl Kind {
+    pub fn word(self) -> &'static str {
+        if self == Kind::Queue { "queue" } else { "stream" }
+    }
+
+    /// The id of the session that stores the queue or stream with this qualified name. No client id has U+0000.
+    pub fn id(self, name: &str) -> String {
+        format!("\0{} {name}", self.word())
+    }
+}
+
+/// The inverse of [`Kind::id`].
+pub fn split_id(id: &str) -> Option<(Kind, &str)> {
+    let (word, name) = id.strip_prefix('\0')?.split_once(' ')?;
+    [Kind::Queue, Kind::Stream].into_iter().find(|kind| kind.word() == word).zip(Some(name))
+}
+
+/// The session group that has a stream, or the jobs of a queue without workers.
+pub fn home_of(id: &str, is_divided: bool) -> SessionGroup {
+    SessionGroup::for_key(id.as_bytes(), is_divided)
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Declaration {
+    /// The name and the filter have the prefix of their tenant.
+    pub name: String,
+    pub filter: String,
+    pub terms: Terms,
+    /// Milliseconds since 1970. Of two declarations of a name, the one that was changed later wins.
+    pub created_at: u64,
+    pub changed_at: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Terms {
+    Queue(QueueTerms),
+    Stream(StreamTerms),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueTerms {
+    /// 0: a worker keeps its jobs as long as it is connected.
+    pub ack_timeout_secs: u32,
+    /// From 1 to [`QueueTerms::DELIVERIES_MAX`].
+    pub max_deliveries: u8,
+    /// The limits for the waiting jobs of one session group. Its dead letters have the same.
+    pub max_jobs: u32,
+    pub max_bytes: u64,
+    /// True if workers with QoS 0, or without a replicated session, may take jobs.
+    pub allows_clean: bool,
+}
+
+impl QueueTerms {
+    pub const DELIVERIES_MAX: u8 = 100;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamTerms {
+    /// 0: messages do not age.
+    pub max_age_secs: u32,
+    pub max_bytes: u64,
+    /// True if a full stream refuses publishers. Otherwise it drops its oldest messages.
+    pub refuses: bool,
+}
+
+impl Declaration {
+    pub fn kind(&self) -> Kind {
+        if matches!(self.terms, Terms::Queue(_)) { Kind::Queue } else { Kind::Stream }
+    }
+
+    pub fn id(&self) -> String {
+        self.kind().id(&self.name)
+    }
+
+    /// The filter of a stream, or the key of a queue's shared group.
+    pub fn subscription(&self) -> String {
+        match self.terms {
+            Terms::Queue(_) => shared_key(mqtt::tenant::device_name(&self.name), &self.filter),
+            Terms::Stream(_) => self.filter.clone(),
+        }
+    }
+
+    /// True if a session group must have this declaration. Each has all queues, as their workers may be in any.
+    pub fn belongs_in(&self, group: SessionGroup) -> bool {
+        self.kind() == Kind::Queue || home_of(&self.id(), group.is_subgroup()) == group
+    }
+}
+
+/// The state that operators want for one name. The lack of a record deletes nothing, as a node may lack it by mistake.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    pub declaration: Option<Declaration>,
+    /// The queues or streams of this name that were created up to this time are deleted.
+    pub deleted_at: u64,
+}
+
+impl Record {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![RECORD_FORMAT];
+        codec::put(&mut bytes, self);
+        bytes
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Record> {
+        codec::take(&mut bytes.strip_prefix(&[RECORD_FORMAT])?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_format_1_stays_readable() {
+        let terms = Terms::Stream(StreamTerms { max_age_secs: 3, max_bytes: 4, refuses: true });
+        let declaration = Declaration { name: "m".into(), filter: "#".into(), terms, created_at: 5, changed_at: 6 };
+        let record = Record { declaration: Some(declaration), deleted_at: 7 };
+        let stored = [1, 1, 1, b'm', 1, b'#', 1, 3, 4, 1, 5, 6, 7];
+        assert_eq!((Record::decode(&stored), record.encode()), (Some(record), stored.to_vec()));
+        assert_eq!(split_id(&Kind::Queue.id("a b")), Some((Kind::Queue, "a b")));
+        assert_eq!(split_id("\0buffer x"), None);
+    }
+}

@@ -1,0 +1,24 @@
+//! Streams and declared queues (ADR 0155). Their messages are in the Raft log, which the crate `replica` applies. This crate has their
+//! formats, and the procedures around that log.
+//!
+//! | part | task |
+//! |---|---|
+//! | [`declaration`], [`catalog`] | what an operator declares; what a shard knows of that, and the form `$stream/…` |
+//! | [`block`], [`index`] | packed messages; the topics of many blocks |
+//! | [`log`] | the queries to a replica, and the driver that asks them |
+//! | [`keeper`] | makes the Raft log match the declarations, and seals, indexes and trims streams |
+//! | [`page`], [`cursor`], [`readers`] | one read; the position of a subscription; the service that feeds all subscriptions of a node |
+//!
+//! The crate is pure: it has no clock, sockets, threads or randomness of its own.
+#![forbid(unsafe_code)]
+
+pub mod block;
+pub mod catalog;
+mod compression;
+pub mod cursor;
+pub mod declaration;
+pub mod index;
+pub mod keeper;
+pub mod log;
+pub mod page;
+pub mod readers;
