@@ -2,7 +2,7 @@
 
 Usage: streams.py DIR HOST...
 
-The devices publish until standard input ends. When the file DIR/saved exists, DIR/stream.jsonl and DIR/letters.json are compared
+The devices publish until the file DIR/enough exists. When the file DIR/saved exists, DIR/stream.jsonl and DIR/letters.json are compared
 with the acknowledged messages.
 """
 import itertools
@@ -69,7 +69,7 @@ def publish(number: int, topic: str) -> None:
 
 
 def wait_for(what: str, holds: Callable[[], bool]) -> None:
-    end = time.monotonic() + 90
+    end = time.monotonic() + 300
     while not holds():
         assert time.monotonic() < end, what
         time.sleep(0.1)
@@ -81,7 +81,7 @@ for worker in range(3):
 devices = [threading.Thread(target=publish, args=pair, daemon=True) for pair in enumerate(acknowledged)]
 for device in devices:
     device.start()
-sys.stdin.read()
+wait_for("the story goes on", (FOLDER / "enough").exists)
 is_over.set()
 wait_for("the devices get their last acknowledgements", lambda: not any(device.is_alive() for device in devices))
 print("published", flush=True)

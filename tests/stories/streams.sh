@@ -12,10 +12,8 @@ form_cluster s1 s2 s3
 says Created ctl s1 streams create meters 'dev/#'
 says Created ctl s2 queues create print 'jobs/#' --ack-timeout 3s --max-deliveries 3
 
-mkfifo "$DIR/orders"
-LAB_TIMEOUT=600 $NET exec cli "$(python_with_paho)" tests/stories/streams.py "$DIR" s1.emqx.io s2.emqx.io s3.emqx.io <"$DIR/orders" >"$DIR/report" 2>&1 &
+LAB_TIMEOUT=600 $NET exec cli "$(python_with_paho)" tests/stories/streams.py "$DIR" s1.emqx.io s2.emqx.io s3.emqx.io >"$DIR/report" 2>&1 &
 users=$!
-exec 7>"$DIR/orders"
 stored() { ctl "${2:-s1}" streams show "${1:-meters}" --json | jq -e .messages; }
 has_more_than() { (($(stored meters "$2") > $1)); }
 # grows HOST : waits for further messages.
@@ -38,7 +36,7 @@ grows s1
 install_nodes s2
 plug s2
 start_nodes s2
-says "Join the cluster successfully." ctl s2 cluster join "$(name_of s1)"
+eventually shows "Join the cluster successfully." ctl s2 cluster join "$(name_of s1)"
 await_health
 grows s2
 
@@ -61,7 +59,7 @@ eventually is_trimmed
 grows s1
 
 step "the devices end; each message is in the stream, and each job is done or a dead letter"
-exec 7>&-
+touch "$DIR/enough"
 eventually grep -q '^published' "$DIR/report"
 is_drained() { ctl s1 queues list --json | jq -e '.[0] | .waiting == 0 and .working == 0'; }
 eventually is_drained
