@@ -35,6 +35,7 @@ extra:
     guide/listeners.md#client-certificates: [mTLS, mutual, X.509]
     guide/monitoring.md: [observability]
     guide/mqtt-features.md#online-status-with-a-retained-will: [wills, LWT, testament] # the search ignores "will" in texts
+    guide/payloads.md: [schema, registry, binary]
     guide/sessions.md: [offline, persistence, durable]
     guide/single-sign-on.md: [OAuth, Azure]
     guide/streams.md: [replay, history]
@@ -89,6 +90,7 @@ nav:
       - guide/draining.md
   - Integration:
       - guide/rules.md
+      - guide/payloads.md
       - guide/web-hooks.md
       - guide/delivery.md
       - guide/buffers.md

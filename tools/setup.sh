@@ -124,6 +124,13 @@ examples() {
 		say "no Paho for Java: the test of its examples will be skipped"
 }
 
+# Other implementations of Protobuf, CBOR and Sparkplug.
+payloads() {
+	apt protobuf-compiler libprotobuf-dev python3-protobuf python3-cbor2 python3-paho-mqtt
+	node_and_npm
+	npm_clients sparkplug sparkplug-client@3
+}
+
 # A TLS library of small devices, and a provider for single sign-on.
 peers() {
 	apt libmbedtls-dev curl jq liblemonldap-ng-portal-perl
@@ -342,8 +349,9 @@ rust | servers | sinks)
 	back_ends
 	[[ $1 != sinks ]] || heavy_sinks
 	;;
-clients) clients; examples; peers; browser; site; postgres ;;
-lab | stored | stories) lab ;;
+clients) clients; examples; payloads; peers; browser; site; postgres ;;
+lab | stored) lab ;;
+stories) lab; postgres; payloads ;;
 chaos | soak | upgrade) lab; postgres ;;
 released) released ;;
 packages) packages ;;
@@ -365,7 +373,7 @@ bench)
 	;;
 install) lab; install ;;
 containers) containers ;;
-scripts) clients; examples; peers; browser; site; lab; install; postgres ;;
-test | groups) clients; examples; peers; browser; site; lab; install; back_ends ;;
+scripts) clients; examples; payloads; peers; browser; site; lab; install; postgres ;;
+test | groups) clients; examples; payloads; peers; browser; site; lab; install; back_ends ;;
 *) die "there is no target or area \"${1:-}\"; the areas of make test-all are: rust servers install stored clients lab stories scripts upgrade containers sample groups sinks unsafe" ;;
 esac

@@ -87,7 +87,7 @@ left_out() {
 
 mapfile -t second_tier < <(grep -v '^#\|^$' tests/second-tier.txt)
 # These crates start no node, and none of them depends on a crate that does.
-quick_crates="mqtt cluster consensus model streams replica broker control rules pipeline protocols config sim"
+quick_crates="mqtt cluster consensus model streams replica broker control schemas rules pipeline protocols config sim"
 # The Rust tests do not run if `targets` is empty.
 packages=() targets=() filter=() features=() repeats_scenarios=false scripts_beside_rust=${SCRIPTS:-4}
 what=${1:-all}

@@ -19,7 +19,8 @@ streams: mqtt consensus model
 replica: mqtt cluster consensus config model streams
 broker: mqtt cluster consensus config model streams replica
 control: mqtt cluster consensus broker config
-rules: mqtt
+schemas: mqtt
+rules: mqtt schemas
 pipeline: mqtt broker
 protocols: mqtt config
 platform: mqtt cluster store config
@@ -34,10 +35,10 @@ emqx5: mqtt broker config auth emqx4 rules integration
 mosquitto: mqtt broker config auth emqx4
 node: mqtt cluster consensus broker control store config platform net auth discovery
 observe: mqtt cluster broker store config platform net auth node
-integration: mqtt cluster broker rules pipeline store config platform net connectors auth node
+integration: mqtt cluster broker schemas rules pipeline store config platform net connectors auth node
 gateways: mqtt broker protocols config platform net auth node
 dashboard:
-admin: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe rules integration protocols gateways
+admin: mqtt cluster broker config platform net auth security sso discovery emqx4 emqx5 dashboard node observe schemas rules integration protocols gateways
 server: mqtt cluster consensus broker control store config platform net auth security discovery emqx4 emqx5 mosquitto node observe admin integration gateways
 sim: mqtt cluster consensus broker control config pipeline
 instruction-count: mqtt broker
@@ -53,13 +54,13 @@ for dir in crates/*/; do
 		[[ " ${row#*:} " == *" $u "* ]] || fault "crate $crate uses $u; allowed:${row#*:}"
 	done
 done
-for crate in mqtt cluster consensus model streams replica broker control rules pipeline protocols store config sim; do
+for crate in mqtt cluster consensus model streams replica broker control schemas rules pipeline protocols store config sim; do
 	! $CARGO tree --locked -p "flockmq-$crate" -e normal --prefix none 2>/dev/null | grep -q '^tokio v' ||
 		fault "crate $crate reaches tokio"
 done
 
 # Pure crates use no clock, sockets, threads, files or unsafe code. A socket address is plain data. config reads files.
-for crate in mqtt cluster consensus model streams replica broker control rules pipeline protocols config; do
+for crate in mqtt cluster consensus model streams replica broker control schemas rules pipeline protocols config; do
 	files='|fs'
 	[[ $crate == config ]] && files=
 	grep -q '^#!\[forbid(unsafe_code)\]' crates/$crate/src/lib.rs || fault "crates/$crate/src/lib.rs lacks #![forbid(unsafe_code)]"

@@ -93,6 +93,7 @@ mod revoked_rights;
 mod rewriting;
 mod rule_events;
 mod rules;
+mod schemas;
 mod scram;
 mod secure_examples;
 mod secure_init;

@@ -30,7 +30,7 @@ fn each_plugin_and_module_is_switched_at_once_and_stays_so_after_a_restart() {
         let state = |line: &str| Some((line.split(['(', ',']).nth(1)?.to_owned(), line.ends_with("active=true)")));
         text.lines().filter_map(state).collect::<Vec<_>>()
     };
-    assert_eq!(states(&node).len(), 29);
+    assert_eq!(states(&node).len(), 30);
     let mut client = node.client("stays");
     for (name, is_on) in states(&node) {
         if !is_on {

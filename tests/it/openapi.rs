@@ -349,6 +349,8 @@ POST streams {"name":"s","filter":"job"}
 PUT streams/s {"max_age":"1h"}
 POST queues {"name":"q","filter":"job"}
 PUT queues/q {"max_deliveries":1}
+POST payload_schemas {"name":"p","files":{"p.proto":"message P {}"}}
+PUT payload_schemas/p {"topic":"job"}
 POST mqtt/publish {"topic":"job","payload":"x","qos":1}
 "#;
 
@@ -363,6 +365,9 @@ POST queues/q/dead_letters/resend
 DELETE queues/q/dead_letters
 DELETE queues/q
 DELETE streams/s
+GET payload_schemas
+GET payload_schemas/p
+DELETE payload_schemas/p
 ";
 
 fn crash_on_a_job(node: &Node) {

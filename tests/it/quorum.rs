@@ -62,7 +62,7 @@ fn quorum_with(count: usize, set: impl Fn(&Node)) -> Vec<Node> {
     nodes
 }
 
-fn quorum(count: usize) -> Vec<Node> {
+pub fn quorum(count: usize) -> Vec<Node> {
     quorum_with(count, |_| {})
 }
 

@@ -19,6 +19,7 @@ mod plugins;
 mod queues;
 mod rest;
 mod rule_engine;
+mod schemas;
 mod service;
 mod settings;
 mod sources;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use integration::schemas::Schemas;
 use node::{Node, ObserverHandle};
 use observe::traffic_sample::TrafficSampler;
 use parking_lot::Mutex;
@@ -87,7 +88,7 @@ impl Watches {
     }
 
     /// Takes the traffic since the last read, and sets the focus, a stored topic. Returns `None` if there are too many watches.
-    pub async fn read(&self, node: &Node, watch: &Watch, focus: Option<String>) -> Option<Traffic> {
+    pub async fn read(&self, node: &Node, schemas: &Schemas, watch: &Watch, focus: Option<String>) -> Option<Traffic> {
         self.start(node, watch);
         let samplers = {
             let mut all = self.0.lock();
@@ -102,7 +103,7 @@ impl Watches {
             running.read_at = Instant::now();
             running.samplers.clone()
         };
-        Some(Traffic::of_shards(samplers.ask(|sampler| sampler.take(Clock::epoch())).await, &watch.namespace))
+        Some(Traffic::of_shards(samplers.ask(|sampler| sampler.take(Clock::epoch())).await, &watch.namespace, schemas))
     }
 
     pub fn end(&self, id: &str) {

@@ -1,6 +1,7 @@
 //! Measures the cost of rules and their actions. Each case has a node of its own with one shard, and the cases take turns.
 
 mod devices;
+mod formats;
 mod nginx;
 
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::{Fallible, process};
 pub(crate) use devices::{DIGITS, Devices, READING};
 use nginx::Nginx;
 
-pub(crate) const PARTS: &[(&str, Part)] = &[("cpu", cpu), ("hang", hang), ("instructions", instructions)];
+pub(crate) const PARTS: &[(&str, Part)] =
+    &[("cpu", cpu), ("formats", formats::compare), ("hang", hang), ("instructions", instructions)];
 
 const FILTERING: &str = r#"SELECT clientid, payload.temp AS t FROM "in/+" WHERE t > 30 OR payload.hum > 90"#;
 const PASSING: &str = r#"SELECT clientid, payload FROM "in/+" WHERE payload.temp < 30 AND payload.hum < 90"#;
@@ -47,17 +49,16 @@ impl Case {
 
     /// Waits until a counter of the rule has all messages.
     fn verify(&self, pointer: &str) -> Fallible<()> {
-        retry(|| {
-            let rule: Value =
-                serde_json::from_slice(&self.cluster.nodes[0].control(&["rules", "show", "rule", "--json"])?)?;
-            let sent = self.devices.sent;
-            if rule.pointer(pointer) == Some(&sent.into()) {
-                Ok(())
-            } else {
-                Err(format!("{pointer} is not {sent}: {rule}").into())
-            }
-        })
+        await_count(&self.cluster, pointer, self.devices.sent)
     }
+}
+
+fn await_count(cluster: &Cluster, pointer: &str, count: u64) -> Fallible<()> {
+    retry(|| {
+        let rule: Value = serde_json::from_slice(&cluster.nodes[0].control(&["rules", "show", "rule", "--json"])?)?;
+        let is_complete = rule.pointer(pointer) == Some(&count.into());
+        is_complete.then_some(()).ok_or_else(|| format!("{pointer} is not {count}: {rule}").into())
+    })
 }
 
 fn to_web_server() -> Option<(&'static str, Value)> {

@@ -179,6 +179,8 @@ impl ImportedData {
         self.applied_sets = sets.map_err(|_| unreadable("applied_sets1".into()))?.unwrap_or_default();
         let declared = serde_json::from_value::<Option<_>>(own["declared1"].clone());
         self.declared = declared.map_err(|_| unreadable("declared1".into()))?.unwrap_or_default();
+        let schemas = serde_json::from_value::<Option<_>>(own["schemas1"].clone());
+        self.schemas = schemas.map_err(|_| unreadable("schemas1".into()))?.unwrap_or_default();
         let deleted = serde_json::from_value::<Option<_>>(own[DELETED_TENANTS].clone());
         self.deleted_tenants = deleted.map_err(|_| unreadable(DELETED_TENANTS.into()))?.unwrap_or_default();
         for (list, parse) in [

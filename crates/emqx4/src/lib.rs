@@ -62,6 +62,8 @@ pub struct ImportedData {
     pub applied_sets: BTreeMap<String, serde_json::Value>,
     /// The definitions of streams and queues, by their kind, a space and their qualified name.
     pub declared: BTreeMap<String, serde_json::Value>,
+    /// The schemas of payloads, by their qualified names.
+    pub schemas: BTreeMap<String, serde_json::Value>,
     /// The names of items that FlockMQ cannot import, grouped by kind, such as `schemas`.
     pub others: BTreeMap<String, BTreeSet<String>>,
     /// Descriptions of skipped entries, which are malformed or have names that are not valid in FlockMQ.

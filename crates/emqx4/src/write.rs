@@ -29,6 +29,8 @@ pub struct ExportWriter<W: Write> {
     pub applied_sets: BTreeMap<String, Value>,
     /// See [`crate::ImportedData::declared`].
     pub declared: BTreeMap<String, Value>,
+    /// See [`crate::ImportedData::schemas`].
+    pub schemas: BTreeMap<String, Value>,
     /// The records of tenants. The lists of [`ExportWriter::write`] must have only those of the platform.
     pub tenants: ExportedTenants,
 }
@@ -43,6 +45,7 @@ impl<W: Write> ExportWriter<W> {
             setting_files: BTreeMap::new(),
             applied_sets: BTreeMap::new(),
             declared: BTreeMap::new(),
+            schemas: BTreeMap::new(),
             tenants: ExportedTenants::default(),
         }
     }
@@ -136,6 +139,9 @@ impl<W: Write> ExportWriter<W> {
         }
         if !self.declared.is_empty() {
             writeln!(self.out, "\"declared1\":{},", json!(self.declared))?;
+        }
+        if !self.schemas.is_empty() {
+            writeln!(self.out, "\"schemas1\":{},", json!(self.schemas))?;
         }
         if !self.setting_files.is_empty() {
             writeln!(self.out, "\"setting_files\":{},", json!(self.setting_files))?;

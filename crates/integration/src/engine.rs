@@ -43,7 +43,7 @@ use crate::events::EventState;
 use crate::mqtt_sources::declare_fixed_sessions;
 use crate::source::{SourceReport, Sources};
 use detached::DetachedRunner;
-use host::{EventHost, KeyValueStores};
+use host::{EventHost, RuleStores};
 use preview::Previewer;
 use resource::{CHECK_INTERVAL, RunningResource};
 use rule::{RuleBuilder, RunningRule};
@@ -62,7 +62,7 @@ pub struct Engine {
     node: Arc<Node>,
     delivery: Delivery,
     publisher: node::Publisher,
-    memories: KeyValueStores,
+    memories: RuleStores,
     detached: Arc<DetachedRunner>,
     pub(crate) sources: Sources,
     /// The registration of the rule runner as an observer. Locked during a change; `None` while no rule is enabled.
@@ -96,8 +96,8 @@ impl RunningState {
 }
 
 impl Engine {
-    pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery) -> Arc<Engine> {
-        let memories = KeyValueStores::new();
+    pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery, schemas: &Arc<crate::schemas::Schemas>) -> Arc<Engine> {
+        let memories = RuleStores::new(schemas);
         let detached = Arc::new(DetachedRunner {
             set: Mutex::default(),
             node: node.name().to_owned(),
@@ -140,6 +140,8 @@ impl Engine {
     /// Replaces all rules and resources, and returns when the shards use them. Unchanged rules and resources keep running. A
     /// disabled rule still sends its buffered records, and so do all rules while the plugin is unloaded.
     pub async fn apply(&self, rules: Vec<Rule>, resources: Vec<Resource>) {
+        // A new rule may name a schema that has come with it.
+        self.memories.schemas.update().await;
         let was_wiped = self.was_wiped.swap(false, Ordering::Relaxed);
         let removal = if was_wiped { RemovalReason::WithCluster } else { RemovalReason::ByOperator };
         self.reconfigure(removal, |_| (rules, resources)).await;
@@ -218,7 +220,8 @@ impl Engine {
             running.resources.get(id).map(|it| (it.definition.clone(), it.health.sink.clone()))
         };
         let previewer = Previewer { environment: self.environment(), resource: &resource };
-        let mut host = EventHost { node: self.node.name(), client_id: "", memories: &mut KeyValueStores::new() };
+        let mut host =
+            EventHost { node: self.node.name(), client_id: "", memories: &mut RuleStores::new(&self.memories.schemas) };
         statement.test_with(ctx, &mut host, |columns, results| previewer.preview_rule(rule, columns, results))
     }
 

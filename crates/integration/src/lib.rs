@@ -21,6 +21,7 @@ pub mod former;
 mod message_fields;
 mod mqtt_sources;
 pub mod record_kinds;
+pub mod schemas;
 mod service;
 pub mod sharing;
 pub mod sinks;

@@ -19,9 +19,14 @@ pub trait ModuleObserver: Observer + Clone {
 
     /// Builds the observer from the settings. An error names the key of the invalid setting.
     fn new(settings: &config::Rewriting) -> Result<Self, String>;
+
+    /// Gives it the node on which it runs.
+    fn attach(self, _node: &Arc<Node>) -> Self {
+        self
+    }
 }
 
-/// A running instance of `emqx_mod_rewrite` or `emqx_mod_subscription`.
+/// A module that runs as an observer.
 pub struct Module<O: ModuleObserver> {
     node: Arc<Node>,
     running: Mutex<Option<ObserverHandle<O>>>,
@@ -40,7 +45,7 @@ impl<O: ModuleObserver> Module<O> {
 
     /// Validates the settings and builds the observer, without applying it. Returns `None` if the module is off.
     pub fn prepare(&self, modules: &Modules) -> Result<Option<O>, String> {
-        modules.loaded.is_on(O::NAME).then(|| O::new(&modules.rewriting)).transpose()
+        modules.loaded.is_on(O::NAME).then(|| Ok(O::new(&modules.rewriting)?.attach(&self.node))).transpose()
     }
 
     /// Applies the result of [`Module::prepare`]. Each shard switches from the old to the new settings atomically.

@@ -9,6 +9,7 @@ use crate::delivery::Delivery;
 use crate::engine::Engine;
 use crate::exhook::ExHook;
 use crate::rewriting::{AutoSubscriber, Module, Rewriter};
+use crate::schemas::{Certifier, Schemas};
 use crate::web_hook::WebHook;
 
 /// The rule engine, bridges, hooks and modules of a node. A component that is not configured has no observer and no thread.
@@ -18,6 +19,8 @@ pub struct Integration {
     pub engine: Arc<Engine>,
     pub exhook: Arc<ExHook>,
     pub rewriter: Module<Rewriter>,
+    pub schemas: Arc<Schemas>,
+    pub sparkplug: Module<Certifier>,
     pub subscriber: Module<AutoSubscriber>,
     pub web_hook: WebHook,
 }
@@ -31,14 +34,16 @@ impl Integration {
     pub fn start(node: &Arc<Node>) -> Result<Arc<Integration>, String> {
         let delivery = Delivery::new(node);
         delivery.pause();
-        let web_hook = WebHook::start(node, &delivery);
+        let (web_hook, schemas) = (WebHook::start(node, &delivery), Schemas::start(node));
         Ok(Arc::new(Integration {
-            engine: Engine::start(node, &delivery),
+            engine: Engine::start(node, &delivery, &schemas),
             exhook: ExHook::start(node, &delivery)?,
             bridges: Bridges::new(node, &delivery),
             delivery,
             web_hook,
             rewriter: Module::start(node),
+            schemas,
+            sparkplug: Module::start(node),
             subscriber: Module::start(node),
         }))
     }

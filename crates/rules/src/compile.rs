@@ -318,6 +318,10 @@ impl Compiler<'_, '_> {
         }
         let function = functions::find(name, nodes.len())?;
         let (mut arguments, mut pattern) = (self.compile_values(nodes, scope), None);
+        if functions::WITH_SCHEMA.contains(&name) {
+            let text = |at: usize| Some(nodes.get(at)?.constant()?.as_str()?.to_owned());
+            self.warnings.schemas.extend(text(0).map(|schema| (schema, text(2))));
+        }
         match function.needs {
             Preparation::Column(column) => {
                 arguments.insert(0, Expr::Source(self.resolve_column(column.name(), &DynamicPath::default(), scope)))

@@ -54,6 +54,11 @@ impl Budget {
         Budget { steps: STEPS_MAX + extra, bytes: BYTES_MAX + extra }
     }
 
+    /// A page shows many payloads, so each gets only what its size asks for.
+    pub(crate) fn for_view(payload_bytes: usize) -> Budget {
+        Budget { steps: 20_000 + 32 * payload_bytes, bytes: (1 << 20) + (1_024 * payload_bytes).min(BYTES_MAX) }
+    }
+
     #[inline]
     pub(crate) fn spend_steps(&mut self, steps: usize) -> Result<(), Fault> {
         self.steps = self.steps.checked_sub(steps).ok_or_else(|| Fault::new("the limit of steps is exceeded"))?;

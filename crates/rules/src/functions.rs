@@ -10,6 +10,7 @@ mod format;
 mod math;
 mod memory;
 mod message;
+mod payloads;
 mod term;
 mod text;
 mod time;
@@ -17,11 +18,13 @@ mod unescape;
 
 pub(crate) use call::{Call, Function, Preparation};
 pub(crate) use collection::sublist;
+pub(crate) use payloads::WITH_SCHEMA;
+pub(crate) use time::{timestamp_nanos, timestamp_text};
 
 use crate::fault::Fault;
 
 /// All functions, under their headings in the reference.
-pub(crate) const GROUPS: [(&str, &[Function]); 9] = [
+pub(crate) const GROUPS: [(&str, &[Function]); 10] = [
     ("The message", message::FUNCTIONS),
     ("Numbers", math::FUNCTIONS),
     ("Bits", bits::FUNCTIONS),
@@ -29,6 +32,7 @@ pub(crate) const GROUPS: [(&str, &[Function]); 9] = [
     ("Texts", text::FUNCTIONS),
     ("Arrays and objects", collection::FUNCTIONS),
     ("Hashes and encodings", coding::FUNCTIONS),
+    ("Protobuf, CBOR and Sparkplug", payloads::FUNCTIONS),
     ("Time", time::FUNCTIONS),
     ("Stored values", memory::FUNCTIONS),
 ];

@@ -1,9 +1,13 @@
 //! The environment of a rule: time, randomness, and the stored values that outlive one evaluation.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use schemas::Registry;
+
 use crate::fault::Fault;
+use crate::formats::Aliases;
 use crate::value::Value;
 
 /// The services of the node that runs a rule: clock, random numbers and stored values. They are called only on demand.
@@ -18,6 +22,12 @@ pub trait Host {
     fn node_name(&self) -> &str;
     /// The value of an environment variable.
     fn variable(&self, _name: &str) -> Option<Vec<u8>> {
+        None
+    }
+    /// The schemas for [`crate::Statement::test`].
+    fn schemas(&self) -> Arc<Registry>;
+    /// The metrics of the Sparkplug birth whose certificate has this topic.
+    fn aliases(&mut self, _certificate: &str) -> Option<Arc<Aliases>> {
         None
     }
     /// Calls `access` once with the key-value store of the scope. The host may hold a lock during the call.

@@ -2,6 +2,8 @@
 
 use std::cell::{OnceCell, RefCell};
 
+use schemas::Registry;
+
 use crate::dialect::Dialect;
 use crate::event::{Column, Columns};
 use crate::fault::{Budget, Fault};
@@ -15,6 +17,8 @@ pub struct Input<'a> {
     /// All columns of the example event, if a user tests a rule. These columns may have any names.
     pub(crate) example: Option<&'a Object<'a>>,
     pub(crate) payload: Value<'a>,
+    /// The schemas that the statements may name. A new input has none.
+    pub schemas: &'a Registry,
     scanned: OnceCell<Result<(), JsonError>>,
     /// The index of the JSON values in the payload. The tape is large, so it is filled in place.
     tape: RefCell<Tape>,
@@ -24,7 +28,9 @@ impl<'a> Input<'a> {
     /// Wraps an event, without an allocation.
     #[inline]
     pub fn new(columns: &'a dyn Columns<'a>) -> Input<'a> {
+        static NONE: Registry = Registry(std::collections::BTreeMap::new());
         Input {
+            schemas: &NONE,
             columns,
             example: None,
             payload: columns.column(Column::Payload),

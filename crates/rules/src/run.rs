@@ -292,6 +292,7 @@ impl<'r> Evaluator<'r, '_, '_> {
             arguments: &values,
             budget: &mut self.budget,
             host: self.host,
+            schemas: self.input.schemas,
             pattern,
             dialect: self.dialect,
         })

@@ -24,6 +24,7 @@ pub struct Statement {
     topics: Vec<String>,
     warnings: Vec<String>,
     missing_features: Vec<String>,
+    schemas: Vec<(String, Option<String>)>,
     selection: Selection,
     program: Program,
 }
@@ -45,7 +46,8 @@ impl Statement {
         let functions = warnings.unknown_functions.iter().map(|name| format!("there is no function `{name}`"));
         let events = topics.iter().filter(|it| is_unknown_event(it)).map(|it| format!("there is no event \"{it}\""));
         let missing_features = functions.chain(events).collect();
-        Ok(Statement { topics, warnings: warnings.into_texts(), missing_features, selection, program })
+        let schemas = std::mem::take(&mut warnings.schemas);
+        Ok(Statement { topics, warnings: warnings.into_texts(), missing_features, schemas, selection, program })
     }
 
     pub fn dialect(&self) -> Dialect {
@@ -55,6 +57,11 @@ impl Statement {
     /// One text for each function or event that the statement names and that does not exist.
     pub fn missing_features(&self) -> &[String] {
         &self.missing_features
+    }
+
+    /// The schema and the message type of each call that names them by constants.
+    pub fn schemas(&self) -> &[(String, Option<String>)] {
+        &self.schemas
     }
 
     /// The topic filters and event names of `FROM`, as written. The list is never empty, but may contain invalid entries.
@@ -105,8 +112,9 @@ impl Statement {
             return Ok(None);
         }
         let example = Example::new(EventType::from_topic(&self.topics[0]), self.dialect(), given, host);
+        let schemas = host.schemas();
         let mut input = Input::new(&example);
-        input.example = Some(&example.columns);
+        (input.example, input.schemas) = (Some(&example.columns), &schemas);
         let results = run(&self.program, &input, "test_rule", host)?;
         Ok(results.map(|results| {
             let found = inspect(&example.columns, &results);

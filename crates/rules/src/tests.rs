@@ -5,6 +5,7 @@ mod functions;
 mod host;
 mod language;
 mod limits;
+mod payloads;
 mod reference;
 mod templates;
 

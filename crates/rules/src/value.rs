@@ -173,7 +173,7 @@ conversions! {
     Cow<'a, str> => |it| Value::Text(str_to_text(it)),
     bool => |it| Value::Bool(it),
     i64 => |it| Value::Int(it),
-    u64 => |it| i128::from(it).into(),
+    u64 => |it| i64::try_from(it).map_or_else(|_| i128::from(it).into(), Value::Int),
     usize => |it| (it as u64).into(),
     i128 => |it| i64::try_from(it).map_or_else(|_| BigInt::from(it).into(), Value::Int),
     BigInt => |it| i64::try_from(&it).map_or_else(|_| Value::BigInt(Box::new(it)), Value::Int),
@@ -193,6 +193,19 @@ impl<'a> Object<'a> {
     /// Returns the value of a key.
     pub fn get(&self, key: &[u8]) -> Option<&Value<'a>> {
         self.position(key).ok().map(|at| &self.0[at].1)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &[u8]) -> Option<&mut Value<'a>> {
+        self.position(key).ok().map(|at| &mut self.0[at].1)
+    }
+
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Value<'a>> {
+        self.position(key).ok().map(|at| self.0.remove(at).1)
+    }
+
+    pub(crate) fn from_sorted(members: Vec<(Text<'a>, Value<'a>)>) -> Object<'a> {
+        debug_assert!(members.is_sorted_by(|a, b| a.0 < b.0), "the keys ascend");
+        Object(members)
     }
 
     /// Returns the members in the order of their keys.

@@ -15,6 +15,8 @@ pub(crate) struct Warnings<'s> {
     /// The warnings, each with its byte offset in the statement.
     found: Vec<(usize, String)>,
     pub unknown_functions: BTreeSet<String>,
+    /// See [`crate::Statement::schemas`].
+    pub schemas: Vec<(String, Option<String>)>,
 }
 
 impl<'s> Warnings<'s> {
@@ -26,7 +28,7 @@ impl<'s> Warnings<'s> {
             .chain(["metadata", Column::ClientAttrs.name(), Column::Tenant.name()])
             .map(|name| (name, Origin::Other));
         let mut lint = Linter {
-            warnings: Warnings { sql, found: Vec::new(), unknown_functions: BTreeSet::new() },
+            warnings: Warnings { sql, found: Vec::new(), unknown_functions: BTreeSet::new(), schemas: Vec::new() },
             names: names.collect(),
             checks_numbers: false,
             null_traps: Vec::new(),

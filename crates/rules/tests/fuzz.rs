@@ -172,3 +172,66 @@ fn json_is_read_as_serde_reads_it_and_templates_keep_their_structure() {
         drop(Template::new(&String::from_utf8_lossy(&bytes), escape).and_then(|it| it.render(&result, &mut out)));
     });
 }
+
+/// Decodes any bytes. A value that comes out has to survive being encoded and decoded again.
+fn fuzz_decoder(name: &str, [decode, encode]: [&str; 2], source: &str, json: &str) {
+    let schemas = host::registry(source);
+    let [decode, encode] =
+        [decode, encode].map(|call| Statement::compile(&format!("SELECT {call} AS v FROM t")).unwrap());
+    let result = |statement: &Statement, payload: &[u8]| {
+        let event = Event(payload);
+        let mut input = Input::new(&event);
+        input.schemas = &schemas;
+        let results = statement.run(&input, "rule", &mut TestHost::new());
+        results.map(|all| all[0].get("v").unwrap().clone().into_owned())
+    };
+    let encoded = |json: &str| result(&encode, json.as_bytes()).map(|it| it.as_bytes().unwrap().to_vec());
+    let samples = [encoded(json).unwrap()];
+    fuzz(name, 4 * RUNS, |random| {
+        let Ok(value) = result(&decode, &random.bytes(&samples, b"\0\x01\x0A\x12\x7F\x80\x9F\xBF\xC2\xFF")) else {
+            return;
+        };
+        // The JSON of a very large number is refused.
+        let Ok(again) = encoded(&value.to_json()) else { return assert!(value.to_json().len() > 200, "{value:?}") };
+        assert_eq!(result(&decode, &again).unwrap().to_json(), value.to_json());
+    });
+}
+
+const NO_TYPES: &str = "message None {}";
+
+#[test]
+fn protobuf_takes_any_bytes() {
+    let source = "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; enum E { A = 0; B = 1; }
+        message M { M inner = 1; repeated sint64 list = 2; map<string, M> more = 3; google.protobuf.Timestamp at = 4; float f = 5;
+            oneof one { E e = 6; bytes raw = 7; } fixed64 large = 8; map<bool, double> flags = 9; repeated string texts = 10; }";
+    let json = r#"{"inner": {"raw": "/wA=", "list": [-1, 7]}, "more": {"a": {"e": "B"}}, "at": "2026-01-01T00:00:00.5Z", "f": 1.1,
+        "large": 18446744073709551615, "flags": {"true": "NaN"}, "texts": ["é"]}"#;
+    let calls = ["schema_decode('reading', payload)", "schema_encode('reading', json_decode(payload))"];
+    fuzz_decoder("Protobuf", calls, source, json);
+}
+
+#[test]
+fn cbor_takes_any_bytes() {
+    fuzz_decoder("CBOR", ["cbor_decode(payload)", "cbor_encode(json_decode(payload))"], NO_TYPES, PAYLOAD);
+}
+
+#[test]
+fn sparkplug_takes_any_bytes() {
+    let json = r#"{"seq": 1, "metrics": [{"name": "a", "alias": 1, "datatype": 1, "value": -1}, {"datatype": 32, "bytes_value": "AwAAAKA="},
+        {"datatype": 19, "value": {"metrics": [{"datatype": 9, "value": 1.5}]}}, {"datatype": 30, "bytes_value": "AAAAAA=="}]}"#;
+    fuzz_decoder("Sparkplug", ["spb_decode(payload)", "spb_encode(json_decode(payload))"], NO_TYPES, json);
+}
+
+#[test]
+fn any_proto_file_is_compiled_or_refused() {
+    let samples = [
+        include_bytes!("../../schemas/src/sparkplug.proto")[..].into(),
+        b"enum E { A = 0; } message M { map<int32, E> m = 1; }".into(),
+    ];
+    fuzz("proto files", RUNS / 10, |random| {
+        let files =
+            [("a.proto".to_owned(), String::from_utf8_lossy(&random.bytes(&samples, b"{}<>[]\"/*;=.")).into_owned())];
+        let format = schemas::Format::Protobuf;
+        drop(schemas::Schema::compile(schemas::Definition { format, files: files.into(), message: None, topic: None }));
+    });
+}

@@ -141,20 +141,8 @@ fn to_declaration(kind: Kind, fields: Value) -> Result<Declaration> {
 }
 
 async fn create(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let (mut fields, _turn) = (request.body::<Map<String, Value>>()?, TURN.lock().await);
-    if let Some(own) = request.namespace.tenant()
-        && fields.insert("tenant".into(), own.into()).is_some_and(|named| named != own && !named.is_null())
-    {
-        return Err(Refusal::bad_parameter("tenant must be that of the request"));
-    }
-    let new = to_declaration(kind, fields.into())?;
-    if let Some(name) = tenant::of(&new.name) {
-        let known = crate::tenants::find(&admin.node, name);
-        super::tenants::check_not_deleting(
-            name,
-            &known.ok_or_else(|| Refusal::not_found(format!("there is no tenant {name}")))?,
-        )?;
-    }
+    let (fields, _turn) = (super::tenants::body_with_owner(admin, &request)?, TURN.lock().await);
+    let new = to_declaration(kind, fields)?;
     if record_of(&admin.node, kind, &new.name).declaration.is_some() {
         let why = format!("the {} {} exists already", kind.word(), tenant::device_name(&new.name));
         return Err(Refusal::new(Code::BadRequest, "already_exists", why));

@@ -55,6 +55,7 @@ mod retained_tree;
 mod routes;
 mod rule_types;
 pub(crate) mod rules;
+mod schemas;
 pub(crate) mod security;
 pub mod settings;
 mod shared;

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::publish::properties_json;
 use crate::rest::{Answer, Code, Endpoint, Listing, Namespace, Page, Refusal, Request, Result, endpoint_table};
+use crate::schemas::Decoded;
 use crate::state::Admin;
 
 /// Number of topics that are scanned under one lock. Publishers of retained messages wait meanwhile.
@@ -46,6 +47,8 @@ pub struct RetainedMessage {
     pub expires_at: Option<u64>,
     /// With the names of `POST /mqtt/publish`.
     pub properties: Map<String, Value>,
+    #[serde(flatten)]
+    pub decoded: Decoded,
 }
 
 /// `DELETE /retainer`.
@@ -97,7 +100,8 @@ async fn message(admin: &Admin, request: Request) -> Result<Answer> {
     let missing = || Refusal::not_found(format!("there is no retained message for {topic}"));
     let (message, expires_at) = admin.node.retained().find(&request.namespace.qualify(&topic)).ok_or_else(missing)?;
     let view = message.view();
-    let shown = request.query_number("bytes")?.unwrap_or(u64::MAX).min(view.payload.len() as u64) as usize;
+    let bytes_max = request.query_number("bytes")?.map_or(usize::MAX, |bytes| bytes as usize);
+    let shown = bytes_max.min(view.payload.len());
     Answer::data(&RetainedMessage {
         topic,
         qos: view.qos as u8,
@@ -107,6 +111,7 @@ async fn message(admin: &Admin, request: Request) -> Result<Answer> {
         at: view.created.0,
         expires_at,
         properties: properties_json(view.properties),
+        decoded: Decoded::new(&admin.integration.schemas, view.topic, view.payload, bytes_max),
     })
 }
 

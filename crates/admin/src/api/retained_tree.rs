@@ -84,7 +84,9 @@ async fn level(admin: &Admin, request: Request) -> Result<Answer> {
     let limit = request.query_number("limit")?.map_or(ROWS, |limit| limit.clamp(1, ROWS_MAX as u64) as usize);
     let (found, next) = read_page(&admin.node, &prefix, decode_cursor(&prefix, request.query("cursor"))?, limit);
     let shown = |Branch { topic, message, below }| {
-        let message = message.map(|it| MessagePreview::new(Sample::new(&it.view(), PREVIEW_BYTES), namespace));
+        let message = message.map(|it| {
+            MessagePreview::new(Sample::new(&it.view(), PREVIEW_BYTES), &topic, namespace, &admin.integration.schemas)
+        });
         TreeBranch { topic: namespace.show(&topic), below, message }
     };
     let count = admin.node.retained().in_memory().count_with_prefix(&prefix);

@@ -242,6 +242,21 @@ fn named_by(admin: &Admin, request: &Request) -> Result<(String, Tenant)> {
     }
 }
 
+/// Returns a body whose field `tenant` is that of the request, or names one that exists.
+pub(super) fn body_with_owner(admin: &Admin, request: &Request) -> Result<serde_json::Value> {
+    let mut fields = request.body::<serde_json::Map<_, _>>()?;
+    if let Some(own) = request.namespace.tenant()
+        && fields.insert("tenant".into(), own.into()).is_some_and(|named| named != own && !named.is_null())
+    {
+        return Err(Refusal::bad_parameter("tenant must be that of the request"));
+    }
+    if let Some(name) = fields.get("tenant").and_then(|it| it.as_str()) {
+        let known = crate::tenants::find(&admin.node, name);
+        check_not_deleting(name, &known.ok_or_else(|| Refusal::not_found(format!("there is no tenant {name:.64}")))?)?;
+    }
+    Ok(fields.into())
+}
+
 pub(crate) fn check_not_deleting(name: &str, tenant: &Tenant) -> Result<()> {
     if tenant.state != TenantState::Deleting {
         return Ok(());

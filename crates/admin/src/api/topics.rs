@@ -28,6 +28,7 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("queues", super::queues::ENDPOINTS, crate::queues::reader::RESPONDERS),
     EndpointGroup("declared_queues", super::declared::QUEUES, &[]),
     EndpointGroup("streams", super::declared::STREAMS, &[]),
+    EndpointGroup("payload_schemas", super::schemas::ENDPOINTS, &[]),
     EndpointGroup("history", history::ENDPOINTS, history::QUERIES),
     EndpointGroup("durable", durable::ENDPOINTS, durable::QUERIES),
     EndpointGroup("limits", limits::ENDPOINTS, limits::QUERIES),

@@ -23,7 +23,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     /// It starts the watch on a node that lacks it.
-    "ReadWatch1" ReadWatch(watch: Watch, focus: Option<String>) -> Option<Traffic> = |admin| admin.watches.read(&admin.node, &watch, focus).await;
+    "ReadWatch1" ReadWatch(watch: Watch, focus: Option<String>) -> Option<Traffic> = |admin| admin.watches.read(&admin.node, &admin.integration.schemas, &watch, focus).await;
     "EndWatch1" EndWatch(id: String) -> () = |admin| admin.watches.end(&id);
 }
 

@@ -134,7 +134,11 @@ fn remove_letters(call: &mut CommandCall<'_>, method: Method, rest: &str, verb: 
 
 fn payload_text(message: &QueuedMessage) -> String {
     let prefix = if message.encoding == PayloadEncoding::Base64 { "base64:" } else { "" };
-    format!("{prefix}{}", message.payload.as_deref().unwrap_or_default())
+    message
+        .decoded
+        .json
+        .clone()
+        .unwrap_or_else(|| format!("{prefix}{}", message.payload.as_deref().unwrap_or_default()))
 }
 
 fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {

@@ -34,10 +34,12 @@ mod misuse;
 mod modules;
 mod node;
 pub(crate) mod options;
+mod proto_files;
 mod queues;
 mod remote;
 mod retained;
 mod rules;
+mod schemas;
 mod security;
 mod sessions;
 mod subscriptions;
@@ -71,6 +73,7 @@ static TOPICS: &[&[Command]] = &[
     queues::COMMANDS,
     declared::QUEUES,
     declared::STREAMS,
+    schemas::COMMANDS,
     subscriptions::COMMANDS,
     durable::COMMANDS,
     draining::COMMANDS,

@@ -83,6 +83,7 @@ fn message_line(message: &QueuedMessage) -> String {
     let QueuedMessage { topic, qos, from_clientid, size, .. } = message;
     let (age, payload) = (message.age_ms / 1_000, message.payload.as_deref().unwrap_or_default());
     let field = if message.encoding == PayloadEncoding::Plain { "payload" } else { "base64" };
+    let (field, payload) = message.decoded.json.as_deref().map_or((field, payload), |json| ("json", json));
     let more = if *size > SHOWN_BYTES { "..." } else { "" };
     let line =
         format!("Message({topic}, age={age}s, qos={qos}, from={from_clientid}, size={size}, {field}={payload}{more})");

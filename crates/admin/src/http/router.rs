@@ -96,7 +96,8 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let respond = move |State(admin), http| respond(endpoint, admin, http);
         let method = MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
-        let large = ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists"];
+        let large =
+            ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists", "/api/v4/payload_schemas"];
         if ["/api/v4/auth_import", "/api/v4/manifest/apply"].contains(&endpoint.path) && endpoint.method == Method::POST
         {
             route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));

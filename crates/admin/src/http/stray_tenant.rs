@@ -37,7 +37,7 @@ impl RequestParts<'_> {
         let has_field = [Method::POST, Method::PUT].contains(self.method)
             && !self.route.starts_with("authorization/")
             && (self.route.split('/').any(|segment| LOGINS.contains(&segment))
-                || ["v4/streams", "v4/queues"].iter().any(|end| self.uri.path().ends_with(end)));
+                || ["v4/streams", "v4/queues", "v4/payload_schemas"].iter().any(|end| self.uri.path().ends_with(end)));
         let is_open = self.audience == Audience::Tenants;
         let query = Query::<Vec<(String, String)>>::try_from_uri(self.uri).map(|it| it.0).unwrap_or_default();
         let in_query = query.into_iter().map(|(name, _)| (name, has_field && self.merges_query));

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::declared::entries::{QueueEntry, StreamEntry};
+use crate::schemas::SchemaEntry;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -46,6 +47,8 @@ pub struct Manifest {
     pub queues: Vec<QueueEntry>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<StreamEntry>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub schemas: Vec<SchemaEntry>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

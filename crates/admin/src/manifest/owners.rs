@@ -28,6 +28,7 @@ pub enum Section {
     Rules,
     Queues,
     Streams,
+    Schemas,
 }
 
 /// The identity of an entry: its section, its stored name, the kind of that name, and its group. The last two may be empty.
@@ -42,8 +43,9 @@ impl EntryKey {
     /// The entry as a person would name it within its section.
     pub fn title(&self) -> String {
         let EntryKey(section, stored, kind, group) = self;
-        let of_tenant = mqtt::tenant::split(stored)
-            .filter(|_| matches!(section, Section::Acl | Section::Bans | Section::Queues | Section::Streams));
+        let of_tenant = mqtt::tenant::split(stored).filter(|_| {
+            matches!(section, Section::Acl | Section::Bans | Section::Queues | Section::Streams | Section::Schemas)
+        });
         let name = of_tenant.map_or(stored.as_str(), |(_, name)| name);
         let mut title = match (section, kind.as_str()) {
             (_, "") | (Section::Users, "username") => name.to_owned(),

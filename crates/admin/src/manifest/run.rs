@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use super::entries::Manifest;
 use super::owners::{Owners, Section, check_set_name};
 use super::plan::{ChangeKind, Plan, Report};
-use super::sections::{self, accounts, acl, bans, declared, settings, tenants, users};
+use super::sections::{self, accounts, acl, bans, declared, schemas, settings, tenants, users};
 use super::{backlog, progress};
 use crate::access::records;
 use crate::api::manifest::settle;
@@ -52,6 +52,7 @@ struct Writes {
     settings: Option<EditRequest>,
     rules: sections::rules::Writes,
     declared: declared::Writes,
+    schemas: schemas::Writes,
     acl: acl::Writes,
     bans: bans::Writes,
     users: users::Writes,
@@ -69,6 +70,7 @@ pub fn check(manifest: Manifest) -> Plan {
     bans::check(&manifest.bans, &mut plan);
     accounts::check(&manifest.accounts, &manifest.api_keys, &mut plan);
     declared::check(&manifest.queues, &manifest.streams, &mut plan);
+    schemas::check(schemas::compile(manifest.schemas), &mut plan);
     let scratch = std::env::temp_dir().join(format!("emqx-check-{:x}", u128::from_ne_bytes(platform::random::bytes())));
     let (tables, environment) = (Tables::default(), Environment::new("emqx@127.0.0.1", &scratch));
     sections::rules::Planner::new(&tables, &environment, None).plan(&manifest.resources, &manifest.rules, &mut plan);
@@ -173,7 +175,13 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let (tables, environment) = (admin.rules.lock().await?.clone(), admin.integration.engine.environment());
     let rules = sections::rules::Planner::new(&tables, &environment, Some(dialect));
     let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
-    Ok(Writes { tenants, settings, rules, declared, acl, bans, users, accounts })
+    let is_kept = |id: &str| !plan.report.changes.iter().any(|it| it.section == Section::Rules && it.name == id);
+    let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id)).map(|it| (&*it.id, &*it.rawsql, it.dialect));
+    let all_rules = Vec::from_iter(kept.chain(manifest.rules.iter().map(|it| (&*it.id, &*it.rawsql, dialect))));
+    let entries = manifest.schemas;
+    let checked = schemas::check(run_blocking(move || schemas::compile(entries)).await?, plan);
+    let schemas = schemas::plan(node, checked, &all_rules, plan);
+    Ok(Writes { tenants, settings, rules, declared, schemas, acl, bans, users, accounts })
 }
 
 /// Returns the members that have not confirmed the changes.
@@ -184,7 +192,7 @@ async fn write_sections(
     yes: bool,
     request: &Request,
 ) -> Result<Vec<String>> {
-    let (node, Writes { tenants, settings, rules, declared, mut acl, bans, mut users, accounts }) =
+    let (node, Writes { tenants, settings, rules, declared, mut schemas, mut acl, bans, mut users, accounts }) =
         (&admin.node, writes);
     tenants.write(admin).await?;
     if let Some(edits) = settings {
@@ -192,7 +200,9 @@ async fn write_sections(
         changes::apply(admin, edits, Requester::from_request(request)).await?;
     }
     // The first message of a new user finds its rules, and its rights.
+    schemas.write(node).await?;
     rules.write(admin, yes).await?;
+    schemas.remove(node).await?;
     declared.write(node).await?;
     progress::begin_step("ACL rules and bans", 0);
     acl.write(node).await?;
@@ -221,8 +231,8 @@ pub async fn dump(admin: &Arc<Admin>, request: &Request) -> Result<Manifest> {
     run_blocking(move || {
         let (tenants, users, acl, bans) =
             (tenants::dump(&node), users::dump(&node), acl::dump(&node), bans::dump(&node));
-        let (queues, streams) = declared::dump(&node);
-        Manifest { settings, tenants, users, acl, bans, accounts, api_keys, resources, rules, queues, streams }
+        let ((queues, streams), schemas) = (declared::dump(&node), schemas::dump(&node));
+        Manifest { settings, tenants, users, acl, bans, accounts, api_keys, resources, rules, queues, streams, schemas }
     })
     .await
 }

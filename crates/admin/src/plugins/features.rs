@@ -48,6 +48,14 @@ pub(super) fn prepare_auto_subscribe<'a>(
     Ok(Box::pin(async { admin.integration.subscriber.apply(observer) }))
 }
 
+pub(super) fn prepare_sparkplug<'a>(
+    Plugins { admin, .. }: &'a Plugins,
+    change: &'a PluginChange,
+) -> PreparedChange<'a> {
+    let observer = admin.integration.sparkplug.prepare(&change.after.modules)?;
+    Ok(Box::pin(async { admin.integration.sparkplug.apply(observer) }))
+}
+
 pub(super) fn prepare_rule_engine<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(admin.rules.apply_settings()))
 }

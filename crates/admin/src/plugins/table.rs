@@ -52,6 +52,7 @@ const OTHERS: &[Plugin] = &[
     module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::prepare_nothing),
     module("emqx_mod_rewrite", "EMQ X Topic Rewrite Module", Prefix("module.rewrite."), features::prepare_topic_rewrite),
     module("emqx_mod_slow_subs", "EMQ X Slow Subscribers Statistics Module", Prefix("module.slow_subs."), features::prepare_measurements),
+    module("emqx_mod_sparkplug", "Births of Sparkplug as retained certificates", ReloadSection::None, features::prepare_sparkplug),
     module("emqx_mod_subscription", "EMQ X Subscription Module", Prefix("module.subscription."), features::prepare_auto_subscribe),
     module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", ReloadSection::None, features::prepare_measurements),
     module("emqx_mod_trace", "EMQ X Trace Module", ReloadSection::None, features::prepare_traces),

@@ -1,8 +1,11 @@
 //! A queued message as the APIs and the saved files show it.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::queue_view::checksum;
+use integration::schemas::Schemas;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -10,6 +13,7 @@ use serde_json::{Map, Value};
 use super::local::RawMessage;
 use crate::api::publish::properties_json;
 use crate::rest::{Code, Namespace, Refusal, Result};
+use crate::schemas::Decoded;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -43,6 +47,8 @@ pub struct QueuedMessage {
     pub encoding: PayloadEncoding,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<String>,
+    #[serde(flatten)]
+    pub decoded: Decoded,
 }
 
 pub(super) fn msgid(created: u64, checksum: u64) -> String {
@@ -60,6 +66,8 @@ pub struct MessageFormat {
     pub encoding: PayloadEncoding,
     /// Longer payloads are cut to so many bytes.
     pub truncate: usize,
+    /// Without them no payload is decoded.
+    pub schemas: Option<Arc<Schemas>>,
 }
 
 impl MessageFormat {
@@ -67,7 +75,7 @@ impl MessageFormat {
     pub fn new(namespace: &Namespace, payload: Option<&str>) -> Result<MessageFormat> {
         let encoding = serde_json::from_value(payload.unwrap_or("base64").into())
             .map_err(|_| Refusal::bad_parameter("payload must be none, base64 or plain"))?;
-        Ok(MessageFormat { namespace: namespace.clone(), encoding, truncate: usize::MAX })
+        Ok(MessageFormat { namespace: namespace.clone(), encoding, truncate: usize::MAX, schemas: None })
     }
 
     /// Runs on the background thread.
@@ -107,6 +115,9 @@ impl MessageFormat {
             size,
             encoding,
             payload,
+            decoded: (self.schemas.as_ref().filter(|_| encoding != PayloadEncoding::None))
+                .map(|schemas| Decoded::new(schemas, message.topic, message.payload, self.truncate))
+                .unwrap_or_default(),
         })
     }
 }

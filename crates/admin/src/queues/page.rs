@@ -65,6 +65,7 @@ impl PageRequest {
 
     /// Reads the page. Its first message may exceed the limits in bytes, so that each message can be reached.
     pub async fn read(mut self, admin: &Admin, queue: QueueName) -> Result<QueuePage> {
+        self.format.schemas = Some(admin.integration.schemas.clone());
         let mut reader = QueueReader::open(admin, &self.format.namespace, queue).await?;
         let (size, start) = (reader.size(), reader.first());
         self.after.into_iter().for_each(|cursor| reader.seek(cursor));

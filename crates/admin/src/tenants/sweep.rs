@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::{AccountKind, TenantRecord};
+use integration::schemas::SCHEMAS;
 use mqtt::tenant;
 use node::Node;
 use protocols::lwm2m::store::name_from_key;
@@ -247,6 +248,8 @@ impl Sweep<'_> {
                 keys.push(TRACES.key(name));
             }
         }
+        let schemas = self.node.records(SCHEMAS).all();
+        keys.extend(schemas.keys().filter(|name| is_selected(&self.tenants, name, 0)).map(|name| SCHEMAS.key(name)));
         self.remove_records(keys).await
     }
 

@@ -105,6 +105,7 @@ impl Transfer {
                 record.map_err(|faults| Failure::import(format!("the ACL file: {}", faults.join("; "))))?;
             data.more_records.push(Record { kind: "ACL file", key, value: value.unwrap_or_default(), written_at: 0 });
         }
+        crate::schemas::export::add_records(&self.node, &mut data).map_err(Failure::import)?;
         crate::declared::export::add_records(&self.node, &mut data).map_err(Failure::import)?;
         let owners = crate::manifest::owners::Owners::of_node(&self.node);
         let sets = data.applied_sets.iter().filter_map(|(id, keys)| owners.merged_with(id, keys));

@@ -157,6 +157,7 @@ impl Transfer {
                 let mut writer = ExportWriter::new(out, Box::new(|| ()));
                 writer.tenants = tenants;
                 writer.declared = crate::declared::export::rows(&snapshot, Some(tenant));
+                writer.schemas = crate::schemas::export::rows(&snapshot, Some(tenant));
                 writer.write(&lists, Default::default(), &Default::default(), true, &local_time(at * 1_000), messages)
             });
             file.map_err(|error| Failure::new("failed", error))
@@ -242,6 +243,7 @@ impl Transfer {
         writer.applied_sets =
             sets.iter().filter_map(|(id, keys)| Some((id.to_string(), serde_json::from_slice(keys).ok()?))).collect();
         writer.declared = crate::declared::export::rows(snapshot, None);
+        writer.schemas = crate::schemas::export::rows(snapshot, None);
         writer.acl_file = acl_file::text_in(&snapshot.records(ACL_FILE));
         writer.setting_files = setting_files::named_by(&values, &settings, &snapshot.records(setting_files::FILES));
         let (mut last, is_new_installation) = (None, self.node.is_new_installation());

@@ -1,11 +1,13 @@
 //! The result of one read of a watch, for a node or for the cluster.
 
 use base64::Engine;
+use integration::schemas::Schemas;
 use observe::traffic_sample::{Sample, Tally};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::Namespace;
+use crate::schemas::Decoded;
 
 /// Maximum JSON size of the topics in the reply of one node.
 const TOPICS_BYTES_MAX: usize = 256 << 10;
@@ -51,20 +53,24 @@ pub struct MessagePreview {
     pub size: usize,
     /// The client id; empty if the node has published it.
     pub publisher: String,
+    #[serde(flatten)]
+    pub decoded: Decoded,
 }
 
 impl MessagePreview {
-    pub fn new(sample: Sample, namespace: &Namespace) -> MessagePreview {
+    /// Only a whole payload is decoded.
+    pub fn new(sample: Sample, stored_topic: &str, namespace: &Namespace, schemas: &Schemas) -> MessagePreview {
         let Sample { created, qos, retain, size, payload, publisher } = sample;
+        let decoded = (payload.len() == size).then(|| Decoded::new(schemas, stored_topic, &payload, 1_024 + 8 * size));
         let payload = base64::engine::general_purpose::STANDARD.encode(payload);
         let publisher = namespace.show(&String::from_utf8_lossy(&publisher));
-        MessagePreview { at: created.0, qos, retain, payload, size, publisher }
+        MessagePreview { at: created.0, qos, retain, payload, size, publisher, decoded: decoded.unwrap_or_default() }
     }
 }
 
 impl Traffic {
     /// Builds the reply of a node from the tallies of filter and focus on each shard. A topic may repeat.
-    pub fn of_shards(shards: Vec<[Tally; 2]>, namespace: &Namespace) -> Traffic {
+    pub fn of_shards(shards: Vec<[Tally; 2]>, namespace: &Namespace, schemas: &Schemas) -> Traffic {
         let (mut traffic, mut ranked) = (Traffic::default(), Vec::new());
         for [all, focused] in shards {
             traffic.count += all.count;
@@ -80,7 +86,11 @@ impl Traffic {
         ranked.sort_by_key(|(rank, ..)| *rank);
         let mut bytes = 0;
         for (_, seconds, (topic, tally)) in ranked {
-            let messages = tally.samples.into_iter().map(|sample| MessagePreview::new(sample, namespace)).collect();
+            let messages = tally
+                .samples
+                .into_iter()
+                .map(|sample| MessagePreview::new(sample, &topic, namespace, schemas))
+                .collect();
             let (count, rate) = (tally.count, tally.count as f64 / seconds);
             let row = TopicTraffic { topic: namespace.show(&topic), count, rate, messages };
             let size = serde_json::to_vec(&row).map_or(0, |json| json.len() + 1);

@@ -112,6 +112,7 @@ const SUPPORTED: &[&str] = &[
     "emqx_mod_trace",
     "emqx_mod_topic_metrics",
     "emqx_mod_slow_subs",
+    "emqx_mod_sparkplug",
     "emqx_auth_mnesia",
     "emqx_auth_username",
     "emqx_auth_clientid",

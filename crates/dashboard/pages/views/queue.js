@@ -17,7 +17,7 @@ import { askToSave } from "./queue/save.js";
 /**
  * @typedef {{ count: number, bytes: number, max_count: number, max_bytes: number, oldest_age_ms: number | null }} Size
  * @typedef {{ topic: string, qos: number, from_clientid: string, publish_at: number, age_ms: number, expires_at: number | null,
- *   properties: Record<string, unknown>, size: number, encoding: string, payload: string }} Message
+ *   properties: Record<string, unknown>, size: number, encoding: string, payload: string, json?: string }} Message
  * @typedef {Size & { position: string, hasnext: boolean, messages: Message[] }} Listed
  */
 
@@ -72,8 +72,10 @@ export const sizeRows = (name, size) => [
 ];
 
 /** @param {Message} message */
-const bytesOf = ({ encoding, payload }) =>
-  encoding === "plain" ? new TextEncoder().encode(payload) : Uint8Array.from(atob(payload), (one) => one.charCodeAt(0));
+const bytesOf = ({ encoding, payload, json }) =>
+  json !== undefined || encoding === "plain"
+    ? new TextEncoder().encode(json ?? payload)
+    : Uint8Array.from(atob(payload), (one) => one.charCodeAt(0));
 
 /** @param {string} text */
 const shortened = (text) => (text.length > ROW_CHARACTERS ? `${text.slice(0, ROW_CHARACTERS)}…` : text);
@@ -99,7 +101,7 @@ function show(message) {
   });
   const text = html`
     <${Facts} rows=${rows} />
-    ${payload.length < message.size && html`<p class="note">${cut}</p>`}
+    ${message.size > PAYLOAD_BYTES && html`<p class="note">${cut}</p>`}
     <pre tabindex="0">${payloadText(payload, formOf(payload))}</pre>
   `;
   ask({ title: shortened(message.topic), text, yes: t("Done") });

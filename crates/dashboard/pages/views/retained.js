@@ -15,7 +15,7 @@ import { t } from "../words.js";
 
 /**
  * @typedef {{ topic: string, qos: number, payload: string, size: number, publisher: string, at: number, expires_at: number | null,
- *   properties: Record<string, unknown> }} Message
+ *   properties: Record<string, unknown>, json?: string }} Message
  */
 
 /** @param {string} filter */
@@ -71,7 +71,7 @@ export function RetainedMessage({ topic }) {
     <${Page} title=${topic} actions=${actions}>
       <p><a href=${back}>${t("All retained messages")}</a></p>
       <${State} of=${found} />
-      ${message && html`<${Payload} base64=${message.payload} size=${message.size} /><${About} message=${message} />`}
+      ${message && html`<${Payload} base64=${message.payload} size=${message.size} json=${message.json} /><${About} message=${message} />`}
     <//>
   `;
 }
@@ -95,11 +95,12 @@ const About = ({ message }) => html`
 /** Bytes of a payload that are shown. */
 const SHOWN = 64 * 1024;
 
-/** @param {{ base64: string, size: number }} props */
-function Payload({ base64, size }) {
+/** @param {{ base64: string, size: number, json?: string }} props */
+function Payload({ base64, size, json }) {
   const all = useMemo(() => Uint8Array.from(atob(base64), (char) => char.charCodeAt(0)), [base64]);
   const [form, setForm] = useState(/** @type {import("../parts/payload.js").Form | undefined} */ (undefined));
-  const shown = form ?? formOf(all);
+  const shown = form ?? (json === undefined ? formOf(all) : "json");
+  const source = shown === "json" && json !== undefined ? new TextEncoder().encode(json) : all;
   const choose = (/** @type {Event} */ event) => setForm(/** @type {any} */ (event.target).value);
   const note = size > SHOWN ? t("the first {shown} of {size}", { shown: bytes(SHOWN), size: bytes(size) }) : bytes(size);
   const actions = html`<select aria-label=${t("Form")} onChange=${choose}>
@@ -107,7 +108,7 @@ function Payload({ base64, size }) {
   </select>`;
   return html`
     <${Card} title=${t("Payload")} note=${note} actions=${actions}>
-      ${all.length ? html`<pre>${payloadText(all.subarray(0, SHOWN), shown)}</pre>` : html`<p class="message">${t("It is empty.")}</p>`}
+      ${source.length ? html`<pre>${payloadText(source.subarray(0, SHOWN), shown)}</pre>` : html`<p class="message">${t("It is empty.")}</p>`}
     <//>
   `;
 }

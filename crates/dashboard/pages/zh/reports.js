@@ -102,7 +102,8 @@ export const reports = {
   // Ends of connections.
   "The client disconnected.": "客户端主动断开。",
   "The connection was closed or lost, without a DISCONNECT of the client.": "连接关闭或中断，客户端未发送 DISCONNECT。",
-  "It had jobs of a declared queue, and acknowledged nothing within its time-out.": "它持有声明队列的任务，但在时限内没有任何确认。",
+  "It had jobs of a declared queue, and acknowledged nothing within its time-out.":
+    "它持有声明队列的任务，但在时限内没有任何确认。",
   "The client was silent for longer than its keep-alive allows.": "客户端保活超时。",
   "Another connection uses the same client id.": "另一连接使用了相同的客户端 ID。",
   "An operator or a ban ended the session.": "会话被运维人员或封禁终止。",

@@ -27,4 +27,5 @@ export const tree = {
   "Retained messages in {filter}: {n}. They are deleted on all nodes, and cannot be restored.":
     "{filter} 中有 {n} 条保留消息。它们将从所有节点上删除，且无法恢复。",
   "Too many pages watch live traffic. Stop one of them, and try again.": "观察实时流量的页面太多。请停止其中一个后重试。",
+  "It does not decode: {why}": "无法解码：{why}",
 };

@@ -12,7 +12,7 @@ use platform::Clock;
 use rules::{Column, EventType, Input, Value, source_name};
 
 use super::failed_sql::StoredColumns;
-use super::host::{EventHost, KeyValueStores};
+use super::host::{EventHost, RuleStores};
 use super::output::ActionOutput;
 use super::rule::{RunningRule, Trigger};
 use super::rule_set::RuleSet;
@@ -28,7 +28,7 @@ pub(super) struct DetachedRunner {
     /// `None` while no rule is enabled.
     pub set: Mutex<Option<Arc<RuleSet>>>,
     pub node: String,
-    pub memories: KeyValueStores,
+    pub memories: RuleStores,
     pub publisher: Publisher,
 }
 
@@ -90,7 +90,9 @@ impl DetachedRunner {
         columns.extend([(Column::Timestamp, now.0.into()), (Column::Node, self.node.as_str().into())]);
         let object = Value::object(columns.into_iter().map(|(column, value)| (column.name(), value)));
         let (columns, origin) = (StoredColumns(&object), ResultOrigin { message, ..ResultOrigin::default() });
-        let input = Input::new(&columns);
+        let schemas = self.memories.schemas.registry();
+        let mut input = Input::new(&columns);
+        input.schemas = &schemas;
         let mut host = EventHost { node: &self.node, client_id: "", memories: &mut self.memories.clone_for_shard() };
         // Each rule counts its own error.
         rules.for_each(|rule| {

@@ -14,7 +14,7 @@ use rules::{Column, Columns, EventType, Input, Statement, Value};
 use serde_json::json;
 
 use super::action::{RunningAction, run_actions};
-use super::host::{EventHost, KeyValueStores};
+use super::host::{EventHost, RuleStores};
 use super::output::ActionOutput;
 use super::rule_set::{events_matching_topics, message_filters};
 use super::run::ActionInput;
@@ -75,7 +75,7 @@ pub(super) struct RerunSink {
     pub actions: Arc<[RunningAction]>,
     pub on_action_failed: OnActionFailed,
     pub node: String,
-    pub memories: KeyValueStores,
+    pub memories: RuleStores,
     pub publisher: Publisher,
 }
 
@@ -112,7 +112,9 @@ impl RerunSink {
         if !is_selected {
             return Err("FROM of the rule no longer selects it".into());
         }
-        let (input, memories) = (Input::new(&columns), &mut self.memories.clone_for_shard());
+        let (schemas, memories) = (self.memories.schemas.registry(), &mut self.memories.clone_for_shard());
+        let mut input = Input::new(&columns);
+        input.schemas = &schemas;
         let mut host = EventHost { node: &self.node, client_id: origin.client_id, memories };
         let results = statement.run(&input, &self.rule_id, &mut host).map_err(|fault| fault.to_string())?;
         let is_indirect =

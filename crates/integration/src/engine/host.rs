@@ -1,4 +1,4 @@
-//! Time, randomness and key-value stores for the functions of rules.
+//! Time, randomness, key-value stores and schemas for the functions of rules.
 
 use std::collections::HashMap;
 use std::os::unix::ffi::OsStringExt;
@@ -7,34 +7,39 @@ use std::time::{Duration, SystemTime};
 
 use broker::Event;
 use parking_lot::Mutex;
-use rules::{Host, KeyValueStore, MemoryScope};
+use rules::{Aliases, Host, KeyValueStore, MemoryScope};
+
+use crate::schemas::Schemas;
 
 const NODE_MEMORY_BYTES: usize = 64 << 20;
 const CONNECTION_MEMORY_BYTES: usize = 64 << 10;
 
 /// The key-value stores of rules: one for `kv_store_put` that all shards share, and one per client for `proc_dict_put`.
-pub(super) struct KeyValueStores {
+/// Beside them are the schemas.
+pub(super) struct RuleStores {
     node: Arc<Mutex<KeyValueStore>>,
     pub connections: HashMap<String, KeyValueStore>,
+    pub schemas: Arc<Schemas>,
 }
 
 /// The [`Host`] that gives rules the time, random numbers and stored values while they process one event.
 pub(super) struct EventHost<'a> {
     pub node: &'a str,
     pub client_id: &'a str,
-    pub memories: &'a mut KeyValueStores,
+    pub memories: &'a mut RuleStores,
 }
 
-impl KeyValueStores {
-    pub fn new() -> KeyValueStores {
-        KeyValueStores {
+impl RuleStores {
+    pub fn new(schemas: &Arc<Schemas>) -> RuleStores {
+        RuleStores {
+            schemas: schemas.clone(),
             node: Arc::new(Mutex::new(KeyValueStore::new(NODE_MEMORY_BYTES))),
             connections: HashMap::new(),
         }
     }
 
-    pub fn clone_for_shard(&self) -> KeyValueStores {
-        KeyValueStores { node: self.node.clone(), connections: HashMap::new() }
+    pub fn clone_for_shard(&self) -> RuleStores {
+        RuleStores { node: self.node.clone(), connections: HashMap::new(), schemas: self.schemas.clone() }
     }
 
     /// Deletes the stored values of the event's client, unless that client is still connected.
@@ -73,6 +78,14 @@ impl Host for EventHost<'_> {
 
     fn variable(&self, name: &str) -> Option<Vec<u8>> {
         std::env::var_os(name).map(OsStringExt::into_vec)
+    }
+
+    fn schemas(&self) -> Arc<schemas::Registry> {
+        self.memories.schemas.registry().clone()
+    }
+
+    fn aliases(&mut self, certificate: &str) -> Option<Arc<Aliases>> {
+        self.memories.schemas.aliases(certificate)
     }
 
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {

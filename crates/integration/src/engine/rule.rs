@@ -10,7 +10,7 @@ use rules::{Dialect, Input, Statement};
 use super::action::{CompiledAction, RunningAction, actions_and_fallbacks, run_actions, run_deferred_fallbacks};
 use super::counters::{Counters, RunOutcome};
 use super::failed_sql::{RerunSink, SQL_BUFFER, failed_event_record};
-use super::host::{EventHost, KeyValueStores};
+use super::host::{EventHost, RuleStores};
 use super::naming;
 use super::output::ActionOutput;
 use super::resource::{RunningResource, UnavailableSink};
@@ -43,7 +43,7 @@ pub(super) struct RuleBuilder<'a> {
     pub delivery: &'a Delivery,
     /// For fallbacks, which run outside the shards.
     pub publisher: &'a node::Publisher,
-    pub memories: &'a KeyValueStores,
+    pub memories: &'a RuleStores,
 }
 
 /// The place of an action in its rule.

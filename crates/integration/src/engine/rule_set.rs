@@ -22,6 +22,7 @@ pub(super) struct RuleSet {
     pub ignores_sys: bool,
     pub needs_publishers: bool,
     pub has_connection_memory: bool,
+    pub has_schemas: bool,
     pub selector: Selector,
 }
 
@@ -96,6 +97,7 @@ impl RuleSet {
             settings.rule_engine.events.iter().find(is_its).and_then(|(_, qos)| QoS::from_bits(*qos))
         });
         let needs_publishers = events_matching_topics(&all_topics).any(events::needs_publishers);
+        let has_schemas = rules.iter().any(|rule| rule.definition.rawsql.contains("schema_"));
         let has_connection_memory = rules.iter().any(|rule| rule.definition.rawsql.contains("proc_dict_"));
         let selector = selector_for_topics(&all_topics)
             .and(needs_publishers.then_some(EventKind::Published).as_slice(), SelectorScope::All)
@@ -109,6 +111,7 @@ impl RuleSet {
             ignores_sys,
             needs_publishers,
             has_connection_memory,
+            has_schemas,
             selector,
         }
     }

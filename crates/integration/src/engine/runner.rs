@@ -9,7 +9,7 @@ use node::{AckHold, BackpressureLookup, Observer};
 use rules::{Dialect, EventType, Input};
 
 use super::action::CompiledAction;
-use super::host::{EventHost, KeyValueStores};
+use super::host::{EventHost, RuleStores};
 use super::output::ActionOutput;
 use super::republish::{is_direct, plain_message};
 use super::rule::Trigger;
@@ -24,7 +24,7 @@ const EVENTS_PUBLISHER: &str = "emqx_events";
 pub(super) struct RuleRunner {
     set: Arc<RuleSet>,
     state: EventState,
-    memories: KeyValueStores,
+    memories: RuleStores,
     output: ActionOutput,
     /// The indexes of the rules that matched the last event. `outcomes` has each rule's result count or first error.
     found: Vec<usize>,
@@ -117,7 +117,7 @@ impl Observer for RuleRunner {
 }
 
 impl RuleRunner {
-    pub fn new(set: Arc<RuleSet>, state: EventState, memories: &KeyValueStores) -> RuleRunner {
+    pub fn new(set: Arc<RuleSet>, state: EventState, memories: &RuleStores) -> RuleRunner {
         let memories = memories.clone_for_shard();
         RuleRunner { set, state, memories, output: ActionOutput::default(), found: Vec::new(), outcomes: Vec::new() }
     }
@@ -151,15 +151,21 @@ impl RuleRunner {
         self.set.find(EventType::MessagePublish, message.topic, &mut found);
         let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
         let client_id = event.client_and_message().0.map_or("", |client| client.client_id);
-        let (input, origin) =
-            (Input::new(&columns), ResultOrigin { client_id, message: Some(*message), ..ResultOrigin::default() });
+        let origin = ResultOrigin { client_id, message: Some(*message), ..ResultOrigin::default() };
+        let schemas = self.memories.schemas.registry();
+        let mut input = Input::new(&columns);
+        input.schemas = &schemas;
         found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
             let queues = rule.actions.iter().filter_map(|action| action.queue.as_ref());
             let may_block = queues.chain(&rule.failed_sql).any(|queue| queue.may_apply_backpressure(of));
             let republishing =
                 || rule.actions.iter().filter(|action| matches!(action.effect, Ok(CompiledAction::Republish(_))));
             let statement = rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;
-            let mut host = EventHost { node: self.state.node(), client_id: "", memories: &mut KeyValueStores::new() };
+            let mut host = EventHost {
+                node: self.state.node(),
+                client_id: "",
+                memories: &mut RuleStores::new(&self.memories.schemas),
+            };
             let Ok(results) = statement.run(&input, &rule.definition.id, &mut host) else {
                 let key = crate::delivery::order_key(client_id.as_bytes());
                 return of(rule.durable_failed_sql_queue()?.replicated_buffer()?, Some(key));
@@ -185,7 +191,9 @@ impl RuleRunner {
 
     fn run_matched_rules(&mut self, event: &Event<'_>, event_type: EventType, origin: ResultOrigin<'_>, now: Epoch) {
         let columns = EventColumns::new(event, event_type, now, &self.state);
-        let input = Input::new(&columns);
+        let schemas = self.set.has_schemas.then(|| self.memories.schemas.registry());
+        let mut input = Input::new(&columns);
+        schemas.iter().for_each(|all| input.schemas = all);
         self.output.replicated.trigger = event.into();
         self.output.dating = stamp_timing(event_type);
         if let Some(qos) = self.set.published_events[event_type as usize]

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use schemas::Registry;
+
 use crate::dialect::Dialect;
 use crate::event::Column;
 use crate::fault::{Budget, Fault};
@@ -82,6 +84,7 @@ pub(crate) struct Call<'r, 'c> {
     pub arguments: &'c [Value<'r>],
     pub budget: &'c mut Budget,
     pub host: &'c mut dyn Host,
+    pub schemas: &'r Registry,
     pub pattern: Option<&'c Pattern>,
     pub dialect: Dialect,
 }

@@ -154,6 +154,20 @@ fn to_rfc3339(call: &Call, time: i128, unit: i128) -> CallResult<'static> {
     )
 }
 
+/// Returns a time of Protobuf in UTC, with 0, 3, 6 or 9 digits of a fraction. `None` if it is out of the range of that type.
+pub(crate) fn timestamp_text(seconds: i64, nanos: i64) -> Option<Value<'static>> {
+    (FOUR_DIGIT_YEARS.contains(&seconds.into()) && (0..NANOSECONDS).contains(&nanos.into())).then_some(())?;
+    let Value::Text(date) = write_date(DATE_AND_TIME, seconds.into(), 1, 0).ok()? else { return None };
+    let fraction = format!(".{nanos:09}");
+    Some([&date, fraction.trim_end_matches("000").trim_end_matches('.').as_bytes(), b"Z"].concat().into())
+}
+
+/// Reads a time of RFC 3339 as nanoseconds since 1970.
+pub(crate) fn timestamp_nanos(text: &[u8]) -> Option<i128> {
+    let (seconds, with_fraction) = (from_rfc3339(text, 1)? * NANOSECONDS, from_rfc3339(text, NANOSECONDS)?);
+    Some(seconds + (with_fraction - seconds).abs())
+}
+
 /// Formats a timestamp. Before 1970, the fraction of a second counts backwards, as in Erlang.
 fn write_date(format: &[u8], time: i128, unit: i128, offset: i128) -> CallResult<'static> {
     let seconds = (time + offset * unit) / unit;

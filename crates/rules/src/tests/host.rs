@@ -1,6 +1,9 @@
 //! A host whose clock stands still, two hours ahead of UTC. The fuzz tests use it too.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use schemas::{Definition, Format, Registry, Schema};
 
 use super::{Host, KeyValueStore, MemoryScope};
 
@@ -10,6 +13,13 @@ impl TestHost {
     pub fn new() -> TestHost {
         TestHost([KeyValueStore::new(1000), KeyValueStore::new(1000)])
     }
+}
+
+/// Has the one schema `reading`.
+pub fn registry(source: &str) -> Arc<Registry> {
+    let files = [("reading.proto".to_owned(), source.to_owned())].into();
+    let schema = Schema::compile(Definition { format: Format::Protobuf, files, message: None, topic: None });
+    Arc::new(Registry([("reading".to_owned(), Arc::new(schema.expect("the source is valid")))].into()))
 }
 
 impl Host for TestHost {
@@ -27,6 +37,11 @@ impl Host for TestHost {
 
     fn node_name(&self) -> &str {
         "emqx@127.0.0.1"
+    }
+
+    fn schemas(&self) -> Arc<Registry> {
+        thread_local!(static ALL: Arc<Registry> = registry("syntax = 'proto3'; message Reading { int32 temp = 1; }"));
+        ALL.with(Arc::clone)
     }
 
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {

@@ -68,8 +68,9 @@ pub struct LetterCount {
     count: usize,
 }
 
-fn format_and_limit(request: &Request) -> Result<(MessageFormat, usize)> {
+fn format_and_limit(admin: &Admin, request: &Request) -> Result<(MessageFormat, usize)> {
     let mut format = MessageFormat::new(&request.namespace, request.query("payload"))?;
+    format.schemas = Some(admin.integration.schemas.clone());
     format.truncate = request.query_number("truncate")?.map_or(usize::MAX, |bytes| bytes as usize);
     let limit = request.query_number("limit")?.unwrap_or(100);
     let invalid = || Refusal::bad_parameter(format!("limit must be from 1 to {LIMIT_MAX}"));
@@ -88,7 +89,7 @@ fn position(request: &Request, name: &str, default: u64) -> Result<u64> {
 }
 
 pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
-    let (stream, (format, limit)) = (find(admin, Kind::Stream, &request)?, format_and_limit(&request)?);
+    let (stream, (format, limit)) = (find(admin, Kind::Stream, &request)?, format_and_limit(admin, &request)?);
     let (next, until) = (position(&request, "from", 0)?, position(&request, "until", u64::MAX)?);
     if request.query("filter").is_some_and(|filter| !mqtt::topic::valid_filter(filter, None)) {
         return Err(Refusal::bad_parameter("filter must be a topic filter, such as dev/4711/#"));
@@ -112,8 +113,9 @@ pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
             (found.until, found.has_gap) = (found.until.min(page.horizon.end), found.has_gap || page.has_gap);
             (found.next, found.hasnext) = (page.next.min(found.until), page.next < found.until);
             for (ts, message) in page.messages.iter().take_while(|(ts, _)| *ts < found.until) {
-                bytes += message.as_bytes().len();
-                found.messages.push(StoredMessage { ts: *ts, message: format.show_stored(message.as_bytes())? });
+                let shown = format.show_stored(message.as_bytes())?;
+                bytes += message.as_bytes().len() + shown.decoded.json.as_ref().map_or(0, String::len);
+                found.messages.push(StoredMessage { ts: *ts, message: shown });
             }
         }
         Answer::data(&found)
@@ -122,7 +124,7 @@ pub async fn history(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 pub async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
-    let (queue, (format, limit)) = (find(admin, Kind::Queue, &request)?, format_and_limit(&request)?);
+    let (queue, (format, limit)) = (find(admin, Kind::Queue, &request)?, format_and_limit(admin, &request)?);
     let after = request.query("after").map(LetterId::parse).transpose()?.unwrap_or_default();
     let (letters, hasnext) = letters::list(&NodeLog(admin.node.clone()), &queue.id(), after, limit).await?;
     let show = move || {

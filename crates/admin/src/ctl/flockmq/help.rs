@@ -17,7 +17,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("Messages", "streams queues retainer"),
     ("Logins and rights", "users clientid acl banned tenants security"),
     ("API keys, accounts", "mgmt admins"),
-    ("Rules and sinks", "rules resources buffers bridges exhook rule-actions resource-types"),
+    ("Rules and sinks", "rules schemas resources buffers bridges exhook rule-actions resource-types"),
     ("Find a fault", "alarms message traces trace log topic-metrics broker vm"),
     ("Move here", "import-4.4 import-mosquitto convert"),
     ("More", "completions versions root_dir foreground console telemetry user"),

@@ -19,7 +19,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// `columns` are paths with dots. With `*` the first row gives them.
+    /// `columns` are paths with dots. `A?B` is the first of two that has a value. With `*` the first row gives them.
     pub fn new(columns: &str) -> Table {
         Table {
             columns: columns.split_whitespace().filter(|it| *it != "*").map(str::to_owned).collect(),
@@ -33,7 +33,7 @@ impl Table {
             self.columns =
                 if item.is_object() { fields.map(|(name, _)| name.clone()).collect() } else { vec![String::new()] };
         }
-        self.rows.push(self.columns.iter().map(|path| cell(item, path)).collect());
+        self.rows.push(self.columns.iter().map(|paths| paths.split('?').find_map(|path| cell(item, path))).collect());
     }
 
     /// Leaves out the columns without any value.
@@ -119,7 +119,7 @@ fn all_fields(document: &Value) -> String {
 }
 
 fn heading(path: &str) -> String {
-    let mut words = path.trim_end_matches(".en").trim_end_matches(".count").rsplit('.');
+    let mut words = path.trim_end_matches(".en").trim_end_matches(".count").rsplit(['.', '?']);
     let last = words.next().unwrap_or_default().trim_start_matches('$').trim_end_matches("_cnt");
     let name = words.next().filter(|_| last == "name").unwrap_or(last);
     if name.is_empty() { "VALUE".to_owned() } else { name.to_uppercase() }

@@ -6,7 +6,8 @@ const CLUSTER: &str = "result running_nodes stopped_nodes untold_nodes dropped_r
 const USERS: &str = "username clientid tenant is_superuser is_platform created_at";
 const DEAD_LETTERS: &str = "time node action error warning payload";
 const ALARMS: &str = "| alarms: node name activate_at message";
-const MESSAGES: &str = "count bytes hasnext position | messages: msgid publish_at topic qos from_clientid size payload";
+const MESSAGES: &str =
+    "count bytes hasnext position | messages: msgid publish_at topic qos from_clientid size json?payload";
 
 /// The first words of commands, and their view in the form of [`super::table::render`]. The longest match counts.
 const VIEWS: &[(&str, Option<&str>)] = &[
@@ -26,8 +27,9 @@ const VIEWS: &[(&str, Option<&str>)] = &[
     ("queues show", Some(MESSAGES)),
     ("queues inflight", Some(MESSAGES)),
     ("queues list", Some("name tenant filter waiting working workers dead_letters is_full")),
-    ("queues dead-letters <Name>", Some("| messages: id failed_at cause deliveries topic payload")),
+    ("queues dead-letters <Name>", Some("| messages: id failed_at cause deliveries topic json?payload")),
     ("streams list", Some("name tenant filter messages bytes max_bytes max_age complete_since")),
+    ("schemas list", Some("name tenant type message topic")),
     ("streams show", Some("*")),
     ("routes", Some("topic node")),
     ("topics", Some("topic node")),

@@ -6,6 +6,7 @@ pub mod acl;
 pub mod bans;
 pub mod declared;
 pub mod rules;
+pub mod schemas;
 pub mod settings;
 pub mod tenants;
 pub mod users;

@@ -1,7 +1,8 @@
 /** The topics that a watch has seen, with their rates and latest messages. */
 
 /**
- * @typedef {{ at: number, qos: number, retain?: boolean, payload: string, size: number, publisher: string }} Sample
+ * @typedef {{ at: number, qos: number, retain?: boolean, payload: string, size: number, publisher: string, json?: string,
+ *   json_error?: string }} Sample `json` is the payload as a schema decodes it.
  * @typedef {{ count: number, rate: number, byte_rate: number, estimated: boolean,
  *   topics: { topic: string, count: number, rate: number, messages: Sample[] }[] }} Traffic
  * @typedef {{ children: Map<string, LiveNode>, messages: Sample[], count: number, recent: number }} LiveNode

@@ -23,8 +23,11 @@ function cached(compute) {
   return (sample) => known.get(sample) ?? known.set(sample, compute(sample)).get(sample);
 }
 
+/** The bytes to show: the JSON that a schema has made, or else the payload. @param {Sample} sample */
+const decoded = (sample) => (sample.json === undefined ? payloadOf(sample) : new TextEncoder().encode(sample.json));
+
 /** @param {Sample} sample */
-function decoded({ payload, size }) {
+function payloadOf({ payload, size }) {
   const all = Uint8Array.from(atob(payload), (char) => char.charCodeAt(0));
   // A cut in the middle of a character must not turn a text into binary data.
   const ends = all.length < size ? [0, 1, 2, 3] : [0];
@@ -70,17 +73,19 @@ function coloured(text, before) {
 /** @param {{ sample: Sample, previous?: Sample, children?: unknown }} props */
 export function Value({ sample, previous = sample, children }) {
   const [chosen, choose] = useState(/** @type {import("../../parts/payload.js").Form | undefined} */ (undefined));
-  const all = useMemo(() => decoded(sample), [sample]);
-  const form = chosen ?? formOf(all);
+  const raw = useMemo(() => payloadOf(sample), [sample]);
+  const form = chosen ?? (sample.json === undefined ? formOf(raw) : "json");
+  const all = form === "json" ? decoded(sample) : raw;
   const [text, size] = [payloadText(all, form), bytes(sample.size)];
   const shown = form === "json" && text.length < COLOURED_CHARS_MAX ? coloured(text, payloadText(decoded(previous), form)) : text;
-  const note = all.length < sample.size ? t("the first {shown} of {size}", { shown: bytes(all.length), size }) : size;
+  const note = raw.length < sample.size ? t("the first {shown} of {size}", { shown: bytes(raw.length), size }) : size;
   const button = (/** @type {any} */ { value, label }) =>
     html`<button aria-pressed=${String(value === form)} onClick=${() => choose(value)}>${label}</button>`;
   const actions = html`<div class="switch" role="group" aria-label=${t("Form")}>${forms().map(button)}</div>`;
   return html`
     <${Card} title=${t("Payload")} note=${note} actions=${actions}>
       ${all.length ? html`<pre tabindex="0">${shown}</pre>` : html`<p class="message">${t("It is empty.")}</p>`}
+      ${sample.json_error && html`<p class="message warn">${t("It does not decode: {why}", { why: sample.json_error })}</p>`}
       ${children}
     <//>
   `;

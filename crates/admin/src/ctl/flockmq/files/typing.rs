@@ -9,12 +9,15 @@ use config::secrets::HIDDEN;
 use serde_json::{Map, Value, json};
 
 use super::yaml::{Content, LineFault, Node};
+use crate::ctl::proto_files;
 use crate::manifest::entries::Manifest;
 
 /// The endings of a field that names the place of a secret.
 const SOURCES: [&str; 2] = ["_env", "_file"];
 /// `NAME_env: {value: TEXT}` is a parameter or header whose own name has such an ending.
 const PLAIN: &str = "value";
+/// The field of a schema that names a `.proto` file, in place of the texts of its files.
+const PROTOBUF: &str = "protobuf";
 const SECRET_BYTES_MAX: u64 = 512 << 10;
 const TIMES: [&str; 2] = ["until", "expired"];
 
@@ -33,6 +36,8 @@ pub fn published_schema() -> Value {
     schema["properties"]["settings"]["additionalProperties"] =
         json!({"type": ["string", "number", "boolean", "array"]});
     schema["patternProperties"] = json!({"^x-": {"description": "It is ignored, and can hold anchors."}});
+    schema["$defs"]["SchemaEntry"]["properties"][PROTOBUF] =
+        json!({"type": "string", "description": "A .proto file, from this file's directory. It gives `files`."});
     let definitions = schema["$defs"].as_object_mut().into_iter().flat_map(Map::values_mut);
     for fields in definitions.filter_map(|it| it.get_mut("properties")?.as_object_mut()) {
         for (name, mut field) in fields.clone() {
@@ -121,6 +126,7 @@ impl Reader {
             let (name, value) = match split_source(key).filter(|(name, _)| known[name]["writeOnly"] == true) {
                 Some((name, source)) => (name, self.read_secret(source, line, value, false)),
                 None if known[key].is_object() => (key, self.read(key, line, value, &known[key])),
+                None if key == PROTOBUF && known["files"].is_object() => ("files", self.read_proto_files(line, value)),
                 None => (key, self.refuse(line, unknown_field(key, value, known))),
             };
             if !value.is_null() && fields.insert(name.to_owned(), value).is_some() {
@@ -140,6 +146,11 @@ impl Reader {
             );
         }
         fields.into()
+    }
+
+    fn read_proto_files(&mut self, line: u32, path: &Node) -> Value {
+        let files = proto_files::read(&self.directory.join(path.text().unwrap_or_default()));
+        files.map_or_else(|why| self.refuse(line, why), |files| json!(files))
     }
 
     fn read_settings(&mut self, node: &Node) -> Value {

@@ -1,0 +1,98 @@
+//! The endpoints of the schemas of payloads (ADR 0156).
+
+use ::schemas::Schema;
+use mqtt::tenant;
+use serde_json::{Map, Value, json};
+use tokio::sync::Mutex;
+
+use super::manifest::settle;
+use crate::access::records;
+use crate::rest::answer::Done;
+use crate::rest::refusal::run_blocking;
+use crate::rest::request::parse_item;
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::schemas::{SchemaEntry, broken_rule, check_limits, definitions, record_write};
+use crate::state::Admin;
+
+/// Locked between the check of a change and its write.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/payload_schemas" [Tenants] list, "Lists the schemas of payloads, without the texts of their files." -> Vec<SchemaEntry>;
+    POST "/api/v4/payload_schemas" [Tenants] create, "Creates a schema. Fields: name, type, files, message, topic." (SchemaEntry) -> SchemaEntry;
+    GET "/api/v4/payload_schemas/{name}" [Tenants] show, "Returns a schema with its files." -> SchemaEntry;
+    PUT "/api/v4/payload_schemas/{name}" [Tenants] update, "Replaces the given fields of a schema." (SchemaEntry) -> SchemaEntry;
+    DELETE "/api/v4/payload_schemas/{name}" [Tenants] delete, "Deletes a schema that no rule names." -> Done;
+};
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let registry = admin.integration.schemas.registry().clone();
+    let own = registry.0.iter().filter(|(name, _)| request.namespace.includes(tenant::of(name)));
+    let mut all = Vec::from_iter(own.map(|(name, schema)| SchemaEntry::new(name, schema.definition.clone())));
+    all.iter_mut().flat_map(|it| it.files.values_mut()).for_each(String::clear);
+    Answer::data(&all)
+}
+
+fn find(admin: &Admin, request: &Request) -> Result<(String, SchemaEntry)> {
+    let name = request.path_part("name");
+    let stored = request.namespace.qualify(&name).to_string();
+    let definition = definitions(&admin.node).remove(&stored);
+    let definition = definition.ok_or_else(|| Refusal::not_found(format!("there is no schema {name}")))?;
+    Ok((stored.clone(), SchemaEntry::new(&stored, definition)))
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&find(admin, &request)?.1)
+}
+
+async fn compile(fields: Value) -> Result<(String, Schema)> {
+    let entry: SchemaEntry = parse_item(fields)?;
+    run_blocking(move || entry.compile()).await?.map_err(|(_, why)| Refusal::bad_parameter(why))
+}
+
+async fn create(admin: &Admin, request: Request) -> Result<Answer> {
+    let (fields, _turn) = (super::tenants::body_with_owner(admin, &request)?, TURN.lock().await);
+    let (name, schema) = compile(fields).await?;
+    if definitions(&admin.node).contains_key(&name) {
+        let why = format!("the schema {} exists already", tenant::device_name(&name));
+        return Err(Refusal::new(Code::BadRequest, "already_exists", why));
+    }
+    write(admin, &name, Some(&schema)).await?;
+    Answer::data(&SchemaEntry::new(&name, schema.definition))
+}
+
+async fn update(admin: &Admin, request: Request) -> Result<Answer> {
+    let (_turn, (name, old)) = (TURN.lock().await, find(admin, &request)?);
+    let mut fields = json!(old);
+    request.body::<Map<String, Value>>()?.into_iter().for_each(|(field, value)| fields[field] = value);
+    let (new_name, schema) = compile(fields).await?;
+    if new_name != name {
+        return Err(Refusal::bad_parameter("the name and the tenant cannot change"));
+    }
+    write(admin, &name, Some(&schema)).await?;
+    Answer::data(&SchemaEntry::new(&name, schema.definition))
+}
+
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
+    let (_turn, (name, _)) = (TURN.lock().await, find(admin, &request)?);
+    write(admin, &name, None).await?;
+    Answer::ok()
+}
+
+/// Returns when the running nodes have the change.
+async fn write(admin: &Admin, name: &str, new: Option<&Schema>) -> Result<()> {
+    let (mut all, definition) = (definitions(&admin.node), new.map(|it| &it.definition));
+    let tables = admin.rules.lock().await?;
+    let rules = tables.rules.by_id.values().map(|rule| (&*rule.id, &*rule.rawsql, rule.dialect));
+    if let Some(why) = broken_rule(name, new, rules).filter(|_| all.contains_key(name)) {
+        return Err(Refusal::new(Code::BadRequest, "in_use", why));
+    }
+    if let Some(definition) = definition {
+        all.insert(name.to_owned(), definition.clone());
+        check_limits(name, &all).map_err(|(_, why)| Refusal::bad_parameter(why))?;
+    }
+    records::write_many(&admin.node, vec![record_write(name, definition)]).await?;
+    drop(tables);
+    admin.integration.schemas.update().await;
+    settle(admin, Vec::new()).await.map(drop)
+}

@@ -1,0 +1,45 @@
+//! Reads a `.proto` file with its imports, for an upload.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Component, Path};
+
+use schemas::{FILES_MAX, SOURCE_BYTES_MAX};
+
+/// An import is looked for in the file's directory and in those above it. The node names the line of one that is missing.
+pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    let read = |path: &Path| read_text(path).map_err(|why| format!("{}: {why}", path.display()));
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let (mut files, mut waiting) = (BTreeMap::new(), vec![(name, read(path)?)]);
+    let path = std::path::absolute(path).map_err(|error| error.to_string())?;
+    while let Some((name, source)) = waiting.pop().filter(|_| files.len() <= FILES_MAX) {
+        for import in imports(&source) {
+            let is_known = import == name || files.contains_key(import) || waiting.iter().any(|(own, _)| own == import);
+            let found = path.ancestors().skip(1).map(|directory| directory.join(import)).find(|it| it.is_file());
+            if let Some(found) = found.filter(|_| !is_known) {
+                waiting.push((import.to_owned(), read(&found)?));
+            }
+        }
+        files.insert(name, source.replace("\r\n", "\n"));
+    }
+    Ok(files)
+}
+
+fn read_text(path: &Path) -> Result<String, String> {
+    // UTF-16 takes twice the bytes.
+    let (mut bytes, limit) = (Vec::new(), 2 * SOURCE_BYTES_MAX + 2);
+    let read = File::open(path).and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("it cannot be read: {error}"))? > limit {
+        return Err(format!("the files of a schema may have {} kB", SOURCE_BYTES_MAX >> 10));
+    }
+    config::text_file::decode(&bytes, Some('/'))
+}
+
+/// The imported names that are relative paths of `.proto` files, apart from the standard types.
+fn imports(source: &str) -> impl Iterator<Item = &str> {
+    let statements = source.lines().flat_map(|line| line.split("//").next().unwrap_or_default().split(';'));
+    let names = statements.filter_map(|it| it.trim_start().strip_prefix("import")?.split(['"', '\'']).nth(1));
+    let is_relative = |name: &str| Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
+    names.filter(move |name| name.ends_with(".proto") && !name.starts_with("google/protobuf/") && is_relative(name))
+}

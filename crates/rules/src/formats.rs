@@ -1,0 +1,133 @@
+//! Decodes and encodes binary payloads (ADR 0156). No value loses anything on its way into JSON or SQL: integers keep all their
+//! digits, bytes are Base64, and NaN and the infinities are texts.
+
+pub(crate) mod cbor;
+mod protobuf;
+pub(crate) mod sparkplug;
+
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use schemas::{Codec, Registry};
+
+use crate::fault::{Budget, Fault};
+use crate::value::Value;
+pub use sparkplug::Aliases;
+
+/// Maximum nesting of messages, arrays and maps in a payload.
+pub(crate) const NESTING_MAX: usize = 50;
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+const NOT_FINITE: [(&str, f64); 3] = [("NaN", f64::NAN), ("Infinity", f64::INFINITY), ("-Infinity", f64::NEG_INFINITY)];
+
+#[inline]
+pub(crate) fn decode<'r>(codec: Codec<'r>, bytes: &'r [u8], budget: &mut Budget) -> Result<Value<'r>, Fault> {
+    match codec {
+        Codec::Protobuf(messages, at) => protobuf::decode(messages, at, bytes, budget),
+        Codec::Cbor => cbor::decode(bytes, budget),
+    }
+}
+
+pub(crate) fn encode(codec: Codec<'_>, value: &Value<'_>, budget: &mut Budget) -> Result<Vec<u8>, Fault> {
+    match codec {
+        Codec::Protobuf(messages, at) => protobuf::encode(messages, at, value, budget),
+        Codec::Cbor => Ok(cbor::encode(value)),
+    }
+}
+
+/// Returns a payload as JSON, if its topic has a schema or is one of Sparkplug. `aliases` reads the certificate with a topic.
+pub fn payload_as_json(
+    schemas: &Registry,
+    topic: &str,
+    payload: &[u8],
+    aliases: impl FnOnce(&str) -> Option<std::sync::Arc<Aliases>>,
+) -> Option<Result<String, Fault>> {
+    let budget = &mut Budget::for_view(payload.len());
+    let value = match schemas.for_topic(topic) {
+        Some(schema) => decode(schema.codec(None).ok()?, payload, budget),
+        None => sparkplug::decode(Some(schemas::sparkplug::Topic::parse(topic)?), payload, aliases, budget),
+    };
+    Some(value.and_then(|value| value.charge(budget).map(|()| value.to_json())))
+}
+
+#[inline]
+fn float(number: f64) -> Value<'static> {
+    let name = || NOT_FINITE.into_iter().find(|(_, own)| *own == number).map_or("NaN", |(name, _)| name);
+    if number.is_finite() { Value::Float(number) } else { name().into() }
+}
+
+/// Returns the shortest decimal that has this single-precision value, such as 21.37 for 21.3700008.
+fn short_float(number: f32) -> Value<'static> {
+    let exact = f64::from(number);
+    if exact.fract() == 0.0 && exact.abs() < 1e7 || !exact.is_finite() {
+        return float(exact);
+    }
+    // The quotient of two exact integers is the double that is nearest to the decimal.
+    let rounded = [1e1, 1e2, 1e3, 1e4].into_iter().map(|scale| (exact * scale).round() / scale);
+    let quick = rounded.take_while(|_| exact.abs() < 1e7).find(|it| *it as f32 == number);
+    Value::Float(quick.or_else(|| format!("{number:e}").parse().ok()).unwrap_or(exact))
+}
+
+/// The inverse of [`float`].
+fn to_float(value: &Value<'_>) -> Result<f64, Fault> {
+    let named = NOT_FINITE.into_iter().find(|(name, _)| value.as_str() == Some(name));
+    named.map_or_else(|| value.to_float(), |(_, number)| Ok(number))
+}
+
+fn base64(bytes: &[u8]) -> Value<'static> {
+    BASE64.encode(bytes).into()
+}
+
+fn from_base64(value: &Value<'_>) -> Result<Vec<u8>, Fault> {
+    value.as_bytes().and_then(|text| BASE64.decode(text).ok()).ok_or_else(|| value.type_error("Base64"))
+}
+
+/// A fault with the names of the fields around it, the innermost first.
+struct FieldFault(Fault, Vec<String>);
+
+impl From<Fault> for Box<FieldFault> {
+    #[cold]
+    fn from(fault: Fault) -> Self {
+        Box::new(FieldFault(fault, Vec::new()))
+    }
+}
+
+impl FieldFault {
+    #[cold]
+    fn within(mut self: Box<Self>, field: &str) -> Box<Self> {
+        self.1.push(format!("{field:.40}"));
+        self
+    }
+
+    #[cold]
+    fn into_fault(self) -> Fault {
+        let path = Vec::from_iter(self.1.iter().rev().take(8).map(String::as_str)).join(".");
+        if path.is_empty() { self.0 } else { self.0.prefixed_with(&format!("the field {path}")) }
+    }
+}
+
+type Outcome<T> = Result<T, Box<FieldFault>>;
+
+#[cold]
+fn invalid<T>(cause: &str) -> Outcome<T> {
+    Err(Fault::new(cause).into())
+}
+
+#[inline]
+fn take<'r>(rest: &mut &'r [u8], len: u64) -> Outcome<&'r [u8]> {
+    match usize::try_from(len).ok().and_then(|len| rest.split_off(..len)) {
+        Some(bytes) => Ok(bytes),
+        None => invalid("the payload ends too early"),
+    }
+}
+
+#[inline]
+fn text(bytes: &[u8]) -> Outcome<Value<'_>> {
+    if bytes.is_ascii() || str::from_utf8(bytes).is_ok() { Ok(bytes.into()) } else { invalid("a text is not UTF-8") }
+}
+
+#[inline]
+fn deeper(depth: usize) -> Outcome<usize> {
+    if depth < NESTING_MAX { Ok(depth + 1) } else { invalid(&format!("it is nested deeper than {NESTING_MAX} levels")) }
+}

@@ -1,0 +1,139 @@
+//! CBOR (RFC 8949). A key that is no text becomes its JSON. A tag gives its content, and that of a big number the number.
+
+use std::borrow::Cow;
+
+use ciborium_ll::{Decoder, Encoder, Header, simple, tag};
+use num_bigint::{BigInt, Sign};
+
+use super::{Outcome, base64, deeper, float, invalid, take, text};
+use crate::fault::{Budget, Fault};
+use crate::value::{VALUE_BYTES, Value, number};
+
+pub(crate) fn decode<'r>(mut bytes: &'r [u8], budget: &mut Budget) -> Result<Value<'r>, Fault> {
+    let value = item(&mut bytes, budget, 0).map_err(|fault| fault.into_fault())?;
+    if bytes.is_empty() { Ok(value) } else { Err(Fault::new("further bytes follow the CBOR item")) }
+}
+
+#[inline]
+fn header(rest: &mut &[u8]) -> Outcome<Header> {
+    // Most items are small integers, and short texts and maps.
+    let short = match rest.first().map(|byte| (byte >> 5, byte & 31)) {
+        Some((0, small @ ..24)) => Header::Positive(small.into()),
+        Some((3, len @ ..24)) => Header::Text(Some(len.into())),
+        Some((5, len @ ..24)) => Header::Map(Some(len.into())),
+        _ => return Decoder::from(rest).pull().or_else(|_| invalid("it is no CBOR, or the payload ends too early")),
+    };
+    *rest = &rest[1..];
+    Ok(short)
+}
+
+/// True if a list of this length has a further item after `count`.
+#[inline]
+fn has_more(rest: &mut &[u8], len: Option<usize>, count: usize) -> bool {
+    len.map_or_else(|| rest.strip_prefix(&[0xFF]).map(|after| *rest = after).is_none(), |len| count < len)
+}
+
+fn item<'r>(rest: &mut &'r [u8], budget: &mut Budget, depth: usize) -> Outcome<Value<'r>> {
+    budget.spend_bytes(VALUE_BYTES)?;
+    Ok(match header(rest)? {
+        Header::Positive(number) => number.into(),
+        Header::Negative(number) => (-1 - i128::from(number)).into(),
+        Header::Float(number) => float(number),
+        Header::Simple(simple::FALSE) => Value::Bool(false),
+        Header::Simple(simple::TRUE) => Value::Bool(true),
+        Header::Simple(simple::NULL | simple::UNDEFINED) => Value::Null,
+        Header::Simple(other) => Value::Int(other.into()),
+        Header::Text(Some(len)) => text(take(rest, len as u64)?)?,
+        first @ Header::Text(None) => text(&string(first, rest)?)?.into_owned(),
+        first @ Header::Bytes(_) => base64(&string(first, rest)?),
+        Header::Tag(sign @ (tag::BIGPOS | tag::BIGNEG)) => {
+            let bytes = string(header(rest)?, rest)?;
+            number::check_bits(8 * bytes.len())?;
+            let size = BigInt::from_bytes_be(Sign::Plus, &bytes);
+            if sign == tag::BIGPOS { size.into() } else { (!size).into() }
+        }
+        Header::Tag(_) => item(rest, budget, deeper(depth)?)?,
+        Header::Array(len) => {
+            let (mut items, depth) = (Vec::with_capacity(len.unwrap_or(0).min(64)), deeper(depth)?);
+            while has_more(rest, len, items.len()) {
+                items.push(item(rest, budget, depth)?);
+            }
+            Value::Array(items)
+        }
+        Header::Map(len) => {
+            let (mut members, depth) = (Vec::with_capacity(len.unwrap_or(0).min(64)), deeper(depth)?);
+            while has_more(rest, len, members.len()) {
+                let key = match item(rest, budget, depth)? {
+                    Value::Text(text) => text,
+                    // The escapes of a key within a key would double on each level.
+                    other => other.charge(budget).map(|()| other.to_json().into_bytes().into())?,
+                };
+                budget.spend_bytes(key.len())?;
+                let value = item(rest, budget, depth).map_err(|fault| fault.within(&key.escape_ascii().to_string()))?;
+                members.push((key, value));
+            }
+            Value::Object(members.into())
+        }
+        Header::Break => return invalid("it is no CBOR"),
+    })
+}
+
+/// Reads the bytes of a text or a byte string, which may come in chunks.
+fn string<'r>(first: Header, rest: &mut &'r [u8]) -> Outcome<Cow<'r, [u8]>> {
+    let mut joined = Vec::new();
+    if let Header::Bytes(Some(len)) = first {
+        return take(rest, len as u64).map(Cow::Borrowed);
+    }
+    loop {
+        match (first, header(rest)?) {
+            (Header::Bytes(None), Header::Bytes(Some(len))) | (Header::Text(None), Header::Text(Some(len))) => {
+                joined.extend(take(rest, len as u64)?)
+            }
+            (Header::Bytes(None) | Header::Text(None), Header::Break) => return Ok(joined.into()),
+            _ => return invalid("a string is damaged"),
+        }
+    }
+}
+
+/// A text that is not UTF-8 becomes a byte string, and a missing value null.
+pub(crate) fn encode(value: &Value<'_>) -> Vec<u8> {
+    let mut out = Vec::new();
+    write(value, &mut out);
+    out
+}
+
+fn write(value: &Value<'_>, out: &mut Vec<u8>) {
+    let mut put = |header| Encoder::from(&mut *out).push(header).unwrap_or_default();
+    match value {
+        Value::Missing | Value::Null => put(Header::Simple(simple::NULL)),
+        Value::Bool(it) => put(Header::Simple(if *it { simple::TRUE } else { simple::FALSE })),
+        Value::Int(it) | Value::Date(it) => {
+            put(u64::try_from(*it).map_or(Header::Negative(!*it as u64), Header::Positive))
+        }
+        Value::Float(it) => put(Header::Float(*it)),
+        Value::BigInt(it) => {
+            let is_negative = it.sign() == Sign::Minus;
+            let size = if is_negative { !&**it } else { (**it).clone() };
+            if let Ok(small) = u64::try_from(&size) {
+                return put(if is_negative { Header::Negative(small) } else { Header::Positive(small) });
+            }
+            let bytes = size.to_bytes_be().1;
+            put(Header::Tag(if is_negative { tag::BIGNEG } else { tag::BIGPOS }));
+            put(Header::Bytes(Some(bytes.len())));
+            out.extend(bytes);
+        }
+        Value::Text(_) | Value::Bits(..) => {
+            let bytes = value.to_text();
+            put(if value.as_str().is_some() { Header::Text } else { Header::Bytes }(Some(bytes.len())));
+            out.extend_from_slice(&bytes);
+        }
+        Value::Array(items) => {
+            put(Header::Array(Some(items.len())));
+            items.iter().for_each(|item| write(item, out));
+        }
+        Value::Object(members) => {
+            put(Header::Map(Some(members.iter().len())));
+            members.iter().for_each(|(key, value)| [&key.into(), value].into_iter().for_each(|it| write(it, out)));
+        }
+    }
+}

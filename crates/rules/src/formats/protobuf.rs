@@ -1,0 +1,18 @@
+//! Protobuf messages as objects. Fields keep the names of the `.proto` file, enums are their names, and a timestamp is RFC 3339.
+
+mod read;
+mod write;
+
+use prost::encoding::WireType;
+pub(super) use read::decode;
+use schemas::FieldType;
+pub(super) use write::encode;
+
+fn wire_type(kind: FieldType) -> WireType {
+    match kind {
+        FieldType::Double | FieldType::Fixed64 | FieldType::Sfixed64 => WireType::SixtyFourBit,
+        FieldType::Float | FieldType::Fixed32 | FieldType::Sfixed32 => WireType::ThirtyTwoBit,
+        FieldType::String | FieldType::Bytes | FieldType::Message(_) => WireType::LengthDelimited,
+        _ => WireType::Varint,
+    }
+}

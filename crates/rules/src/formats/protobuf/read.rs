@@ -1,0 +1,181 @@
+//! Decodes a message straight into a value, which borrows its names and texts.
+
+use std::borrow::Cow;
+
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use schemas::{Field, FieldType, Message, Messages, Shape};
+
+use super::wire_type;
+use crate::fault::{Budget, Fault};
+use crate::formats::{Outcome, base64, deeper, float, invalid, short_float, take, text};
+use crate::functions::timestamp_text;
+use crate::value::{Object, Text, VALUE_BYTES, Value};
+
+type Members<'r> = Vec<(Text<'r>, Value<'r>)>;
+
+pub(in crate::formats) fn decode<'r>(
+    types: &'r Messages,
+    at: usize,
+    bytes: &'r [u8],
+    budget: &mut Budget,
+) -> Result<Value<'r>, Fault> {
+    Reader { types, budget }.message(at, bytes, 0).map_err(|fault| fault.into_fault())
+}
+
+struct Reader<'r, 'b> {
+    types: &'r Messages,
+    budget: &'b mut Budget,
+}
+
+impl<'r> Reader<'r, '_> {
+    fn message(&mut self, at: usize, mut rest: &'r [u8], depth: usize) -> Outcome<Value<'r>> {
+        let (message, depth) = (&self.types.all[at], deeper(depth)?);
+        self.budget.spend_steps(1 + message.fields.len())?;
+        self.budget.spend_bytes(2 * VALUE_BYTES * message.fields.len())?;
+        let mut members =
+            Members::from_iter(message.fields.iter().map(|it| (it.name.as_bytes().into(), Value::Missing)));
+        // The field that each `oneof` has last got.
+        let mut chosen = smallvec::SmallVec::<[usize; 4]>::new();
+        while !rest.is_empty() {
+            let Ok((number, wire)) = decode_key(&mut rest) else { return invalid("it is no Protobuf message") };
+            let Some(index) = message.index_of(number) else {
+                let skipped = skip_field(wire, number, &mut rest, DecodeContext::default());
+                skipped.or_else(|_| invalid(&format!("the unknown field {number} is damaged")))?;
+                continue;
+            };
+            let field = &message.fields[index];
+            if let Shape::OneOf(group) = field.shape {
+                self.budget.spend_steps(group)?;
+                chosen.resize(chosen.len().max(group + 1), usize::MAX);
+                let other = std::mem::replace(&mut chosen[group], index);
+                members.get_mut(other).filter(|_| other != index).into_iter().for_each(|it| it.1 = Value::Missing);
+            }
+            self.field(field, wire, &mut rest, &mut members[index].1, depth).map_err(|it| it.within(&field.name))?;
+        }
+        self.finish(message, members, depth)
+    }
+
+    /// A single message stays bytes until the end, as several of them count as one.
+    #[inline]
+    fn field(
+        &mut self,
+        field: &Field,
+        wire: WireType,
+        rest: &mut &'r [u8],
+        slot: &mut Value<'r>,
+        depth: usize,
+    ) -> Outcome<()> {
+        let is_list = matches!(field.shape, Shape::Repeated | Shape::Packed | Shape::Map);
+        let is_packed = is_list && wire == WireType::LengthDelimited && wire_type(field.kind) != wire;
+        if wire != wire_type(field.kind) && !is_packed {
+            return invalid("it has another type than the schema says");
+        } else if !is_list {
+            match (field.kind, slot) {
+                (FieldType::Message(_), Value::Text(earlier)) => earlier.to_mut().extend(delimited(rest)?),
+                (FieldType::Message(_), slot) => *slot = delimited(rest)?.into(),
+                (kind, slot) => *slot = self.value(kind, rest, depth)?,
+            }
+            return Ok(());
+        }
+        let mut items = if let Value::Array(items) = std::mem::take(slot) { items } else { Vec::new() };
+        let mut packed = if is_packed { delimited(rest)? } else { &[] };
+        while !packed.is_empty() {
+            self.budget.spend_bytes(VALUE_BYTES)?;
+            items.push(self.value(field.kind, &mut packed, depth)?);
+        }
+        if !is_packed {
+            self.budget.spend_bytes(VALUE_BYTES)?;
+            items.push(self.value(field.kind, rest, depth)?);
+        }
+        *slot = Value::Array(items);
+        Ok(())
+    }
+
+    #[inline]
+    fn value(&mut self, kind: FieldType, rest: &mut &'r [u8], depth: usize) -> Outcome<Value<'r>> {
+        let bits = match (kind, wire_type(kind)) {
+            (FieldType::Message(at), _) => return self.message(at, delimited(rest)?, depth),
+            (FieldType::String, _) => return text(delimited(rest)?),
+            (FieldType::Bytes, _) => return delimited(rest).map(base64),
+            (_, WireType::Varint) => varint(rest)?,
+            (_, WireType::ThirtyTwoBit) => u32::from_le_bytes(fixed(rest)?).into(),
+            _ => u64::from_le_bytes(fixed(rest)?),
+        };
+        Ok(self.scalar(kind, bits))
+    }
+
+    #[inline]
+    fn scalar(&self, kind: FieldType, bits: u64) -> Value<'r> {
+        let zigzag = |bits: u64| Value::Int((bits >> 1) as i64 ^ -((bits & 1) as i64));
+        match kind {
+            FieldType::Double => float(f64::from_bits(bits)),
+            FieldType::Float => short_float(f32::from_bits(bits as u32)),
+            FieldType::Int32 | FieldType::Sfixed32 => Value::Int((bits as i32).into()),
+            FieldType::Int64 | FieldType::Sfixed64 => Value::Int(bits as i64),
+            FieldType::Uint32 | FieldType::Fixed32 => Value::Int((bits as u32).into()),
+            FieldType::Uint64 | FieldType::Fixed64 => bits.into(),
+            FieldType::Sint32 => zigzag((bits as u32).into()),
+            FieldType::Sint64 => zigzag(bits),
+            FieldType::Bool => Value::Bool(bits != 0),
+            FieldType::Enum(at) => {
+                let (values, number) = (&self.types.enums[at], bits as i32);
+                let found = values.get(values.partition_point(|it| it.0 < number)).filter(|it| it.0 == number);
+                found.map_or(Value::Int(number.into()), |(_, name)| name.as_str().into())
+            }
+            FieldType::String | FieldType::Bytes | FieldType::Message(_) => "".into(),
+        }
+    }
+
+    /// Decodes the single messages, and gives the absent fields their defaults.
+    fn finish(&mut self, message: &Message, mut members: Members<'r>, depth: usize) -> Outcome<Value<'r>> {
+        for (field, (_, slot)) in message.fields.iter().zip(&mut members) {
+            let finished = match (field.shape, field.kind, &mut *slot) {
+                (_, FieldType::Message(at), Value::Text(Cow::Borrowed(bytes))) => self.message(at, bytes, depth),
+                (_, FieldType::Message(at), Value::Text(bytes)) => {
+                    self.budget.spend_bytes(bytes.len())?;
+                    Reader { types: self.types, budget: self.budget }.message(at, bytes, depth).map(Value::into_owned)
+                }
+                (Shape::Map, _, Value::Array(entries)) => {
+                    Ok(Value::Object(entries.drain(..).filter_map(map_entry).collect()))
+                }
+                (Shape::Map, ..) => Ok(Value::Object(Object::default())),
+                (Shape::Repeated | Shape::Packed, _, Value::Missing) => Ok(Value::Array(Vec::new())),
+                (Shape::Implicit, FieldType::Message(at), Value::Missing) => self.message(at, &[], depth),
+                (Shape::Implicit, kind, Value::Missing) => Ok(self.scalar(kind, 0)),
+                (Shape::Required, _, Value::Missing) => invalid("it is required, and missing"),
+                _ => continue,
+            };
+            *slot = finished.map_err(|fault| fault.within(&field.name))?;
+        }
+        members.retain(|(_, value)| !matches!(value, Value::Missing));
+        if message.is_timestamp
+            && let [(_, Value::Int(nanos)), (_, Value::Int(seconds))] = members[..]
+            && let Some(text) = timestamp_text(seconds, nanos)
+        {
+            return Ok(text);
+        }
+        Ok(Value::Object(Object::from_sorted(members)))
+    }
+}
+
+fn map_entry(entry: Value<'_>) -> Option<(Text<'_>, Value<'_>)> {
+    let Value::Object(mut entry) = entry else { return None };
+    let [key, value] = [&b"key"[..], b"value"].map(|name| std::mem::take(entry.entry(name.into())));
+    Some((if let Value::Text(text) = key { text } else { key.to_text().into_owned().into() }, value))
+}
+
+#[inline]
+fn varint(rest: &mut &[u8]) -> Outcome<u64> {
+    decode_varint(rest).or_else(|_| invalid("a number is damaged, or the payload ends too early"))
+}
+
+#[inline]
+fn fixed<const N: usize>(rest: &mut &[u8]) -> Outcome<[u8; N]> {
+    take(rest, N as u64).map(|bytes| bytes.try_into().unwrap_or([0; N]))
+}
+
+#[inline]
+fn delimited<'r>(rest: &mut &'r [u8]) -> Outcome<&'r [u8]> {
+    let len = varint(rest)?;
+    take(rest, len)
+}

@@ -1,0 +1,58 @@
+//! Functions for Protobuf, CBOR and Sparkplug. Those that need the topic get it as their first argument.
+
+use std::borrow::Cow;
+
+use schemas::Codec;
+use schemas::sparkplug::Topic;
+
+use super::call::{Call, CallResult, Preparation, rows};
+use crate::event::Column;
+use crate::fault::Fault;
+use crate::formats::{self, cbor, sparkplug};
+use crate::value::Value;
+
+rows! {
+    "schema_decode(schema, bytes[, message])" [Preparation::Column(Column::Topic)]: "The value of a payload, by a [schema](../guide/payloads.md). The example has `message Reading { int32 temp = 1; }`.",
+        "schema_decode('reading', hexstr2bin('0815'), 'Reading')" => r#"{"temp":21}"#, schema_decode;
+    "schema_encode(schema, x[, message])" [Preparation::Column(Column::Topic)]: "The reverse.",
+        r#"bin2hexstr(schema_encode('reading', json_decode('{"temp":21}')))"# => r#""0815""#,
+        |call| Ok(formats::encode(codec(call)?, call.value(2), call.budget)?.into());
+    "cbor_decode(bytes)": "The value of CBOR.", "cbor_decode(hexstr2bin('A1616115'))" => r#"{"a":21}"#,
+        |call| decode(Codec::Cbor, 0, call);
+    "cbor_encode(x)": "The reverse. A text that is not UTF-8 becomes a byte string.", "bin2hexstr(cbor_encode([qos, 'a']))" => r#""82016161""#,
+        |call| Ok(cbor::encode(call.value(0)).into());
+    "spb_decode(bytes)" [Preparation::Column(Column::Topic)]: "A payload of [Sparkplug B](../guide/payloads.md#sparkplug), with the names of its aliases.",
+        "spb_decode(hexstr2bin('120420015078'))" => r#"{"metrics":[{"value":120,"int_value":120,"datatype":1}]}"#, spb_decode;
+    "spb_encode(x)": "The reverse.", r#"bin2hexstr(spb_encode(json_decode('{"seq":7}')))"# => r#""1807""#,
+        |call| Ok(sparkplug::encode(call.value(0), call.budget)?.into());
+}
+
+/// The functions whose first argument names a schema.
+pub(crate) const WITH_SCHEMA: [&str; 2] = ["schema_decode", "schema_encode"];
+
+#[inline]
+fn codec<'r>(call: &Call<'r, '_>) -> Result<Codec<'r>, Fault> {
+    let (topic, name) = (call.value(0).as_str().unwrap_or_default(), call.str(1)?);
+    let schema = call.schemas.named(name, topic).ok_or_else(|| Fault::new(format!("there is no schema {name:.64}")))?;
+    schema.codec(call.has_argument(3).then(|| call.str(3)).transpose()?).map_err(Fault::new)
+}
+
+fn schema_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    decode(codec(call)?, 2, call)
+}
+
+#[inline]
+fn decode<'r>(codec: Codec<'r>, argument: usize, call: &mut Call<'r, '_>) -> CallResult<'r> {
+    match call.value(argument) {
+        Value::Text(Cow::Borrowed(bytes)) => formats::decode(codec, bytes, call.budget),
+        _ => formats::decode(codec, call.bytes(argument)?, call.budget).map(Value::into_owned),
+    }
+}
+
+fn spb_decode<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let (topic, bytes) = (call.value(0).as_str().and_then(Topic::parse), call.bytes(1)?);
+    match call.value(1) {
+        Value::Text(Cow::Borrowed(bytes)) => sparkplug::decode(topic, bytes, |it| call.host.aliases(it), call.budget),
+        _ => sparkplug::decode(topic, bytes, |it| call.host.aliases(it), call.budget).map(Value::into_owned),
+    }
+}

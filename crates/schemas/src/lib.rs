@@ -1,0 +1,14 @@
+//! The schemas of payloads (ADR 0156). `compile` turns `.proto` files into [`Messages`], by which the crate `rules` decodes and
+//! encodes. A [`Registry`] finds a schema by its name, or by a topic.
+//!
+//! The crate is pure: it reads no file, so an import finds only the uploaded files and the standard types.
+#![forbid(unsafe_code)]
+
+mod compile;
+mod messages;
+mod registry;
+pub mod sparkplug;
+
+pub use compile::{FILES_MAX, SOURCE_BYTES_MAX};
+pub use messages::{Field, FieldType, Message, Messages, Shape};
+pub use registry::{Codec, Definition, Format, Registry, Schema};

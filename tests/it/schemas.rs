@@ -1,0 +1,240 @@
+//! Schemas of payloads, and the certificates of Sparkplug.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::apply::apply;
+use crate::client::Client;
+use crate::http_api::{API, send};
+use crate::node::{Node, cluster, until};
+use crate::tenants::{add_api_key, add_tenant, add_user, ctl, device, platform};
+
+const READING: &str =
+    "syntax = \"proto3\";\r\nimport \"units/unit.proto\";\r\nmessage Reading { int32 temp = 1; Unit unit = 2; }\r\n";
+const CREATE: &str = "schemas create reading --protobuf protos/reading.proto --message Reading --topic dev/+/data";
+const WARM: &str = "\x08\x15\x10\x01";
+const WARM_JSON: &str = r#"{"unit":"KELVIN","temp":21}"#;
+const BAD_TOPIC: u8 = 0x90;
+const CERTIFICATE: &str = "$sparkplug/certificates/spBv1.0/g/NBIRTH/n";
+/// One metric with the alias 1 and the value 7.
+const DATA: &str = "\x12\x04\x10\x01\x50\x07";
+
+fn write_files(node: &Node) {
+    fs::create_dir_all(node.root.join("protos/units")).unwrap();
+    fs::write(node.root.join("protos/reading.proto"), format!("\u{feff}{READING}")).unwrap();
+    fs::write(node.root.join("protos/units/unit.proto"), "syntax = 'proto3'; enum Unit { CELSIUS = 0; KELVIN = 1; }")
+        .unwrap();
+}
+
+/// Makes a rule that publishes its column `v` at `out`.
+fn add_rule(node: &Node, sql: &str) {
+    let action =
+        json!([{"name": "republish", "params": {"target_topic": "out", "target_qos": 0, "payload_tmpl": "${v}"}}]);
+    node.ctl(&["rules", "create", sql, &action.to_string(), "-i", "decode"]).ok();
+}
+
+fn await_rule(node: &Node) {
+    until("the node has the rule", || ctl(node, "rules show decode").code == 0);
+}
+
+/// Returns the next message at `out`, after these were published.
+fn result_of(client: &mut Client, messages: &[(&str, &str)]) -> String {
+    for (topic, payload) in messages {
+        client.send_publish(topic, payload.as_bytes(), 0, false, vec![]);
+    }
+    client.message().text()
+}
+
+fn listening(node: &Node, id: &str) -> Client {
+    let mut client = node.client(id);
+    client.subscribe("out", 0);
+    client
+}
+
+fn retained(node: &Node, topic: &str) -> Value {
+    let topic = topic.replace('/', "%2F");
+    platform(node, &format!("GET /api/v4/retainer/messages/{topic}"), "")["data"].take()
+}
+
+#[test]
+fn a_rule_decodes_on_each_node_and_a_bad_payload_hurts_only_itself() {
+    let mut nodes = cluster(2);
+    write_files(&nodes[0]);
+    ctl(&nodes[0], CREATE).ok();
+    add_rule(&nodes[0], r#"SELECT schema_decode('reading', payload) AS v FROM "dev/+/data""#);
+    await_rule(&nodes[1]);
+    let messages = [("dev/1/data", "\x08"), ("dev/1/data", WARM)];
+    assert_eq!(result_of(&mut listening(&nodes[1], "a"), &messages), WARM_JSON);
+    nodes[1].logs("the field temp");
+    nodes[1].kill();
+    nodes[1].start();
+    assert_eq!(result_of(&mut listening(&nodes[1], "a"), &messages), WARM_JSON);
+
+    nodes[1].sees(&[&nodes[0], &nodes[1]], &[]);
+    fs::write(nodes[0].root.join("protos/reading.proto"), READING.replace("temp", "degrees")).unwrap();
+    ctl(&nodes[0], "schemas update reading --protobuf protos/reading.proto").ok();
+    assert_eq!(result_of(&mut listening(&nodes[1], "a"), &messages), WARM_JSON.replace("temp", "degrees"));
+    ctl(&nodes[1], "schemas delete reading").has("the rule decode would fail").fails();
+    ctl(&nodes[1], "rules delete decode").ok();
+    ctl(&nodes[1], "schemas delete reading").ok();
+    assert_eq!(nodes[0].json(&["schemas", "list"]), json!([]));
+}
+
+#[test]
+fn a_mistake_has_its_cause_and_changes_nothing() {
+    let node = &cluster(1)[0];
+    write_files(node);
+    for (right, wrong, cause) in [
+        ("temp = 1", "temp 1", "reading.proto:3:"),
+        ("units/unit", "/etc/passwd", "reading.proto:2:"),
+        ("units/unit", "../protos/units/unit", "reading.proto:2:"),
+        ("Reading", "Other", "there is no message Reading; there are: Other"),
+        ("message", &format!("//{}\nmessage", "x".repeat(300_000)), "256 kB"),
+    ] {
+        fs::write(node.root.join("protos/reading.proto"), READING.replace(right, wrong)).unwrap();
+        ctl(node, CREATE).has(cause).fails();
+    }
+    ctl(node, "schemas create a --protobuf missing.proto").has("missing.proto").fails();
+    ctl(node, "schemas create a --cbor --topic a/#/b").has("topic filter").fails();
+    ctl(node, "schemas create a --cbor --tenant nobody").has("there is no tenant").fails();
+    assert_eq!(node.json(&["schemas", "list"]), json!([]));
+}
+
+#[test]
+fn the_views_show_json_by_the_topic() {
+    let node = &crate::quorum::quorum(1)[0];
+    write_files(node);
+    for line in
+        [CREATE, "schemas create small --cbor --topic cbor/#", "streams create all #", "queues create jobs dev/#"]
+    {
+        ctl(node, line).ok();
+    }
+    node.connect("away").expiry(600).open().subscribe("dev/#", 1).ping();
+    until("it is offline", || node.json(&["clients", "show", "away"])["connected"] == false);
+    let mut client = node.client("meter");
+    for (topic, payload) in [("dev/1/data", WARM), ("dev/2/data", "\x08"), ("cbor/1", "\x17"), ("other", WARM)] {
+        client.retain(topic, payload);
+    }
+    until("all are retained", || retained(node, "other").is_object());
+    let shown = ["dev/1/data", "dev/2/data", "cbor/1", "other"].map(|topic| retained(node, topic)["json"].take());
+    assert_eq!(shown, [json!(WARM_JSON), Value::Null, json!("23"), Value::Null]);
+    assert!(retained(node, "dev/2/data")["json_error"].as_str().unwrap().contains("the field temp"));
+
+    let mut worker = node.connect("worker").expiry(600).open();
+    worker.acknowledge_by_hand();
+    ctl(node, "queues update jobs --max-deliveries 1").ok();
+    worker.subscribe("$share/jobs/dev/#", 1).message();
+    drop(worker);
+    until("the job is a dead letter", || node.json(&["queues", "list"])[0]["dead_letters"] == 1);
+    for line in ["queues show away", "streams read all", "queues dead-letters jobs"] {
+        ctl(node, line).has(WARM_JSON).ok();
+        node.flockmq(&Vec::from_iter(line.split(' '))).has(WARM_JSON).ok();
+    }
+}
+
+#[test]
+fn the_schema_of_a_tenant_is_its_own_and_goes_with_it() {
+    let node = &cluster(1)[0];
+    write_files(node);
+    for tenant in ["acme", "bolt"] {
+        add_tenant(node, tenant);
+        add_user(node, tenant, tenant);
+    }
+    ctl(node, &format!("{CREATE} --tenant acme")).ok();
+    let [acme, bolt] =
+        ["acme", "bolt"].map(|tenant| add_api_key(node, tenant, &format!("key-{tenant}"), "administrator"));
+    let ask = |key: &str, request: &str, body: &str| send(node, API, key, request, body).json();
+    for (tenant, key, json) in [("acme", &acme, json!(WARM_JSON)), ("bolt", &bolt, Value::Null)] {
+        device(node, tenant, "meter").open().retain("dev/1/data", WARM);
+        let message = || ask(key, "GET /api/v4/retainer/messages/dev%2F1%2Fdata", "")["data"].take();
+        until("it is retained", || message().is_object());
+        assert_eq!(message()["json"], json);
+    }
+    assert_eq!(ask(&bolt, "GET /api/v4/payload_schemas", "")["data"], json!([]));
+    ask(&bolt, "DELETE /api/v4/payload_schemas/reading", "");
+    assert_eq!(ask(&acme, "GET /api/v4/payload_schemas/reading", "")["data"]["message"], "Reading");
+    assert_ne!(ask(&bolt, "POST /api/v4/payload_schemas", r#"{"name":"x","type":"cbor","tenant":"acme"}"#)["code"], 0);
+    let create = |n| ask(&bolt, "POST /api/v4/payload_schemas", &format!(r#"{{"name":"s{n}","type":"cbor"}}"#));
+    assert_eq!((0..51).filter(|n| create(*n)["code"] == 0).count(), 50);
+
+    ctl(node, "tenants delete bolt --yes").ok();
+    until("its schemas are gone", || node.json(&["schemas", "list"]).as_array().unwrap().len() == 1);
+}
+
+#[test]
+fn schemas_are_in_files_and_exports() {
+    let (node, other) = (&cluster(1)[0], &cluster(1)[0]);
+    write_files(node);
+    let schema = "schemas:\n  - {name: reading, protobuf: protos/reading.proto, message: Reading, topic: dev/+/data}\n";
+    let rule = r#"rules:
+  - {id: decode, rawsql: "SELECT schema_decode('reading', payload) AS v FROM \"dev/#\"", actions: [{name: republish, params: {target_topic: out, target_qos: 0, payload_tmpl: "${v}"}}]}
+"#;
+    apply(node, "plant", &format!("{rule}{}", schema.replace("Reading", "Raeding")), &[]).has("plant.yaml:4: ").fails();
+    apply(node, "plant", &format!("{rule}{schema}"), &[]).has("2 added").ok();
+    apply(node, "plant", &format!("{rule}{schema}"), &[]).has("nothing to change").ok();
+    apply(node, "present", node.flockmq(&["dump"]).ok(), &["--dry-run", "--exit-code"]).ok();
+    apply(node, "plant", rule, &["--prune"]).has("the rule decode would fail").fails();
+
+    let file = node.json(&["data", "export"])["filename"].take();
+    other.ctl(&["data", "import", node.root.join("data/backup").join(file.as_str().unwrap()).to_str().unwrap()]).ok();
+    for node in [node, other] {
+        assert_eq!(result_of(&mut listening(node, "a"), &[("dev/1/data", WARM)]), WARM_JSON);
+    }
+    apply(node, "plant", "schemas: []", &["--prune", "--yes"]).has("2 removed").ok();
+}
+
+/// A birth that gives the alias 1 to a name of one letter.
+fn birth(letter: char) -> String {
+    format!("\x12\x07\x0A\x01{letter}\x10\x01\x20\x03")
+}
+
+#[test]
+fn the_latest_birth_names_the_aliases_and_no_client_forges_one() {
+    let mut nodes = cluster(2);
+    ctl(&nodes[0], "modules load emqx_mod_sparkplug").ok();
+    add_rule(&nodes[0], r#"SELECT spb_decode(payload) AS p, p.metrics[1].name AS v FROM "spBv1.0/+/NDATA/+""#);
+    let (mut edge, data) = (listening(&nodes[0], "edge"), ("spBv1.0/g/NDATA/n", DATA));
+    for letter in ('a'..='z').cycle().take(52) {
+        assert_eq!(result_of(&mut edge, &[("spBv1.0/g/NBIRTH/n", &birth(letter)), data]), letter.to_string());
+    }
+
+    let mut forger = nodes[0].client("forger");
+    for (payload, qos) in [(birth('f'), 1), (String::new(), 1)] {
+        assert_eq!(forger.publish_with(CERTIFICATE, &payload, qos, true, vec![]), BAD_TOPIC);
+    }
+    assert_eq!(forger.publish_with(&format!("$delayed/0/{CERTIFICATE}"), &birth('f'), 1, true, vec![]), BAD_TOPIC);
+    if let Some(will) = nodes[0].connect("will").will(CERTIFICATE, &birth('f'), 1, true).attempt() {
+        will.reset();
+        until("it has ended", || ctl(&nodes[0], "clients show will").code != 0);
+    }
+    assert_eq!(result_of(&mut edge, &[data]), "z");
+
+    await_rule(&nodes[1]);
+    until("the other node has it", || retained(&nodes[1], CERTIFICATE)["json"].to_string().contains(r#"\"z\""#));
+    nodes[0].kill();
+    assert_eq!(result_of(&mut listening(&nodes[1], "edge"), &[data]), "z");
+    let certificate = nodes[1].client("host").subscribe("$sparkplug/certificates/#", 1).message();
+    assert_eq!((certificate.line(), certificate.retain), (format!("{CERTIFICATE} {}", birth('z')), true));
+    nodes[1].stop();
+    nodes[0].start();
+    assert_eq!(result_of(&mut listening(&nodes[0], "edge"), &[data]), "z");
+}
+
+#[test]
+fn a_certificate_stays_in_its_tenant_and_needs_the_module() {
+    let node = &cluster(1)[0];
+    add_tenant(node, "acme");
+    add_user(node, "acme", "edge");
+    let mut edge = device(node, "edge", "edge").open();
+    edge.publish("spBv1.0/g/NBIRTH/early", &birth('a'), 1);
+    edge.retain("$sparkplug/certificates/old", "as before");
+    ctl(node, "modules load emqx_mod_sparkplug").ok();
+    edge.publish("spBv1.0/g/NBIRTH/n", &birth('a'), 1);
+    assert_eq!(edge.publish_with(CERTIFICATE, "x", 1, true, vec![]), BAD_TOPIC);
+    assert_eq!(edge.subscribe("$sparkplug/certificates/spBv1.0/#", 1).message().topic, CERTIFICATE);
+    assert_eq!(retained(node, CERTIFICATE), Value::Null);
+    ctl(node, "modules load emqx_mod_delayed").ok();
+    assert_eq!(edge.publish_with(&format!("$delayed/0/{CERTIFICATE}"), "x", 1, true, vec![]), BAD_TOPIC);
+    edge.publish("$delayed/0/other", "x", 1);
+}

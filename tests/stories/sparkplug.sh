@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Test: the aliases of a real Sparkplug client arrive in PostgreSQL as names, also after its node is killed, and then all nodes.
+# Takes: 30 s
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+. tools/lib.sh
+export NODE_PATH=$(target_dir)/clients/sparkplug/node_modules
+[[ -d /usr/lib/postgresql && -d $NODE_PATH ]] || skip "needs PostgreSQL and the package sparkplug-client"
+. tests/lab/chaos/sink.sh
+story 3
+trap 'end_story; rm -rf "$sink_dir"' EXIT
+install_nodes s1 s2 s3
+form_cluster s1 s2 s3
+make_database
+
+step "the commands of the guide"
+example() { sed -n "/^## Sparkplug/,/^## Values/{/^\`\`\`$1\$/,/^\`\`\`\$/{/^\`\`\`/!p}}" docs/guide/payloads.md; }
+sql "$(example sql)"
+flockmq() { ctl s1 "$@"; }
+eval "$(example sh | sed "s/db.example.com:5432/$(sink_address)/")"
+
+has_rows() { (($(sql "SELECT count(*) FROM metrics WHERE value = '$1'") >= 20)); }
+# edge HOST [ROUND] : sends data until it has arrived. Only the first round has births.
+edge() {
+	$NET exec cli "$(type -P node)" tests/stories/sparkplug.js "$1.emqx.io" "${@:2}" &
+	local pid=$!
+	eventually has_rows "${2:-first}"
+	kill $pid
+}
+edge s1
+
+step "its node is killed"
+kill_nodes s1
+edge s2 second
+
+step "all nodes are killed"
+kill_nodes s2 s3
+start_nodes s1 s2 s3
+await_health
+edge s1 third
+prints "Oven/Celsius=21.37 Oven/Offset=-7 Oven/Open=true Round=first Round=second Round=third" \
+	sql "SELECT string_agg(DISTINCT concat(name, '=', value), ' ') FROM metrics"
+expect_no_crash
