@@ -44,3 +44,22 @@ await step("a counter is found by its meaning, with its sum, its rate and its no
     for (const [tab, text] of Object.entries(texts)) await showsChinese(`counters/${tab}`, text);
   });
 });
+
+await step("the overview counts no message without a subscriber as dropped, and shows each alarm of a kind", async () => {
+  const series = async () => (await get("nodes/self/monitor"))[0].series;
+  const sender = await connect(a, "");
+  const sending = setInterval(() => sender.publish("only/for/rules", "x"), 10);
+  try {
+    await until(async () => (await series()).dropped.at(-1) > 0 && (await series()).undelivered.at(-1) === 0);
+    await open("");
+    await until(async () => /^Dropped\s+0\s/.test(await page.locator(".metric", { hasText: "Dropped" }).innerText()));
+  } finally {
+    clearInterval(sending);
+  }
+  const alarm = (n) => ({ name: `dead_letters/rule-${n}`, message: `rule-${n} has ${n} dead letters`, activate_at: 1e15, details: {} });
+  const data = [{ node: a.name, alarms: [1, 2, 3, 4, 5, 6, 7].map(alarm) }];
+  await page.route("**/alarms/activated*", (route) => route.fulfill({ json: { code: 0, data } }));
+  await page.reload();
+  for (const text of ["rule-1 has 1", "rule-5 has 5", "and 2 more"]) await card("Alarms").getByText(text).waitFor();
+  await page.unroute("**/alarms/activated*");
+});

@@ -39,6 +39,8 @@ await step("clients are sorted across nodes and pages, by a column that is remem
   await page.setViewportSize({ width: 360, height: 900 });
   await page.getByLabel("Sort by").selectOption("clientid");
   await firstIs("meter-10");
+  const titles = await page.locator("tbody tr:first-child td[data-title]:visible").evaluateAll((all) => all.map((one) => one.dataset.title));
+  assert.deepEqual(titles.filter(Boolean), ["Client id", "State"]);
   await page.setViewportSize({ width: 1280, height: 900 });
 });
 

@@ -21,6 +21,7 @@ import { useSelection } from "./selection.js";
  * @property {Row[]} [rows]
  * @property {string} [name] Makes the table a list: all columns sort, and the operator can choose and download them.
  * @property {string} [empty]
+ * @property {boolean} [isBrief] On a phone a row has only its name, its state and its buttons. Its own page has the rest.
  * @property {(row: Row) => string} [id]
  * @property {string[]} [silent] The nodes whose rows are missing. With any, `empty` may not be true.
  * @property {import("./selection.js").Bulk<Row> | false} [bulk] Changes of several rows. They need `id`.
@@ -53,6 +54,7 @@ export function Table(props) {
     const canSort = column.title && (isSortedByApi ? column.field : name || column.by);
     return { ...column, sort: canSort ? sortName(column, columns.indexOf(column)) : undefined };
   });
+  const isDetail = (/** @type {Column<Row>} */ { title }) => props.isBrief && title !== "" && title !== t("State");
   const onOrder = (/** @type {string} */ next) => {
     setOrder(next);
     setPage(1);
@@ -82,8 +84,8 @@ export function Table(props) {
             (row, index) => html`<tr key=${id ? id(row) : index}>
               ${selection && html`<td class="select">${selection.rowBox(row)}</td>`}
               ${visible.map(
-                (column) =>
-                  html`<td data-title=${column.title} class=${column.isNumber ? "number" : ""}><div>${column.cell(row)}</div></td>`,
+                (column, at) =>
+                  html`<td data-title=${column.title} class="${column.isNumber ? "number" : ""} ${at > 0 && isDetail(column) ? "detail" : ""}"><div>${column.cell(row)}</div></td>`,
               )}
             </tr>`,
           )}

@@ -105,8 +105,8 @@ function Files() {
   return html`
     <${Page} title=${t("Backups")} actions=${actions}>
       <${Card}>
-        <p>${t("A backup has the users, ACL rules and bans of devices, and the accounts of operators, with hashes of their passwords.")}</p>
-        <p>${t("It does not have settings, certificates and acl.conf (keep the directory etc of each node), sessions, waiting and delayed messages.")}</p>
+        <p>${t("A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Protect it: it has password hashes, and the secrets of resources and settings as plain text.")}</p>
+        <p>${t("It lacks the directory etc of each node, with its files of settings and certificates. It also lacks sessions, and the messages that wait or are in streams.")}</p>
       <//>
       <${Card} title=${t("Files")}>
         <${State} of=${found} />

@@ -200,7 +200,7 @@ function Found({ found, text, onPage }) {
       { label: t("Ban"), ...banTerms(), run: (one, values) => sendBan(one.clientid, { ...values, as: "clientid" }) },
     ],
   };
-  return html`<${Rows} name="clients" bulk=${may("operator") && bulk} of=${found} caption=${t("Clients")} columns=${columns} empty=${empty} onPage=${onPage}
+  return html`<${Rows} name="clients" isBrief bulk=${may("operator") && bulk} of=${found} caption=${t("Clients")} columns=${columns} empty=${empty} onPage=${onPage}
     id=${(/** @type {Client} */ one) => `${one.node} ${one.clientid}`} />`;
 }
 

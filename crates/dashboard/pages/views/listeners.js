@@ -103,7 +103,7 @@ function List({ all, node, reload }) {
   };
   if (may("administrator")) columns.push({ title: "", cell: buttons });
   return html`
-    <${Table} name="listeners" caption=${t("Listeners")} rows=${listeners} columns=${columns} id=${(/** @type {Listener} */ one) => `${one.node} ${one.identifier}`} />
+    <${Table} name="listeners" isBrief caption=${t("Listeners")} rows=${listeners} columns=${columns} id=${(/** @type {Listener} */ one) => `${one.node} ${one.identifier}`} />
   `;
 }
 

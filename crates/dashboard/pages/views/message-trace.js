@@ -171,7 +171,8 @@ function Result({ steps }) {
   const lastOfGroup = new Map(steps.map((one) => [one.group, one]));
   const waits = (/** @type {Step} */ one) =>
     one.group ? lastOfGroup.get(one.group) === one && !(one.client && served.has(one.client)) : !served.has(one.client);
-  const isEnd = (/** @type {Step} */ one) => one.step !== "queued" || waits(one);
+  const isStored = steps.some((one) => one.step === "written");
+  const isEnd = (/** @type {Step} */ one) => (one.step === "no_subscribers" ? !isStored : one.step !== "queued" || waits(one));
   const badges = Object.entries(ENDS).flatMap(([step, kind]) => {
     const count = steps.filter((one) => one.step === step && isEnd(one)).length;
     return count ? [html`<${Badge} kind=${kind}>${nameOf(step)}${count > 1 && ` × ${number(count)}`}<//> `] : [];

@@ -102,7 +102,7 @@ function RuleList({ isFlow, catalog }) {
   };
   return html`
     ${filters}
-    <${Rows} name="rules" bulk=${may("administrator") && bulk}
+    <${Rows} name="rules" isBrief bulk=${may("administrator") && bulk}
       of=${found} caption=${t("Rules")} columns=${columns} empty=${empty} id=${(/** @type {Rule} */ rule) => rule.id} />
   `;
 }

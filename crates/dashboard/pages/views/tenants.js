@@ -26,7 +26,7 @@ function TenantList() {
     <${Page} title=${t("Tenants")} actions=${may("administrator") && html`<button class="main" onClick=${addTenant}>${t("Add")}</button>`}>
       <p class="note">${t("A tenant is a customer with its own topics, client ids, users, limits and accounts.")}</p>
       <${Card}>
-        <${List} name="tenants" path="tenants" caption=${t("Tenants")} columns=${columns} id=${(/** @type {Tenant} */ one) => one.name}
+        <${List} name="tenants" isBrief path="tenants" caption=${t("Tenants")} columns=${columns} id=${(/** @type {Tenant} */ one) => one.name}
           fields=${[{ name: "_like_name", label: t("Part of the name") }]} empty=${empty} />
       <//>
     <//>

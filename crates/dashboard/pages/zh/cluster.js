@@ -43,10 +43,10 @@ export const cluster = {
   "Download or delete it on the dashboard of this node.": "请在该节点的 Dashboard 中下载或删除。",
   "Upload a file": "上传文件",
   "Make a backup": "创建备份",
-  "A backup has the users, ACL rules and bans of devices, and the accounts of operators, with hashes of their passwords.":
-    "备份包含设备的用户、访问规则和黑名单，以及 Dashboard 用户和应用的账号（含密码哈希）。",
-  "It does not have settings, certificates and acl.conf (keep the directory etc of each node), sessions, waiting and delayed messages.":
-    "备份不包含配置、证书和 acl.conf（请另行保存每个节点的 etc 目录），也不包含会话、待发送的消息和延迟消息。",
+  "A backup has the settings of the cluster, tenants, users, ACL rules, bans, accounts, rules, resources, schemas, and the definitions of streams and queues. Protect it: it has password hashes, and the secrets of resources and settings as plain text.":
+    "备份包含集群配置、租户、用户、访问规则、黑名单、账号、规则、资源、Schema，以及消息流和队列的定义。请妥善保管：其中有密码哈希，资源和配置中的密钥是明文。",
+  "It lacks the directory etc of each node, with its files of settings and certificates. It also lacks sessions, and the messages that wait or are in streams.":
+    "备份不包含每个节点的 etc 目录（配置文件和证书），也不包含会话、等待中的消息和消息流中的消息。",
   Files: "文件",
   "There is no backup yet.": "尚无备份。",
   "This node writes a file with the data of the whole cluster. Clients are not affected.":

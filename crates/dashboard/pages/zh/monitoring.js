@@ -16,7 +16,8 @@ export const monitoring = {
   "Clients and sessions": "客户端与会话",
   "Connections from other nodes": "来自其他节点的连接",
   Counters: "计数器",
-  "Dropped in normal operation": "正常运行中的丢弃",
+  "Not delivered in normal operation": "正常运行中未投递的消息",
+  "Messages without a subscriber. Rules and the retainer still get them.": "没有订阅者的消息。规则和保留消息仍会收到它们。",
   "Drops by reason": "丢弃原因",
   "Each node has these rules in memory, and does not count their answers.": "这些规则保存在各节点的内存中，不统计其判定次数。",
   Errors: "错误",
@@ -79,6 +80,5 @@ export const monitoring = {
   stopping: "停止中",
   subscriptions: "订阅",
   "that have occurred": "已发生的",
-  "with an alarm": "触发告警的",
   "{n} per second": "每秒 {n}",
 };

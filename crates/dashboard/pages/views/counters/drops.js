@@ -24,6 +24,12 @@ import { useRates } from "./rates.js";
 /** Clients or peers that a row names. */
 const NAMED_MAX = 5;
 
+/** @param {Drop} drop */
+const fateOf = ({ reason, text }) =>
+  reason === "no_subscribers"
+    ? t("Messages without a subscriber. Rules and the retainer still get them.")
+    : t("Messages {fate}", { fate: translated(text) });
+
 export function Drops() {
   const { show } = useRoute().query;
   /** @type {import("../../answer.js").Live<NodeDrops[]>} */
@@ -35,7 +41,7 @@ export function Drops() {
   const columns = [
     {
       title: t("Reason"),
-      cell: (one) => html`<code><b>${one.reason}</b></code><br />${t("Messages {fate}", { fate: translated(one.text) })}`,
+      cell: (one) => html`<code><b>${one.reason}</b></code><br />${fateOf(one)}`,
       by: (one) => one.reason,
     },
     { title: t("Total"), cell: (one) => number(one.count), by: (one) => one.count, isNumber: true },
@@ -67,8 +73,8 @@ export function Drops() {
       actions=${html`<a href=${href(["alarms"])}>${t("All alarms")}</a>`} wide>
       <${Table} ...${table} name="drops" caption=${t("Lost or refused")} rows=${rows?.filter((one) => one.alarm)} columns=${[...columns, ...ofAlarms]} />
     <//>
-    <${Card} title=${t("Dropped in normal operation")} note=${t("These reasons raise no alarm.")} wide>
-      <${Table} ...${table} name="normal-drops" caption=${t("Dropped in normal operation")} rows=${rows?.filter((one) => !one.alarm)} columns=${columns} />
+    <${Card} title=${t("Not delivered in normal operation")} note=${t("These reasons raise no alarm.")} wide>
+      <${Table} ...${table} name="normal-drops" caption=${t("Not delivered in normal operation")} rows=${rows?.filter((one) => !one.alarm)} columns=${columns} />
     <//>
   `;
 }

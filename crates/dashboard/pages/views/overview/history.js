@@ -26,7 +26,7 @@ const topics = () => [
   { title: t("Messages per second"), lines: { received: t("in"), sent: t("out") } },
   { title: t("Connected clients"), lines: { connections: t("clients"), sessions: t("sessions") }, format: number },
   { title: t("Time to delivery"), lines: { delivery_ms_p50: t("median"), delivery_ms_p99: t("99 %") }, format: duration },
-  { title: t("Dropped messages per second"), lines: { dropped: t("dropped"), undelivered: t("with an alarm") } },
+  { title: t("Dropped messages per second"), lines: { undelivered: t("Lost or refused") } },
   { title: t("Subscriptions"), lines: { subscriptions: t("subscriptions"), topics: t("routes") }, format: number },
   { title: t("Retained messages"), lines: { retained: t("messages") }, format: number },
   { title: t("Bytes per second"), lines: { bytes_in: t("in"), bytes_out: t("out") }, format: bytes },

@@ -23,7 +23,8 @@ export function Tiles({ of, node }) {
     );
   const link = (/** @type {string[]} */ parts, /** @type {string} */ label, query = {}) =>
     html`<a href=${href(parts, { node, ...query })}>${label}</a>`;
-  const dropped = Math.max(rate("dropped") ?? 0, rate("undelivered") ?? 0);
+  // The series `dropped` also has the messages without a subscriber, which a rule may have stored.
+  const dropped = rate("undelivered") ?? 0;
   const clients = dropped > 0 && html`· ${link(["clients"], t("Clients"), { _gte_mqueue_dropped: 1 })}`;
   return html`
     <div class="metrics">
