@@ -48,7 +48,7 @@ for h in s1 s2 s3; do prints "4370 8084 8883" public_ports $h; done
 
 # example HEADING LANGUAGE : prints the code below this heading of the guide on back ends.
 example() { sed -n "/^#* $1\$/,/^##/p" "$back_ends" | sed -n "/^\`\`\`$2\$/,/^\`\`\`\$/{/^\`\`\`/!p}"; }
-emqx_ctl() { on s1 emqx/bin/emqx_ctl "$@"; }
+flockmq() { on s1 emqx/bin/flockmq "$@"; }
 # publish USER PASSWORD TOPIC : prints nothing unless the cluster refuses.
 publish() { mosquitto_pub -h s1.emqx.io -p 8883 --cafile plant/ca.pem -V 5 -q 1 -u "$1" -P "$2" -t "$3" -m on 2>&1 || true; }
 

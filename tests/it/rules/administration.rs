@@ -9,11 +9,14 @@ use super::{api, becomes, column, copying, data, get, republish_to, started};
 use crate::http_api::{API, send};
 use crate::node::Node;
 
-/// Runs `emqx_ctl` with the words of a shell line, in which single quotes make one word.
-fn ctl(node: &Node, line: &str) -> crate::node::CommandOutput {
+/// Returns the words of a shell line, in which single quotes make one word.
+fn words(line: &str) -> Vec<&str> {
     let parts = line.split('\'').enumerate();
-    let words = parts.flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
-    node.ctl(&words.collect::<Vec<_>>())
+    parts.flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() }).collect()
+}
+
+fn ctl(node: &Node, line: &str) -> crate::node::CommandOutput {
+    node.ctl(&words(line))
 }
 
 #[test]
@@ -22,8 +25,8 @@ fn the_commands_of_the_guide_work() {
     let guide = include_str!("../../../docs/guide/rules.md")
         .replace("\\\n", "")
         .replace("http://localhost:9910", &receiver.url);
-    for line in guide.lines().filter_map(|line| line.strip_prefix("bin/emqx_ctl ")) {
-        ctl(&node, line).has(" created\n").ok();
+    for line in guide.lines().filter_map(|line| line.strip_prefix("bin/flockmq ")) {
+        node.flockmq(&words(line)).has(" created\n").ok();
     }
     let mut oven = node.client("oven");
     oven.subscribe("alerts/oven", 1);

@@ -39,7 +39,7 @@ impl Example {
         code
     }
 
-    /// Runs the `sh` blocks with the node's `emqx_ctl`, and returns their output. Each command must succeed.
+    /// Runs the `sh` blocks with the node's `flockmq`, and returns their output. Each command must succeed.
     #[track_caller]
     pub fn run(&self, node: &Node) -> String {
         let (script, mut shell) = (self.code("sh"), Command::new("bash"));
