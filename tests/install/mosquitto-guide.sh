@@ -2,6 +2,7 @@
 # Test: the commands of docs/guide/migration-mosquitto.md turn a running Mosquitto into a cluster of three, and print what the page says.
 # Takes: 25 s
 set -euo pipefail
+export LAB_DOMAIN=example.com
 . "$(dirname "$0")/../lab/lib.sh"
 [[ -d /etc/mosquitto && -d /var/lib/mosquitto ]] || skip "needs Debian's package mosquitto"
 . tests/lab/workstation.sh
@@ -23,7 +24,7 @@ cat >"$OLD/bin/systemctl" <<'T'
 while grep -qs '^State:.[^Z]' "/proc/$pid/status"; do sleep 0.1; done
 T
 chmod +x "$OLD/bin/systemctl"
-prints "$OLD/bin/systemctl" ssh s1.emqx.io command -v systemctl
+prints "$OLD/bin/systemctl" ssh s1.example.com command -v systemctl
 
 echo "-- Mosquitto, with the owners and the layout of its package"
 cat >"$OLD/etc/mosquitto.conf" <<'T'
@@ -39,11 +40,11 @@ mosquitto_passwd -c -b "$OLD/etc/passwd" monitor monitor-secret
 mosquitto_passwd -b "$OLD/etc/passwd" pump-7 pump-secret
 chown -R mosquitto "$OLD"/{etc,lib}
 chmod 600 "$OLD"/etc/{passwd,acl}
-ssh s1.emqx.io /usr/sbin/mosquitto -d -c /etc/mosquitto/mosquitto.conf
+ssh s1.example.com /usr/sbin/mosquitto -d -c /etc/mosquitto/mosquitto.conf
 monitor=(-u monitor -P monitor-secret -q 1) pump=(-u pump-7 -P pump-secret -q 1)
-until_ok 10 mosquitto_sub -h s1.emqx.io "${monitor[@]}" -i archive -c -t plant/+/alarm -E
-mosquitto_pub -h s1.emqx.io "${pump[@]}" -r -t plant/pump-7/state -m on
-mosquitto_pub -h s1.emqx.io "${pump[@]}" -t plant/pump-7/alarm -m 'too hot'
+until_ok 10 mosquitto_sub -h s1.example.com "${monitor[@]}" -i archive -c -t plant/+/alarm -E
+mosquitto_pub -h s1.example.com "${pump[@]}" -r -t plant/pump-7/state -m on
+mosquitto_pub -h s1.example.com "${pump[@]}" -t plant/pump-7/alarm -m 'too hot'
 
 # has_output COMMAND TEXT : a line `…` stands for all that follows.
 has_output() {
@@ -66,13 +67,13 @@ echo "-- the page"
 run_page docs/guide/migration-mosquitto.md 7
 
 echo "-- each node has the passwords, the ACL and the ports of Mosquitto"
-mosquitto_pub -h s2.emqx.io "${pump[@]}" -r -t plant/pump-7/key -m secret
+mosquitto_pub -h s2.example.com "${pump[@]}" -r -t plant/pump-7/key -m secret
 has_key() { ssh "$1" emqx/bin/emqx_ctl retainer topics | grep -x plant/pump-7/key; }
 for h in s1 s2 s3; do
 	until_ok 90 is_ready $h
-	until_ok 30 has_key $h.emqx.io
+	until_ok 30 has_key $h.example.com
 	# The denied message would come first.
-	prints "plant/pump-7/state on" mosquitto_sub -h $h.emqx.io "${monitor[@]}" -t plant/+/key -t plant/+/state -v -C 1
-	! mosquitto_pub -h $h.emqx.io -t plant/pump-7/state -m off 2>/dev/null || fail "$h admits anonymous clients"
+	prints "plant/pump-7/state on" mosquitto_sub -h $h.example.com "${monitor[@]}" -t plant/+/key -t plant/+/state -v -C 1
+	! mosquitto_pub -h $h.example.com -t plant/pump-7/state -m off 2>/dev/null || fail "$h admits anonymous clients"
 	prints "1883 4370" public_ports $h
 done

@@ -2,6 +2,7 @@
 # Test: the examples for HAProxy and nginx in docs/guide/load-balancers.md send clients only to nodes that are ready.
 # Takes: 30 s
 set -euo pipefail
+export LAB_DOMAIN=example.com
 . "$(dirname "$0")/lib.sh"
 for c in haproxy nginx curl; do command -v $c >/dev/null || skip "needs the program $c"; done
 lab 4
@@ -17,11 +18,11 @@ connected() { ctl "$1" broker metrics | sed -n 's/^client.connected *: //p'; }
 has_more() { (($(connected "$1") > $2)); }
 
 echo "-- s2 takes connections, but has no memory for clients"
-node s1 emqx@s1.emqx.io
-node s2 emqx@s2.emqx.io node.max_memory=4MB
+node s1 emqx@s1.example.com
+node s2 emqx@s2.example.com node.max_memory=4MB
 start s1
 start s2
-ctl s2 cluster join emqx@s1.emqx.io
+ctl s2 cluster join emqx@s1.example.com
 mkdir -p "$DIR/s3" "$DIR/s4" "$DIR/cli"
 example haproxy | sed 's|/run/|unix@|' >"$DIR/s3/haproxy.cfg"
 { echo "include /usr/share/nginx/modules-available/*.conf; events {}"; example nginx; } >"$DIR/s4/nginx.conf"
@@ -32,7 +33,7 @@ $NET spawn s3 haproxy env -C "$DIR/s3" haproxy -db -f haproxy.cfg
 cat >"$DIR/s4/run.sh" <<T
 mount --bind "$DIR/s4" /etc/nginx
 mount -t tmpfs none /run
-echo "server s1.emqx.io:1883 down;" >/etc/nginx/nodes.conf
+echo "server s1.example.com:1883 down;" >/etc/nginx/nodes.conf
 nginx
 exec sh /etc/nginx/check.sh
 T

@@ -8,7 +8,8 @@ blocks() { awk -v kind="$1" '$0 == "```" kind {n++; on = 1; print "-- " n; next}
 for kind in conf sh; do
 	diff <(blocks $kind .md) <(blocks $kind .zh.md) || fail "the pages differ in their blocks of $kind"
 done
-block() { blocks "$1" .md | awk -v n="$2" '/^-- /{at = $2; next} at == n'; }
+# The hosts and the DNS server of the lab have the domain of the first page.
+block() { blocks "$1" .md | sed 's/example\.com/emqx.io/g' | awk -v n="$2" '/^-- /{at = $2; next} at == n'; }
 command -v etcd >/dev/null || skip "needs the program etcd"
 export DNS_DIR=$TARGET_DIR/lab/dns$$ ETCD_DIR=$TARGET_DIR/lab/etcd$$ K8S_DIR=$TARGET_DIR/lab/k8s$$ IN=svc
 lab 2

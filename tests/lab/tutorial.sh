@@ -2,6 +2,7 @@
 # Test: the commands of docs/tutorial.md build a secure cluster with a tenant and PostgreSQL, and the named sources of the guide work there.
 # Takes: 40 s
 set -euo pipefail
+export LAB_DOMAIN=example.com
 . "$(dirname "$0")/lib.sh"
 . tests/lab/workstation.sh
 workstation
@@ -18,8 +19,8 @@ has_output() {
 	diff <(printf %s "$2") "$DIR/output"
 }
 has_users() { [[ $(ssh "$1" emqx/bin/emqx_ctl users list | xargs) == pump-7 ]]; }
-is_whole() { [[ $(ssh "$1" emqx/bin/emqx_ctl cluster status) == "$(status emqx@s{1,2,3}.emqx.io)" ]]; }
-has_voters() { [[ $(ssh "$1" emqx/bin/emqx_ctl durable status) == *"Voters: emqx@s1.emqx.io, emqx@s2.emqx.io, emqx@s3.emqx.io"* ]]; }
+is_whole() { [[ $(ssh "$1" emqx/bin/emqx_ctl cluster status) == "$(status emqx@s{1,2,3}.example.com)" ]]; }
+has_voters() { [[ $(ssh "$1" emqx/bin/emqx_ctl durable status) == *"Voters: emqx@s1.example.com, emqx@s2.example.com, emqx@s3.example.com"* ]]; }
 on_all() { local h; for h in s1 s2 s3; do until_ok 90 "$1" $h || fail "$1 does not hold on $h"; done; }
 
 # check COMMAND TEXT
@@ -40,7 +41,7 @@ commands=$(sed -n '/^## 5/q; /^```sh/,/^```$/{/^```/!p}; /^\$ /p' docs/tutorial.
 run_page docs/tutorial.md 5
 
 echo "-- an anonymous client is refused"
-[[ $(mosquitto_pub -h s1.emqx.io -p 8883 --cafile plant/ca.pem -t a -m b 2>&1) == *"not authorised"* ]] || fail "it is not"
+[[ $(mosquitto_pub -h s1.example.com -p 8883 --cafile plant/ca.pem -t a -m b 2>&1) == *"not authorised"* ]] || fail "it is not"
 
 echo "-- the killed node is back, and only encrypted ports are public"
 on_all is_whole
@@ -50,7 +51,7 @@ for h in s1 s2 s3; do prints "4370 8084 8883" public_ports $h; done
 example() { sed -n "/^#* $1\$/,/^##/p" "$back_ends" | sed -n "/^\`\`\`$2\$/,/^\`\`\`\$/{/^\`\`\`/!p}"; }
 flockmq() { on s1 emqx/bin/flockmq "$@"; }
 # publish USER PASSWORD TOPIC : prints nothing unless the cluster refuses.
-publish() { mosquitto_pub -h s1.emqx.io -p 8883 --cafile plant/ca.pem -V 5 -q 1 -u "$1" -P "$2" -t "$3" -m on 2>&1 || true; }
+publish() { mosquitto_pub -h s1.example.com -p 8883 --cafile plant/ca.pem -V 5 -q 1 -u "$1" -P "$2" -t "$3" -m on 2>&1 || true; }
 
 echo "-- a named source for PostgreSQL"
 on_all is_ready
@@ -63,7 +64,7 @@ prints "" publish oven "${oven[-1]}" users/oven/celsius
 
 echo "-- a named source for tokens"
 token=$(ssh s1 "cd emqx; $(example 'Plugin for JWT' sh)")
-for h in s2 s3; do scp "$DIR/s1/emqx/etc/signer.pem" $h.emqx.io:emqx/etc; done
+for h in s2 s3; do scp "$DIR/s1/emqx/etc/signer.pem" $h.example.com:emqx/etc; done
 eval "$(example 'JSON Web Tokens' sh)"
 prints "" publish pump-7 "$token" plant/pump-7/state
 says "Connection error" publish pump-8 "$token" plant/pump-8/state

@@ -8,8 +8,11 @@ for c in haproxy socat; do command -v $c >/dev/null || skip "needs the program $
 story 3 node.stop_timeout=120s node.stop_will_delay=120s
 mkdir -p "$DIR/cli"
 
-# example PAGE LANGUAGE : prints the example of a guide. The socket of HAProxy is in the working directory.
-example() { sed -n "/^\`\`\`$2\$/,/^\`\`\`\$/p" "docs/guide/$1.md" | sed '1d;$d;s|/run/haproxy|./haproxy|;s|socket \./|socket unix@|'; }
+# example PAGE LANGUAGE : prints the example of a guide, with the domain of the lab. The socket of HAProxy is in the working directory.
+example() {
+	sed -n "/^\`\`\`$2\$/,/^\`\`\`\$/p" "docs/guide/$1.md" |
+		sed '1d;$d;s|/run/haproxy|./haproxy|;s|socket \./|socket unix@|;s/example\.com/emqx.io/'
+}
 { example load-balancers haproxy; echo "    server s3 s3.emqx.io:1883"; } >"$DIR/cli/haproxy.cfg"
 $NET spawn cli haproxy env -C "$DIR/cli" haproxy -db -f haproxy.cfg
 all_are_up() { [[ $(env -C "$DIR/cli" socat -t 10 stdio ./haproxy.sock <<<"show stat" | grep -c L7OK) == 3 ]]; }
