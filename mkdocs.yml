@@ -159,6 +159,7 @@ nav:
           - reference/details/failures.md
           - reference/details/gateways.md
           - reference/details/hook-servers.md
+          - reference/details/install.md
           - reference/details/limits.md
           - reference/details/lwm2m-commands.md
           - reference/details/lwm2m.md
@@ -167,8 +168,11 @@ nav:
           - reference/details/operations.md
           - reference/details/rules.md
           - reference/details/sessions.md
+          - reference/details/single-sign-on.md
           - reference/details/sinks.md
           - reference/details/stomp.md
+          - reference/details/tenants.md
+          - reference/details/troubleshooting.md
   - 中文:
       - guide/cluster.zh.md
       - guide/discovery.zh.md
