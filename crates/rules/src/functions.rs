@@ -19,7 +19,6 @@ mod unescape;
 pub(crate) use call::{Call, Function, Preparation};
 pub(crate) use collection::sublist;
 pub(crate) use payloads::WITH_SCHEMA;
-pub(crate) use time::{timestamp_nanos, timestamp_text};
 
 use crate::fault::Fault;
 

@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod compile;
+mod dates;
 mod dialect;
 mod event;
 mod example;

@@ -87,7 +87,7 @@ impl Registry {
         self.0.get(name).or_else(of_tenant).filter(|_| !tenant::is_reserved(name)).map(|it| &**it)
     }
 
-    /// The first schema by name whose filter matches. Those of the topic's tenant come before those of the platform.
+    /// The first schema by name whose filter matches. The schemas of the topic's tenant come before the platform's.
     pub fn for_topic(&self, topic: &str) -> Option<&Schema> {
         let find = |owner: Option<&str>, topic: &str| {
             let mut own = self.0.iter().filter(|(name, _)| tenant::of(name) == owner).map(|(_, it)| &**it);

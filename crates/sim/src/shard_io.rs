@@ -334,7 +334,9 @@ impl StorageEffects for ShardEffects<'_> {
     }
 
     fn read_stream(&mut self, demand: Demand) {
-        self.io.stream_readers.as_ref().map(|readers| readers.unbounded_send(demand));
+        if let Some(readers) = &self.io.stream_readers {
+            _ = readers.unbounded_send(demand);
+        }
     }
 
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {

@@ -204,7 +204,7 @@ impl ApiClient {
             return Ok(answer);
         }
         let ErrorJson { code, message } = serde_json::from_slice(&answer).map_err(Failure::invalid_answer)?;
-        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, node: None, problems: Value::Null }))
+        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, node: None, problems: Vec::new() }))
     }
 
     fn request<T: DeserializeOwned>(

@@ -55,7 +55,7 @@ pub(crate) struct Refused {
     pub node: Option<String>,
     /// The single mistakes, in the answers that list them.
     #[serde(default)]
-    pub problems: Value,
+    pub problems: Vec<Value>,
 }
 
 impl FailureMessage {

@@ -507,7 +507,9 @@ impl StorageEffects for ShardEffects {
     }
 
     fn read_stream(&mut self, demand: Demand) {
-        self.stream_readers.as_ref().map(|readers| readers.send(demand));
+        if let Some(readers) = &self.stream_readers {
+            _ = readers.send(demand);
+        }
     }
 
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {

@@ -13,7 +13,7 @@
 //! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). Release 0.5 must be able to read its other checkpoints,
 //! and replays its entries as version 4 (ADR 0144). So a rule of version 5 sets `work.needs_new_version` when it changes the outcome.
 
-use consensus::NodeKey;
+use consensus::{JournaledBytes, NodeKey};
 
 use super::Sessions;
 use super::merge::SessionImport;
@@ -21,7 +21,7 @@ use crate::notice::Notice;
 use crate::queues::item::QueueItem;
 use crate::queues::pace::DeliveryRate;
 use crate::relays::formats;
-use crate::request::{BacklogSize, Extension, Recipient, Request};
+use crate::request::{BacklogSize, CheckedMessageBytes, Extension, Recipient, Request};
 use crate::run::RequestReader;
 
 impl Sessions {
@@ -90,20 +90,7 @@ impl Sessions {
             Extension::Imported(will, _, true) if self.has_version_3() && self.has_will_client_returned(will) => {
                 self.work.needs_new_version = true
             }
-            Extension::Imported(message, recipients, _) => {
-                if let Some(stored) = message.to_journal_message(others.proposal) {
-                    for recipient in &recipients {
-                        if let Recipient::Session { id, options, group } = *recipient
-                            && let Some(target) = formats::target_of(id)
-                        {
-                            let item = QueueItem { options, group, ..QueueItem::default() };
-                            self.queue_imported_relay_item(target, &item, message.0, others.proposal);
-                        } else {
-                            self.queue_imported(stored, recipient);
-                        }
-                    }
-                }
-            }
+            Extension::Imported(message, recipients, _) => self.import_message(message, &recipients, others.proposal),
             Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
             Extension::Abandon(key) if !self.filters.groups.contains_key(key) => self.abandon_work_queue(key),
             Extension::Expire(slot)
@@ -184,6 +171,20 @@ impl Sessions {
             | Extension::Expire(_)
             | Extension::Shorten(..)
             | Extension::ShortenGroup(..) => {}
+        }
+    }
+
+    fn import_message(&mut self, message: CheckedMessageBytes<'_>, to: &[Recipient<'_>], proposal: JournaledBytes<'_>) {
+        let Some(stored) = message.to_journal_message(proposal) else { return };
+        for recipient in to {
+            if let Recipient::Session { id, options, group } = *recipient
+                && let Some(target) = formats::target_of(id)
+            {
+                let item = QueueItem { options, group, ..QueueItem::default() };
+                self.queue_imported_relay_item(target, &item, message.0, proposal);
+            } else {
+                self.queue_imported(stored, recipient);
+            }
         }
     }
 

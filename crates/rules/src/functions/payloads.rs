@@ -1,4 +1,4 @@
-//! Functions for Protobuf, CBOR and Sparkplug. Those that need the topic get it as their first argument.
+//! Functions for Protobuf, CBOR and Sparkplug. A function that needs the topic gets it as its first argument.
 
 use std::borrow::Cow;
 

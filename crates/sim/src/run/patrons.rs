@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker::streams::declaration::{Declaration, QueueTerms, Record, StreamTerms, Terms};
 use broker::streams::keeper::Records;
 use broker::streams::page::{GAP_PROPERTY, POSITION_PROPERTY};
-use mqtt::{QoS, Version};
+use mqtt::QoS;
 use rand::RngExt;
 
 use super::{Phase, Run, Timer};

@@ -82,7 +82,7 @@ fn apply(call: &mut CommandCall<'_>) -> Outcome {
     });
     let mut report: Report = answer.map_err(|failure| match failure {
         Failure::Refused(it) if it.error == "invalid_manifest" => {
-            mistakes(files.locate(serde_json::from_value(it.problems).unwrap_or_default()))
+            mistakes(files.locate(serde_json::from_value(it.problems.into()).unwrap_or_default()))
         }
         other => other,
     })?;

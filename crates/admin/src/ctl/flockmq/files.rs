@@ -44,14 +44,17 @@ impl fmt::Display for Fault {
     }
 }
 
+/// The file and the node of an entry.
+type Source = (Rc<str>, Rc<Node>);
+
 /// The content of a set of files.
 pub struct Files {
     /// The name of the set.
     pub name: String,
     pub manifest: Value,
     path: String,
-    /// The file and the node of each entry, by its section.
-    entries: BTreeMap<String, Vec<(Rc<str>, Rc<Node>)>>,
+    /// The entries, by section.
+    entries: BTreeMap<String, Vec<Source>>,
     /// The file and the line of each setting.
     settings: BTreeMap<String, (Rc<str>, u32)>,
     /// The values from variables and files that have gone into settings and parameters.

@@ -6,9 +6,9 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use schemas::{Field, FieldType, Message, Messages, Shape};
 
 use super::wire_type;
+use crate::dates::timestamp_text;
 use crate::fault::{Budget, Fault};
 use crate::formats::{Outcome, base64, deeper, float, invalid, short_float, take, text};
-use crate::functions::timestamp_text;
 use crate::value::{Object, Text, VALUE_BYTES, Value};
 
 type Members<'r> = Vec<(Text<'r>, Value<'r>)>;

@@ -4,9 +4,9 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use schemas::{Field, FieldType, Messages, Shape};
 
 use super::wire_type;
+use crate::dates::timestamp_nanos;
 use crate::fault::{Budget, Fault};
 use crate::formats::{Outcome, deeper, from_base64, invalid, to_float};
-use crate::functions::timestamp_nanos;
 use crate::value::Value;
 
 const NANOS: i128 = 1_000_000_000;
