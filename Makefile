@@ -124,6 +124,7 @@ fuzz: ## each fuzz target until it has used SECONDS=n of a processor; ONLY="rule
 
 docs: ## writes the generated reference pages
 	@tools/adr.py write
+	@tools/speed_plot.py write
 	@tools/docs.sh
 
 site: ## the manual as a site with navigation and search, in _rel/site

@@ -152,6 +152,7 @@ while IFS= read -r line; do fault "an earlier release belongs in docs/guide/upgr
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
 node tools/cycles.mjs || fault "circles of imports or calls differ from their limits (listed above)"
 tools/planted.sh --check || fault "the planted faults do not fit the sources (see above)"
+tools/speed_plot.py check || fault "the plot of the README differs from docs/performance.md: make docs"
 tools/adr.py check || fault "the decision records do not agree (listed above)"
 node tools/links.mjs || fault "links lead nowhere (listed above)"
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: the examples of the guide on MQTT features, authentication, ACL and bans work, and so does the first message of README.md.
+# Test: the examples of the guide on MQTT features, authentication, ACL and bans work, and so do those of README.md.
 # Takes: 15 s
 set -euo pipefail
 [[ -z ${BROKERS:-} ]] || { echo "needs nodes of its own"; exit 77; }
@@ -13,6 +13,11 @@ diff <(blocks sh "$readme") <(blocks sh "$readme_zh") || die "the README files d
 # The README uses the first port of `make cluster`.
 commands=$(blocks sh "$readme" | grep '^mosquitto_') || die "README.md has no subscriber"
 [[ $(in_node "${commands//-p 18831/-p 1883}") == "hello/world hi" ]] || die "the subscriber of README.md did not get its message"
+diff <(blocks console "$readme") <(blocks console "$readme_zh") || die "the README files differ in their examples"
+PATH=$PWD/bin:$PATH run_pages 6 <(sed 's/-p 18831/-p 1883/' "$readme")
+# Later examples are about a cluster that has declared nothing.
+bin/flockmq queues delete print --yes
+bin/flockmq streams delete meters --yes
 
 echo "-- MQTT features"
 run_pages 16 "$guide/mqtt-features.md"

@@ -43,7 +43,7 @@ await step("absent sessions are found, and ended after a count", async () => {
   await open("clients");
   await fill({ text: "left-" }, page);
   await shows("3 found");
-  await click("End absent sessions");
+  await click("End offline sessions");
   await shows("2 sessions match the filters", "2 waiting messages");
   await click("End 2 sessions");
   await shows("2 sessions have ended.");

@@ -175,7 +175,7 @@ await step("clients and traces are managed by the customer", async () => {
   await open("clients?sort=clientid");
   await row("away", "disconnected").waitFor();
   assert.match(await downloaded(() => act("Download CSV")), /\n"away","pump".*\r\n"one","pump".*\r\n$/);
-  await act("End absent sessions");
+  await act("End offline sessions");
   assert.deepEqual([(await inAcme("clients/away")).length, (await get("clients/away?_tenant=bolt")).length], [0, 1]);
   await act("Disconnect", row("one"));
   await until(() => !own.connected);

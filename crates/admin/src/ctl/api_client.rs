@@ -117,9 +117,13 @@ impl ApiClient {
         self.server.is_some()
     }
 
+    pub fn own_name(&self) -> &'static str {
+        if self.is_flockmq { "flockmq" } else { "emqx_ctl" }
+    }
+
     /// Returns a text with the commands in it under the name of this program.
     pub fn with_own_name(&self, text: &str) -> String {
-        if self.is_flockmq { text.replace("`emqx_ctl ", "`flockmq ") } else { text.to_owned() }
+        text.replace("`emqx_ctl ", &format!("`{} ", self.own_name()))
     }
 
     /// The data directory of the node.

@@ -118,7 +118,7 @@ pub(crate) fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, 
     }
     let nodes = nodes.join(", ");
     lines.push(match id {
-        Some(id) => format!("Changed on {nodes}. To take it back: emqx_ctl conf undo {id}"),
+        Some(id) => format!("Changed on {nodes}. To take it back: {} conf undo {id}", call.api.own_name()),
         None if *dry_run => format!("Dry run: valid on {nodes}. Nothing has changed."),
         None if changes.is_empty() => "Nothing to change.".to_owned(),
         None => format!("Reloaded on {nodes}."),

@@ -59,7 +59,7 @@ function List() {
   const counted = found.meta?.silent?.length ? t("{n} found on the nodes that have answered", about) : t("{n} found", about);
   const count = total >= 0 ? counted : "";
   const actions = html`<span class="note">${count}</span>
-    ${may("operator") && html`<button onClick=${() => endAbsent(found)}>${t("End absent sessions")}</button>`}
+    ${may("operator") && html`<button onClick=${() => endOffline(found)}>${t("End offline sessions")}</button>`}
     ${!scope() && html`<button onClick=${why}>${t("Check access")}</button>`}`;
   return html`
     <${Page} title=${t("Clients")} actions=${actions}>
@@ -110,7 +110,7 @@ function useSearch({ text: typed = "", by, page = "1", node, since, absent, ...f
  * Counts the sessions of the whole list that have no connection, and ends them after a confirmation.
  * @param {Answer} found
  */
-async function endAbsent({ source, reload }) {
+async function endOffline({ source, reload }) {
   const path = source.path.replace(/clients$/, "sessions/end");
   const end = async (/** @type {boolean} */ isDryRun) => {
     /** @type {{ data: { sessions: number, messages: number, bytes: number, examples: string[], unfinished: string[] } }} */
@@ -121,9 +121,9 @@ async function endAbsent({ source, reload }) {
   };
   const plan = await end(true).catch((/** @type {Error} */ error) => note(error.message, { isError: true }));
   if (!plan) return;
-  if (plan.sessions === 0) return note(plan.warning || t("No absent session matches the filters."));
+  if (plan.sessions === 0) return note(plan.warning || t("No offline session matches the filters."));
   ask({
-    title: t("End absent sessions"),
+    title: t("End offline sessions"),
     text: html`<p>${t("{n} sessions match the filters. They are lost, with their subscriptions and {messages} waiting messages ({size}). For example:", plan.about)}</p>
       <ul class="names code" tabindex="0">${plan.examples.map((id) => html`<li>${id}</li>`)}</ul>
       ${plan.warning && html`<p class="message warn">${plan.warning}</p>`}`,
@@ -163,7 +163,7 @@ function ClientFilters() {
     { name: "node", label: t("Node"), type: "select", choices: anyOf(Object.fromEntries(names)) },
     { name: "conn_state", label: t("State"), type: "select", choices: anyOf(states) },
     { name: "since", label: t("Connected since"), type: "select", choices: anyOf(spans) },
-    { name: "absent", label: t("Absent for at least"), type: "select", choices: anyOf(absences) },
+    { name: "absent", label: t("Offline for at least"), type: "select", choices: anyOf(absences) },
     { name: "_gte_mqueue_len", label: t("Messages waiting, at least"), type: "number" },
     { name: "_gte_mqueue_dropped", label: t("Messages dropped, at least"), type: "number" },
     { name: "proto_ver", label: t("Protocol"), type: "select", choices: anyOf(VERSIONS) },

@@ -2,12 +2,12 @@
 
 export const clients = {
   "1 week": "1 周",
-  "Absent for at least": "离线时长至少",
+  "Offline for at least": "离线时长至少",
   "Size of the queue": "队列大小",
-  "End absent sessions": "终止离线会话",
+  "End offline sessions": "终止离线会话",
   "End {n} sessions": "终止 {n} 个会话",
   "{n} sessions have ended.": "已终止 {n} 个会话。",
-  "No absent session matches the filters.": "没有符合筛选条件的离线会话。",
+  "No offline session matches the filters.": "没有符合筛选条件的离线会话。",
   "Sessions may be left: {nodes} did not answer or had no quorum.": "可能仍有会话未处理：{nodes} 未响应或没有法定多数。",
   "{n} sessions match the filters. They are lost, with their subscriptions and {messages} waiting messages ({size}). For example:":
     "有 {n} 个会话符合筛选条件。它们将被删除，其订阅和 {messages} 条待发送的消息（{size}）会丢失。例如：",
