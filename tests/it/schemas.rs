@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::apply::apply;
-use crate::client::Client;
+use crate::client::{Client, prop};
 use crate::http_api::{API, send};
 use crate::node::{Node, cluster, until};
 use crate::tenants::{add_api_key, add_tenant, add_user, ctl, device, platform};
@@ -121,7 +121,7 @@ fn the_views_show_json_by_the_topic() {
     assert_eq!(shown, [json!(WARM_JSON), Value::Null, json!("23"), Value::Null]);
     assert!(retained(node, "dev/2/data")["json_error"].as_str().unwrap().contains("the field temp"));
 
-    let mut worker = node.connect("worker").expiry(600).open();
+    let mut worker = node.connect("worker").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
     worker.acknowledge_by_hand();
     ctl(node, "queues update jobs --max-deliveries 1").ok();
     worker.subscribe("$share/jobs/dev/#", 1).message();
@@ -173,7 +173,10 @@ fn schemas_are_in_files_and_exports() {
     apply(node, "plant", &format!("{rule}{}", schema.replace("Reading", "Raeding")), &[]).has("plant.yaml:4: ").fails();
     apply(node, "plant", &format!("{rule}{schema}"), &[]).has("2 added").ok();
     apply(node, "plant", &format!("{rule}{schema}"), &[]).has("nothing to change").ok();
+    let mistaken = "SELECT schema_decode('reading', payload, 'Other') FROM \"t\"";
+    node.ctl(&["rules", "create", mistaken, "[]", "-i", "mistaken"]).ok();
     apply(node, "present", node.flockmq(&["dump"]).ok(), &["--dry-run", "--exit-code"]).ok();
+    ctl(node, "rules delete mistaken").ok();
     apply(node, "plant", rule, &["--prune"]).has("the rule decode would fail").fails();
 
     let file = node.json(&["data", "export"])["filename"].take();
@@ -229,6 +232,7 @@ fn a_certificate_stays_in_its_tenant_and_needs_the_module() {
     let mut edge = device(node, "edge", "edge").open();
     edge.publish("spBv1.0/g/NBIRTH/early", &birth('a'), 1);
     edge.retain("$sparkplug/certificates/old", "as before");
+    node.ctl(&["rules", "create", "SELECT spb_decode(payload) FROM \"t\"", "[]"]).has("aliases get no names").ok();
     ctl(node, "modules load emqx_mod_sparkplug").ok();
     edge.publish("spBv1.0/g/NBIRTH/n", &birth('a'), 1);
     assert_eq!(edge.publish_with(CERTIFICATE, "x", 1, true, vec![]), BAD_TOPIC);

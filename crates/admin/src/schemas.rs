@@ -4,7 +4,7 @@ pub(crate) mod export;
 
 use std::collections::BTreeMap;
 
-use ::schemas::{Definition, Format, Registry, Schema};
+use ::schemas::{Definition, Format, Schema};
 use integration::schemas::{SCHEMAS, Schemas};
 use mqtt::tenant;
 use node::{Node, RecordMap, RecordWrite};
@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::refusal::Mistake;
+use crate::state::Admin;
 
 const NAME_BYTES_MAX: usize = 64;
 /// The limits of the platform, and of each tenant. A node compiles all schemas when it starts.
@@ -112,14 +113,22 @@ pub fn broken_rule<'a>(
 }
 
 /// Warns of each schema and message type that a statement names in vain.
-pub fn rule_warnings(registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
+pub fn rule_warnings(admin: &Admin, sql: &str, dialect: rules::Dialect) -> Vec<String> {
+    let registry = admin.integration.schemas.registry();
+    let lacks_births = sql.contains("spb_decode") && !admin.node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
+    let advice = "aliases get no names until you run `emqx_ctl conf set plugins.preset.emqx_mod_sparkplug on`";
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
         Some(schema) => schema.codec(message.as_deref()).err(),
         None if registry.0.keys().any(|other| tenant::device_name(other) == name) => None,
         None => Some(format!("there is no schema {name:.64}")),
     };
-    statement.iter().flat_map(|it| it.schemas()).filter_map(fault).collect()
+    statement
+        .iter()
+        .flat_map(|it| it.schemas())
+        .filter_map(fault)
+        .chain(lacks_births.then(|| advice.to_owned()))
+        .collect()
 }
 
 /// A payload as a view shows it beside its bytes.

@@ -89,8 +89,14 @@ impl Declarations {
     }
 }
 
-const FAILURES: [Failure; 5] =
-    [Failure::Disconnected, Failure::TimedOut, Failure::TooLarge, Failure::NotAuthorized, Failure::InDoubt];
+const FAILURES: [Failure; 6] = [
+    Failure::Disconnected,
+    Failure::TimedOut,
+    Failure::TooLarge,
+    Failure::NotAuthorized,
+    Failure::InDoubt,
+    Failure::Expired,
+];
 
 /// The form of an item is stored in the place of its subscription identifier. A message of a stream has none.
 impl QueueItem {

@@ -40,8 +40,19 @@ pub(crate) fn compile(files: &BTreeMap<String, String>) -> Result<Messages, Stri
     }
     let mut compiler = protox::Compiler::with_file_resolver(Uploaded(files.clone()));
     // Only its debug form has the place.
-    compiler.open_files(files.keys()).map_err(|error| format!("{error:?}"))?;
+    compiler.open_files(files.keys()).map_err(|error| explain(format!("{error:?}")))?;
     tables(&compiler.descriptor_pool(), files)
+}
+
+/// Replaces two messages of the compiler that mislead.
+fn explain(error: String) -> String {
+    match error.split_once(": ") {
+        Some((place, why)) if why.contains("found 'edition'") => {
+            format!("{place}: editions are not supported; use proto2 or proto3")
+        }
+        Some((place, "invalid group name")) => format!("{place}: an import is a relative path without `..` or `\\`"),
+        _ => error,
+    }
 }
 
 fn line_with_deep_nesting(source: &str) -> Option<usize> {
@@ -178,6 +189,14 @@ mod tests {
         {
             let error = outcome(&[("m.proto", source)]).unwrap_err();
             assert!(error.starts_with("m.proto:2:"), "{error}");
+        }
+    }
+
+    #[test]
+    fn editions_and_imports_from_above_get_their_cause() {
+        for (source, cause) in [("edition = '2023';", "editions are not"), ("import '../a.proto';", "without `..`")] {
+            let error = outcome(&[("m.proto", source)]).unwrap_err();
+            assert!(error.starts_with("m.proto:1:") && error.contains(cause), "{error}");
         }
     }
 

@@ -197,6 +197,8 @@ pub enum Failure {
     NotAuthorized,
     /// A job with QoS 2 may have reached a worker whose session has ended.
     InDoubt,
+    /// The expiry interval that its publisher has given is over.
+    Expired,
 }
 
 #[derive(Debug)]

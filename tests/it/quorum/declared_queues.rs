@@ -161,6 +161,41 @@ fn a_refused_or_too_large_job_is_a_dead_letter_at_once_and_can_be_deleted() {
 }
 
 #[test]
+fn with_one_delivery_a_job_is_not_condemned_for_a_later_one() {
+    let nodes = with_queue(1, "--max-deliveries 1 --ack-timeout 0");
+    give(&nodes[0], 1..=2);
+    let mut own = worker(&nodes[0], "first");
+    assert_eq!([own.message().text(), own.message().text()], ["1", "2"]);
+    drop(own);
+    counts(&nodes[0], "waiting", 2);
+    let mut own = worker(&nodes[0], "second");
+    assert_eq!((does(&mut own), own.message().text()), (1, "2".to_owned()));
+    drop(own);
+    counts(&nodes[0], "dead_letters", 1);
+    assert_eq!(letters(&nodes[0])[0]["payload"], "2");
+}
+
+#[test]
+fn an_expired_job_is_a_dead_letter_with_and_without_a_worker() {
+    let nodes = with_queue(1, "");
+    let publish = |text: &str, secs: u32| {
+        let expiry = vec![(prop::MESSAGE_EXPIRY, prop::u32(secs))];
+        assert_eq!(nodes[0].client("employer").publish_with("jobs/a", text, 1, false, expiry), 0);
+    };
+    publish("1", 1);
+    publish("2", 600);
+    counts(&nodes[0], "dead_letters", 1);
+    let mut own = worker(&nodes[0], "worker");
+    assert_eq!(does(&mut own), 2);
+    let first = letters(&nodes[0]).remove(0);
+    assert_eq!([&first["payload"], &first["cause"]], ["1", "it has expired"]);
+    ctl(&nodes[0], "queues dead-letters print resend").has("resent: 1").ok();
+    until("it is a dead letter again", || letters(&nodes[0]).iter().any(|it| it["id"] != first["id"]));
+    publish("3", 600);
+    assert_eq!(does(&mut own), 3);
+}
+
+#[test]
 fn workers_that_could_lose_jobs_need_the_option() {
     let nodes = with_queue(1, "");
     assert!(nodes[0].client("clean").subscribe_code(JOBS, 1, vec![]) >= 0x80);

@@ -187,6 +187,9 @@ fn a_stream_stays_inside_its_tenant_and_goes_with_it() {
     assert!(send(node, API, &key, "GET /api/v4/streams/meters/messages", "").json()["data"].is_null());
     let stored = || platform(node, "GET /api/v4/tenants/acme/usage", "")["data"]["stored_bytes"].as_u64();
     until("it counts towards the stored bytes", || stored() > Some(30_000));
+    let data = node.json(&["tenants", "delete", "acme"]);
+    assert!(data["streams_and_queues"] == 1 && data["stored_messages"].as_u64() > Some(0), "{data}");
+    assert_eq!([node.json(&["streams", "list", "--tenant", "beta"]), data["schemas"].clone()], [json!([]), json!(0)]);
     ctl(node, "tenants delete acme --yes").ok();
     until("the stream is gone", || node.json(&["streams", "list"]) == json!([]));
 }
@@ -240,9 +243,14 @@ fn files_and_exports_declare_streams_and_queues() {
     assert!(dumped.contains("max_age: '2d'") && dumped.contains("ack_timeout: '30s'"), "{dumped}");
 
     let export = nodes[0].ctl(&["data", "export"]);
-    other[0].ctl(&["data", "import", export.ok().rsplit(' ').next().unwrap().trim_end_matches('.')]).ok();
+    let import = || other[0].ctl(&["data", "import", export.ok().rsplit(' ').next().unwrap().trim_end_matches('.')]);
+    import().ok();
     assert_eq!([&state(&other[0])["max_age"], &state(&other[0])["messages"]], [&json!("2d"), &json!(0)]);
     assert_eq!(other[0].json(&["queues", "list"])[0]["ack_timeout"], "30s");
+    ctl(&other[0], "streams update meters --max-age 0").ok();
+    import().has("other limits").has("stream meters").ok();
+    assert_eq!(state(&other[0])["max_age"], "0");
+    ctl(&other[0], "streams read meters --from 1799137000").has("microseconds").fails();
 
     apply(&nodes[0], "set", queue, &["--prune"]).has("--yes").fails();
     assert_eq!(state(&nodes[0])["messages"], 3);

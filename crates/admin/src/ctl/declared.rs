@@ -18,7 +18,7 @@ use crate::api::declared::messages::{DeadJob, HistoryPage, LetterPage, StoredMes
 use crate::queues::message::{PayloadEncoding, QueuedMessage};
 
 pub(super) const QUEUES: &[Command] = command_table! {
-    "queues list" => |call| list(call, "queues"), "List the declared queues, with their jobs, workers and dead letters";
+    "queues list [Options]" => |call| list(call, "queues"), "List the declared queues, with their jobs, workers and dead letters";
     "queues create <Name> <Filter> [Options]" => |call| put(call, "queues", Method::POST), "Declare the shared group $share/NAME/FILTER a queue that loses no job\n\
         --ack-timeout 60s    a worker that acknowledges nothing for so long loses its jobs\n\
         --max-deliveries 5   a job that fails so often is a dead letter\n\
@@ -33,7 +33,7 @@ pub(super) const QUEUES: &[Command] = command_table! {
 };
 
 pub(super) const STREAMS: &[Command] = command_table! {
-    "streams list" => |call| list(call, "streams"), "List the streams with their sizes";
+    "streams list [Options]" => |call| list(call, "streams"), "List the streams with their sizes";
     "streams create <Name> <Filter> [Options]" => |call| put(call, "streams", Method::POST), "Keep the history of the topics of a filter\n\
         --max-age 7d, --max-bytes 1GB   the oldest messages beyond these go\n\
         --overflow refuse    a full stream refuses publishers instead\n\
@@ -65,11 +65,14 @@ const STREAM_OPTIONS: [Parameter; 4] = [
 const PAGE_MESSAGES: u64 = 5_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
+fn query(options: &Value) -> String {
+    let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}&", percent_encode(value.as_str()?)));
+    options.as_object().into_iter().flatten().filter_map(pair).collect()
+}
+
 /// Returns the path of the named stream or queue, with the options as its query.
 fn path(call: &CommandCall<'_>, kind: &str, rest: &str, options: &Value) -> String {
-    let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}&", percent_encode(value.as_str()?)));
-    let query = String::from_iter(options.as_object().into_iter().flatten().filter_map(pair));
-    format!("/api/v4/{kind}/{}{rest}?{query}", percent_encode(&call.arg(0)))
+    format!("/api/v4/{kind}/{}{rest}?{}", percent_encode(&call.arg(0)), query(options))
 }
 
 fn state_line(kind: &str, state: &Value) -> String {
@@ -81,7 +84,8 @@ fn state_line(kind: &str, state: &Value) -> String {
 }
 
 fn list(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let all: Vec<Value> = call.api.get(&format!("/api/v4/{kind}"))?;
+    let all: Vec<Value> =
+        call.api.get(&format!("/api/v4/{kind}?{}", query(&options::parse(&call.args, &[], &[TENANT])?)))?;
     call.print(&all, String::from_iter(all.iter().map(|state| state_line(kind, state))))
 }
 

@@ -14,7 +14,7 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let (mut files, mut waiting) = (BTreeMap::new(), vec![(name, read(path)?)]);
     let path = std::path::absolute(path).map_err(|error| error.to_string())?;
     while let Some((name, source)) = waiting.pop().filter(|_| files.len() <= FILES_MAX) {
-        for import in imports(&source) {
+        for import in imports(&without_comments(&source)) {
             let is_known = import == name || files.contains_key(import) || waiting.iter().any(|(own, _)| own == import);
             let found = path.ancestors().skip(1).map(|directory| directory.join(import)).find(|it| it.is_file());
             if let Some(found) = found.filter(|_| !is_known) {
@@ -36,10 +36,26 @@ fn read_text(path: &Path) -> Result<String, String> {
     config::text_file::decode(&bytes, Some('/'))
 }
 
+fn without_comments(source: &str) -> String {
+    let lines = Vec::from_iter(source.lines().map(|line| line.split("//").next().unwrap_or_default())).join("\n");
+    lines.split("*/").map(|part| part.split("/*").next().unwrap_or_default()).collect()
+}
+
 /// The imported names that are relative paths of `.proto` files, apart from the standard types.
 fn imports(source: &str) -> impl Iterator<Item = &str> {
-    let statements = source.lines().flat_map(|line| line.split("//").next().unwrap_or_default().split(';'));
-    let names = statements.filter_map(|it| it.trim_start().strip_prefix("import")?.split(['"', '\'']).nth(1));
+    let names =
+        source.split([';', '}']).filter_map(|it| it.trim_start().strip_prefix("import")?.split(['"', '\'']).nth(1));
     let is_relative = |name: &str| Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
     names.filter(move |name| name.ends_with(".proto") && !name.starts_with("google/protobuf/") && is_relative(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn imports_are_found_across_lines_and_not_in_comments() {
+        let source = "/* see https://example.com\n import 'no.proto'; */\nimport\n 'a.proto'; // import 'no.proto';\nmessage M {}\nimport public \"b/c.proto\";";
+        assert_eq!(Vec::from_iter(imports(&without_comments(source))), ["a.proto", "b/c.proto"]);
+    }
 }

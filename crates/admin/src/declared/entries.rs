@@ -171,14 +171,17 @@ impl QueueEntry {
 /// A number without a unit is refused: it could mean seconds or milliseconds, and a wrong guess would delete messages.
 fn seconds(field: &'static str, text: &Option<String>, default: &str) -> Result<u32, Mistake> {
     let text = text.as_deref().unwrap_or(default);
-    let time = config::value::duration(text).ok().filter(|it| it.is_zero() || text.parse::<f64>().is_err());
+    if ["0", "0s"].contains(&text) {
+        return Ok(0);
+    }
+    let time = config::value::duration(text).ok();
     let secs = time.filter(|it| it.subsec_nanos() == 0).and_then(|it| it.as_secs().try_into().ok());
     secs.ok_or_else(|| (field, format!("{field} must be a time of whole seconds, such as {default}, or 0")))
 }
 
 fn bytes(text: &Option<String>) -> Result<u64, Mistake> {
     let size = config::value::byte_size(text.as_deref().unwrap_or("1GB")).ok();
-    let why = || ("max_bytes", format!("max_bytes must be a size from 1MB to {}GB", BYTES_MAX >> 30));
+    let why = || ("max_bytes", format!("max_bytes must be a size in MB or GB, from 1MB to {}GB", BYTES_MAX >> 30));
     size.filter(|size| (BYTES_MIN..=BYTES_MAX).contains(size)).ok_or_else(why)
 }
 

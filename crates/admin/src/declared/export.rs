@@ -28,7 +28,11 @@ pub fn add_records(node: &Arc<Node>, data: &mut ImportedData) -> Result<(), Stri
         let new = entry.to_declaration().map_err(|(_, why)| format!("the {id}: {why}"))?;
         if new.id()[1..] != id || mqtt::tenant::of(&new.name).is_some_and(|name| !tenants.contains(name)) {
             return Err(format!("the {id} has another name, or the file lacks its tenant"));
-        } else if all.iter().any(|old| old.id() == new.id()) {
+        } else if let Some(old) = all.iter().find(|old| old.id() == new.id()) {
+            if (&old.filter, old.terms) != (&new.filter, new.terms) {
+                let kind = "streams and queues (they exist with another filter or other limits)";
+                data.others.entry(kind.to_owned()).or_default().insert(id);
+            }
             continue;
         }
         let obstacle = overview.as_ref().and_then(|it| it.obstacle(node)).map(str::to_owned);

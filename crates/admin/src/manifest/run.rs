@@ -177,10 +177,11 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
     let is_kept = |id: &str| !plan.report.changes.iter().any(|it| it.section == Section::Rules && it.name == id);
     let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id)).map(|it| (&*it.id, &*it.rawsql, it.dialect));
-    let all_rules = Vec::from_iter(kept.chain(manifest.rules.iter().map(|it| (&*it.id, &*it.rawsql, dialect))));
+    let changed = manifest.rules.iter().filter(|it| !is_kept(&it.id)).map(|it| (&*it.id, &*it.rawsql, dialect));
+    let (kept, changed) = (Vec::from_iter(kept), Vec::from_iter(changed));
     let entries = manifest.schemas;
     let checked = schemas::check(run_blocking(move || schemas::compile(entries)).await?, plan);
-    let schemas = schemas::plan(node, checked, &all_rules, plan);
+    let schemas = schemas::plan(node, checked, [&kept, &changed], plan);
     Ok(Writes { tenants, settings, rules, declared, schemas, acl, bans, users, accounts })
 }
 

@@ -14,6 +14,8 @@ use tokio::task::{JoinSet, yield_now};
 
 use crate::access::accounts::former_key_mark;
 use crate::access::records;
+use crate::declared::changes::delete_of_tenants;
+use crate::declared::log::{NodeLog, Overview, declarations};
 use crate::rest::refusal::run_blocking;
 use crate::traces::TRACES;
 
@@ -39,6 +41,13 @@ pub struct TenantData {
     pub traces: u64,
     /// LwM2M registrations, and the topic ids of MQTT-SN sessions.
     pub gateway_records: u64,
+    #[serde(default)]
+    pub streams_and_queues: u64,
+    /// The messages, jobs and dead letters in these.
+    #[serde(default)]
+    pub stored_messages: u64,
+    #[serde(default)]
+    pub schemas: u64,
 }
 
 impl TenantData {
@@ -82,9 +91,7 @@ impl Sweep<'_> {
             sweep.topic_ids(name).await?;
         }
         sweep.registrations().await?;
-        if mode == SweepMode::Remove {
-            crate::declared::changes::delete_of_tenants(node, |name| sweep.tenants.contains_key(name)).await.ok()?;
-        }
+        sweep.declared().await?;
         sweep.records().await?;
         Some(sweep.found)
     }
@@ -218,6 +225,25 @@ impl Sweep<'_> {
         }
     }
 
+    async fn declared(&mut self) -> Option<()> {
+        let own =
+            Vec::from_iter(declarations(self.node).into_iter().filter(|it| is_selected(&self.tenants, &it.name, 0)));
+        if own.is_empty() {
+            return Some(());
+        }
+        let overview = Overview::take(&NodeLog(self.node.clone())).await;
+        for declaration in &own {
+            let (parts, counts) = (overview.parts(declaration).into_iter().flatten(), self.counts(&declaration.name));
+            counts.streams_and_queues += 1;
+            counts.stored_messages +=
+                parts.map(|it| it.extent.messages + it.head.count + it.waiting.count).sum::<u64>();
+        }
+        if self.mode == SweepMode::Remove {
+            delete_of_tenants(self.node, |name| self.tenants.contains_key(name)).await.ok()?;
+        }
+        Some(())
+    }
+
     async fn records(&mut self) -> Option<()> {
         let (snapshot, tenants) = (self.node.snapshot_records().await.ok()?, self.tenants.clone());
         let traces = self.node.records(TRACES).all();
@@ -248,8 +274,12 @@ impl Sweep<'_> {
                 keys.push(TRACES.key(name));
             }
         }
-        let schemas = self.node.records(SCHEMAS).all();
-        keys.extend(schemas.keys().filter(|name| is_selected(&self.tenants, name, 0)).map(|name| SCHEMAS.key(name)));
+        for name in self.node.records(SCHEMAS).all().keys() {
+            if is_selected(&self.tenants, name, 0) {
+                self.counts(name).schemas += 1;
+                keys.push(SCHEMAS.key(name));
+            }
+        }
         self.remove_records(keys).await
     }
 

@@ -409,8 +409,8 @@ export const reports = {
     "{+why}。设置 mqtt.session_alone_after 后，两个节点中的一个可自行继续运行",
   "its disk has no room for a copy of {size}. Make room there, or end the sessions with the longest queues. Do not delete data/replica: it may have messages that no other node has":
     "磁盘容纳不下 {size} 的副本。请释放空间，或结束队列最长的会话。请勿删除 data/replica：其中可能有其他节点没有的消息",
-  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. Let the clients take their messages, or end their sessions. The limits are max_mqueue_bytes and max_mqueue_len":
-    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。请让客户端取走消息，或结束其会话。上限由 max_mqueue_bytes 和 max_mqueue_len 决定",
+  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. Let the clients take their messages, or end their sessions. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue":
+    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。请让客户端取走消息，或结束其会话。上限由 max_mqueue_bytes 和 max_mqueue_len，或消息流、声明的队列的选项决定",
   "drops its oldest messages": "丢弃最旧的消息",
   "refuses its publishers": "拒绝发布者",
   "drops its oldest messages or refuses its publishers (mqueue_overflow)": "丢弃最旧的消息或拒绝发布者（mqueue_overflow）",

@@ -38,6 +38,8 @@ export const tenants = {
   "Type the name of the tenant": "请输入租户名称",
   "That is not the name of this tenant.": "与该租户的名称不符。",
   "Waiting messages": "等待中的消息",
+  "Messages in them": "其中的消息",
+  Schemas: "Schema",
   "Records of gateways": "网关记录",
   "Add an account": "添加账号",
   "Without one, the column tenant of the file decides.": "不选择时，以文件中的 tenant 列为准。",

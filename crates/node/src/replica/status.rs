@@ -396,7 +396,7 @@ fn queue_high_message((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option
     });
     Some(format!(
         "Queues that are full or nearly full: {count} ({}). A full queue {next}. Let the clients take their messages, or end their \
-         sessions. The limits are max_mqueue_bytes and max_mqueue_len",
+         sessions. The limits are max_mqueue_bytes and max_mqueue_len, or the options of a stream or declared queue",
         named.collect::<Vec<_>>().join(", ")
     ))
 }

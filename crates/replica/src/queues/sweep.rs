@@ -3,8 +3,9 @@
 
 use consensus::{Blob, Now};
 use model::timing::replica::{EXPIRY_MS, SCRUB_FIRST_MS, SCRUB_PAUSE_MS};
-use streams::declaration::split_id;
+use streams::declaration::Terms;
 
+use crate::declared::Declared;
 use crate::queues::queue::Queue;
 use crate::queues::walk::QueueOwner;
 use crate::request::Extension;
@@ -32,6 +33,13 @@ pub struct QueueMetrics {
 }
 
 impl QueueMetrics {
+    /// The queue of a stream has blocks of messages, and wider limits than the stream.
+    fn of_stream(self, own: &Declared) -> QueueMetrics {
+        let Terms::Stream(terms) = own.declaration.terms else { return self };
+        let messages = (self.messages + own.extent.messages).saturating_sub(own.extent.items.count);
+        QueueMetrics { messages, bytes_max: terms.max_bytes, refuses: terms.refuses, ..self }
+    }
+
     pub(crate) fn new(name: &str, queue: &Queue) -> QueueMetrics {
         let (messages, bytes, oldest, limits) =
             (queue.len(), queue.bytes(), oldest_message_time(queue).unwrap_or(0), queue.limits);
@@ -60,14 +68,14 @@ pub struct TopQueues {
 }
 
 impl TopQueues {
-    fn add(&mut self, name: &str, queue: &Queue, is_kept: bool) {
+    fn add(&mut self, name: &str, queue: &Queue, kept: Option<&Declared>) {
         let Some(created) = oldest_message_time(queue) else { return };
-        if !is_kept && self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
+        if kept.is_none() && self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
             self.oldest = Some(QueueMetrics::new(name, queue));
         }
         let rank = self.largest.partition_point(|other| other.bytes >= queue.bytes());
         if rank < LISTED_MAX {
-            self.largest.insert(rank, QueueMetrics::new(name, queue));
+            self.largest.insert(rank, kept.into_iter().fold(QueueMetrics::new(name, queue), QueueMetrics::of_stream));
             self.largest.truncate(LISTED_MAX);
         }
     }
@@ -105,9 +113,9 @@ impl Sweep {
                 break;
             };
             // Streams and dead letters wait for nobody, and keep expired messages.
-            let is_kept = split_id(name).is_some();
-            self.unfinished.add(name, &queue, is_kept);
-            if self.expires && !is_kept && queue.backlog.may_have_expired(now.unix) {
+            let kept = owner.slot().and_then(|slot| sessions.declared.by_slot.get(&slot));
+            self.unfinished.add(name, &queue, kept);
+            if self.expires && kept.is_none() && queue.backlog.may_have_expired(now.unix) {
                 owner.slot().map_or(Extension::ExpireInGroup(name), Extension::Expire).encode_into(&mut requests);
             }
         }

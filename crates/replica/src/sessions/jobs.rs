@@ -151,16 +151,17 @@ impl Sessions {
             return;
         };
         let (count, hash) = (failures(job.affinity) + 1, worker_hash(session));
+        // A crash also loses the last acknowledgements, so a later job may be to blame. The suspect gets a try alone.
+        let is_in_doubt = count == 1 && cause == Failure::Disconnected && got.any(|(_, it)| it.group == job.group);
+        let is_dead = count >= terms.max_deliveries && !is_in_doubt;
         self.work.needs_new_version = true;
         self.change_queue(slot, |editor| match job.qos() {
-            _ if count < terms.max_deliveries => {
-                editor.queue.window[at].affinity = SUSPECT + u32::from(count) * WORKERS + hash
-            }
+            _ if !is_dead => editor.queue.window[at].affinity = SUSPECT + u32::from(count) * WORKERS + hash,
             // The worker may have the packet identifier, which a PUBREL frees.
             2 => editor.queue.mark_pubrec_received(packet_id(job.position)),
             _ => _ = editor.queue.remove_by_packet_id(packet_id(job.position)),
         });
-        if count >= terms.max_deliveries {
+        if is_dead {
             self.add_dead_letter(letters, job, cause);
         }
     }
@@ -171,6 +172,16 @@ impl Sessions {
         if let Some((job, (letters, _))) = job.and_then(|it| Some((it, self.queue_of_job(&self.table[slot], &it)?))) {
             self.add_dead_letter(letters, job, cause);
         }
+    }
+
+    /// Makes the expired jobs of a queue dead letters.
+    pub(super) fn expire_jobs(&mut self, key: &str, letters: u32) {
+        let (unix, waiting) = (self.at.unix, self.work_queues.get(key).into_iter().flat_map(|it| it.backlog.iter(0)));
+        let expired = Vec::from_iter(waiting.filter(|job| job.expires_at() <= unix));
+        self.work.needs_new_version = true;
+        self.spend_budget(expired.len() as u64);
+        expired.into_iter().for_each(|job| self.add_dead_letter(letters, job, Failure::Expired));
+        self.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix));
     }
 
     pub(super) fn time_out_worker(&mut self, slot: u32, progress: u64) {

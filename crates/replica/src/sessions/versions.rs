@@ -104,6 +104,9 @@ impl Sessions {
                     })
                 });
             }
+            Extension::ExpireInGroup(key) if let Some((letters, _)) = self.declared.queue(key) => {
+                self.expire_jobs(key, letters)
+            }
             Extension::ExpireInGroup(key) => {
                 self.report_expired_work(key);
                 self.count_expired(|all| {

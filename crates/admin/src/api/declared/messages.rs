@@ -21,6 +21,8 @@ use crate::rest::refusal::run_blocking;
 use crate::rest::{Answer, Refusal, Request, Result};
 use crate::state::Admin;
 
+/// A time in seconds or milliseconds is in this range. As microseconds it would be before 1974.
+const OTHER_UNITS: std::ops::Range<u64> = 1_000_000_000..100_000_000_000_000;
 const LIMIT_MAX: u64 = 10_000;
 /// A page ends after this time, also if its search has found nothing yet.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
@@ -81,8 +83,12 @@ fn position(request: &Request, name: &str, default: u64) -> Result<u64> {
     let Some(text) = request.query(name) else { return Ok(default) };
     let of_date = || Some(Start::At(platform::format::parse_rfc3339(text)?.saturating_mul(1_000_000)));
     match parse_start(text, Clock::epoch()).or_else(of_date) {
-        Some(Start::At(position) | Start::Latest(position)) => Ok(position),
-        None => Err(Refusal::bad_parameter(format!(
+        Some(Start::At(position) | Start::Latest(position))
+            if !OTHER_UNITS.contains(&position) || text.starts_with('-') =>
+        {
+            Ok(position)
+        }
+        _ => Err(Refusal::bad_parameter(format!(
             "{name} must be an age such as -2h, a time such as 2027-01-31T12:00:00Z, microseconds since 1970, earliest or latest"
         ))),
     }
@@ -153,6 +159,7 @@ fn describe(cause: Failure) -> String {
         Failure::TooLarge => "it exceeds the maximum packet size of its worker".to_owned(),
         Failure::NotAuthorized => "the ACL denies it to all workers".to_owned(),
         Failure::InDoubt => "it has QoS 2, and the session of its worker ended".to_owned(),
+        Failure::Expired => "it has expired".to_owned(),
     }
 }
 

@@ -58,6 +58,7 @@ pub fn render(document: &Value, view: &str) -> String {
             let with_parent = |parent: &Value| Vec::from_iter(items_of(&parent[name]).map(|it| inherit(it, parent)));
             table_of(parents.iter().flat_map(with_parent), columns)
         }
+        (_, Some((name, columns))) if fields.is_empty() => table_of(items_of(&document[name]), columns),
         (_, Some((name, columns))) => {
             format!("{}\n{}", render(document, fields), table_of(items_of(&document[name]), columns))
         }

@@ -38,16 +38,16 @@ pub fn check(compiled: Vec<Compiled>, plan: &mut Plan) -> Vec<(usize, String, Sc
     all
 }
 
-/// `rules` has the id, the SQL and the dialect of each rule that the cluster has afterwards.
+/// `rules` has the id, the SQL and the dialect of each rule that the cluster has afterwards: the unchanged ones, and the others.
 pub fn plan(
     node: &Node,
     declared: Vec<(usize, String, Schema)>,
-    rules: &[(&str, &str, Dialect)],
+    rules: [&[(&str, &str, Dialect)]; 2],
     plan: &mut Plan,
 ) -> Writes {
     let (mut all, mut writes) = (definitions(node), Writes::default());
     for EntryKey(_, name, ..) in plan.removals(Section::Schemas, |key| all.contains_key(&key.1)) {
-        let broken = broken_rule(&name, None, rules.iter().copied());
+        let broken = broken_rule(&name, None, rules.concat().into_iter());
         broken.into_iter().for_each(|why| plan.add_problem(Section::Schemas, None, "", why));
         all.remove(&name);
         writes.removed.push(record_write(&name, None));
@@ -62,9 +62,12 @@ pub fn plan(
                 ("topic", old.topic != new.topic),
             ])
         };
-        let broken = broken_rule(&name, Some(&schema), rules.iter().copied()).map_or(Ok(()), |why| Err(("", why)));
+        let is_changed = plan.compare(&EntryKey::named(Section::Schemas, &name), all.get(&name).map(changes));
+        // A rule that has failed before is no mistake of these files.
+        let affected = rules[usize::from(!is_changed)..].iter().copied().flatten().copied();
+        let broken = broken_rule(&name, Some(&schema), affected).map_or(Ok(()), |why| Err(("", why)));
         plan.checked(Section::Schemas, index, broken);
-        if plan.compare(&EntryKey::named(Section::Schemas, &name), all.get(&name).map(changes)) {
+        if is_changed {
             all.insert(name.clone(), new.clone());
             plan.checked(Section::Schemas, index, check_limits(&name, &all));
             writes.written.push(record_write(&name, Some(new)));

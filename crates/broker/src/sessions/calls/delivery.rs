@@ -114,8 +114,9 @@ impl ShardSessions {
         fx: &mut impl Effects,
     ) {
         if outcome != DeliveryOutcome::Sent {
-            if outcome != DeliveryOutcome::Expired && queued.group != 0 {
-                self.outbox.reject_job(slot, packet_id(queued.publication.0), Failure::TooLarge);
+            if queued.group != 0 {
+                let cause = if outcome == DeliveryOutcome::Expired { Failure::Expired } else { Failure::TooLarge };
+                self.outbox.reject_job(slot, packet_id(queued.publication.0), cause);
             }
             self.outbox.report_drop_to_raft_log(slot, queued);
         } else if client.is_stored() && queued.options().qos == 2 {

@@ -12,6 +12,7 @@ use replica::notice::{BacklogSummary, FetchPurpose};
 use replica::queues::item::{Delivery, QueueItem};
 use replica::queues::queue::{HORIZON, packet_id, position_of};
 use replica::request::{Extension, SessionUpdate};
+use streams::log::Failure;
 
 use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
@@ -167,6 +168,9 @@ impl Shard {
                 self.sessions.outbox.queue_fetch_task(group, task, item.into());
             }
             self.sessions.outbox.trace_expired_item(slot, item, &self.clients, &self.subscriptions);
+            if item.group != 0 && self.subscriptions.streams.catalog.has_queues() {
+                self.sessions.outbox.reject_job(slot, packet_id(item.position), Failure::Expired);
+            }
             self.sessions.outbox.mark_item_skipped(slot, &item);
             return feed.unread.pop_front().is_some();
         }

@@ -83,6 +83,9 @@ export async function deleteTenant({ name }) {
     accounts: t("Accounts"),
     traces: t("Traces"),
     gateway_records: t("Records of gateways"),
+    streams_and_queues: t("Streams and queues"),
+    stored_messages: t("Messages in them"),
+    schemas: t("Schemas"),
   };
   ask({
     title: t("Delete {name} with all its data?", { name }),
