@@ -66,9 +66,11 @@ fn conclude(progress: &Progress<'_>) -> Fallible<()> {
     wrong.iter().for_each(|fault| progress.fail(fault));
     if let quiet @ [first, .., last] = timeline.quiet_samples() {
         progress.say(&levels::table(quiet));
-        levels::excesses(quiet).iter().for_each(|fault| progress.fail(fault));
+        // The manual plans twice the size of a stream.
+        let stream = 2.0 * progress.state().stream_megabytes;
+        levels::excesses(quiet, stream).iter().for_each(|fault| progress.fail(fault));
         if last.at - first.at >= TREND_MIN.as_secs_f64() {
-            levels::growths(quiet).iter().for_each(|fault| progress.fail(fault));
+            levels::growths(quiet, stream).iter().for_each(|fault| progress.fail(fault));
         } else {
             progress.say("the quiet phase is too short to show whether latency, memory and disk level off");
         }

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use super::messages::{self, COMMANDS, PRESENCE, Presence, SERVICE};
+use super::ledger::{Gaps, Receiver};
+use super::messages::{self, COMMANDS, PRESENCE, Presence, SERVICE, STREAM};
 use super::progress::{POLL, Progress};
 use super::services::note_presence;
 use crate::Fallible;
@@ -34,6 +35,29 @@ pub(super) fn check_all(progress: &Progress<'_>, nodes: &[SocketAddr], event: &s
         let measured = progress.state().ledger.measured();
         progress.await_none(what, |gaps| progress.state().ledger.check_readings(&measured, gaps))
     });
+}
+
+/// A new reader has to find each reading since the upgrade in the stream.
+pub(super) fn check_replay(progress: &Progress<'_>, address: SocketAddr) -> Fallible<()> {
+    let (mut connection, mut gaps) = (connect(address)?, Gaps::default());
+    wire::subscribe(&mut connection.out, Version::V4, 1, &[&format!("$stream/{STREAM}@earliest")], 0);
+    // The stream also has repeats of the devices, so only its silence marks its end.
+    await_count(&mut connection, usize::MAX, |packet| {
+        let Packet::Publish { topic, payload, .. } = packet else { return false };
+        progress.state().ledger.receive(Receiver::Replay, topic, payload);
+        true
+    })?;
+    let count = {
+        let ledger = &mut progress.state().ledger;
+        ledger.receivers.push(Receiver::Replay);
+        ledger.check_readings(&ledger.measured(), &mut gaps);
+        ledger.declared_readings()
+    };
+    if gaps.count > 0 || count == 0 {
+        return Err(format!("the replay of {count} readings lacks {gaps}").into());
+    }
+    progress.say(&format!("ok: the replay of {count} readings"));
+    Ok(())
 }
 
 /// The monitor, and the retained messages of each node, have to agree with the devices.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use super::checks::check_all;
+use super::checks::{check_all, check_replay};
 use super::nodes::Nodes;
 use super::plan::NODES;
 use super::progress::Progress;
@@ -48,7 +48,8 @@ pub(super) fn play(progress: &Progress<'_>, nodes: &mut Nodes<'_>) -> Fallible<(
     nodes.await_health()?;
     check_all(progress, &addresses, "end", EVENTS.len() as u64 + 1);
     say_causes(progress);
-    Ok(())
+    progress.state().stream_megabytes = nodes.stream_megabytes()?;
+    check_replay(progress, addresses[NODES - 1])
 }
 
 fn say_causes(progress: &Progress<'_>) {
@@ -91,7 +92,7 @@ fn upgrade(progress: &Progress<'_>, nodes: &mut Nodes<'_>) -> Fallible<()> {
         nodes.start(node)?;
         settle(progress, nodes, &format!("node {} with {devices} devices", node + 1), begun)?;
     }
-    Ok(())
+    nodes.declare()
 }
 
 /// Waits until the other nodes have all devices.

@@ -1,4 +1,4 @@
-//! The checker. It compares the reports of the devices with the messages that have reached the workers and the database.
+//! The checker. It compares the reports of the devices with the messages that have reached each receiver.
 
 #[cfg(test)]
 mod tests;
@@ -14,6 +14,8 @@ use crate::histogram::Histogram;
 #[derive(Default)]
 pub(super) struct Ledger {
     devices: Vec<Account>,
+    /// The receivers that need each reading.
+    pub receivers: Vec<Receiver>,
     /// The numbers of ended connections and attempts, by cause.
     pub causes: BTreeMap<String, u64>,
     /// The times from the first attempt of a reading to its PUBACK, and to a worker.
@@ -22,23 +24,34 @@ pub(super) struct Ledger {
     resumed: u64,
     sleeps: u64,
     /// By [`Receiver`].
-    duplicates: [u64; 2],
+    duplicates: [u64; RECEIVERS.len()],
     lost_sessions: Gaps,
     corrupt: Gaps,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Receiver {
     Workers,
     Database,
+    /// A persistent reader of the stream.
+    Stream,
+    /// The workers of the declared queue.
+    Queue,
+    /// A reader of the whole stream, at the end.
+    Replay,
 }
+
+const RECEIVERS: [Receiver; 5] =
+    [Receiver::Workers, Receiver::Database, Receiver::Stream, Receiver::Queue, Receiver::Replay];
 
 #[derive(Clone, Default)]
 struct Account {
     measured: u64,
     acknowledged: u64,
     /// By [`Receiver`].
-    arrivals: [Arrivals; 2],
+    arrivals: [Arrivals; RECEIVERS.len()],
+    /// The stream and the queue need to have only the later readings.
+    declared_after: u64,
     /// It is unknown while the device tries to connect.
     presence: Option<Presence>,
     node: Option<usize>,
@@ -88,7 +101,18 @@ impl fmt::Display for Gaps {
 
 impl Ledger {
     pub fn new(devices: usize) -> Ledger {
-        Ledger { devices: vec![Account::default(); devices], ..Ledger::default() }
+        let receivers = vec![Receiver::Workers, Receiver::Database];
+        Ledger { devices: vec![Account::default(); devices], receivers, ..Ledger::default() }
+    }
+
+    /// The stream and the queue exist from now on. The report of one earlier reading of each device may still be in its pipe.
+    pub fn note_declarations(&mut self) {
+        for account in &mut self.devices {
+            account.declared_after = account.measured + 1;
+            account.arrivals[Receiver::Stream as usize..]
+                .fill(Arrivals { complete: account.declared_after, ..Arrivals::default() });
+        }
+        self.receivers.extend([Receiver::Stream, Receiver::Queue]);
     }
 
     pub fn apply(&mut self, device: usize, report: Report<'_>) {
@@ -126,8 +150,11 @@ impl Ledger {
         let Some(reading) = Reading::decode(payload).filter(|reading| Some(reading.device) == device) else {
             return self.corrupt.add(|| format!("{receiver:?}, {}: {}", sender.escape_ascii(), payload.escape_ascii()));
         };
-        if !self.devices[reading.device].arrivals[receiver as usize].insert(reading.number) {
-            self.duplicates[receiver as usize] += 1;
+        let account = &mut self.devices[reading.device];
+        if !account.arrivals[receiver as usize].insert(reading.number) {
+            let is_expected =
+                matches!(receiver, Receiver::Workers | Receiver::Database) || reading.number > account.declared_after;
+            self.duplicates[receiver as usize] += u64::from(is_expected);
         } else if matches!(receiver, Receiver::Workers) {
             self.to_worker.record(messages::unix_micros().saturating_sub(reading.sent_at) * 1_000);
         }
@@ -144,7 +171,7 @@ impl Ledger {
             for number in account.acknowledged + 1..=last {
                 gaps.add(|| format!("reading {number} of device {device} has no PUBACK"));
             }
-            for receiver in [Receiver::Workers, Receiver::Database] {
+            for &receiver in &self.receivers {
                 let Arrivals { complete, later } = &account.arrivals[receiver as usize];
                 for number in (complete + 1..=last.min(account.acknowledged)).filter(|it| !later.contains(it)) {
                     gaps.add(|| format!("{receiver:?}: acknowledged reading {number} of device {device} is missing"));
@@ -186,12 +213,19 @@ impl Ledger {
         all.iter().filter(|(_, gaps)| gaps.count > 0).map(|(kind, gaps)| format!("{kind}: {gaps}")).collect()
     }
 
+    /// The number of readings that the stream and the queue need to have.
+    pub fn declared_readings(&self) -> u64 {
+        self.devices.iter().map(|account| account.acknowledged.saturating_sub(account.declared_after)).sum()
+    }
+
     pub fn totals(&self) -> String {
-        let Ledger { resumed, sleeps, duplicates: [workers, database], .. } = self;
+        let Ledger { resumed, sleeps, duplicates: [workers, database, reader, queue, stream], .. } = self;
         let acknowledged: u64 = self.devices.iter().map(|account| account.acknowledged).sum();
         format!(
             "totals: {acknowledged} acknowledged readings, {workers} duplicates at the workers and {database} in PostgreSQL, \
-             {resumed} resumed sessions, {sleeps} wills of sleepers"
+             {resumed} resumed sessions, {sleeps} wills of sleepers; {} readings after the upgrade, with {stream} duplicates in \
+             the stream, {reader} at its reader and {queue} in the queue",
+            self.declared_readings()
         )
     }
 }

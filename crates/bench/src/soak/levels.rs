@@ -13,7 +13,8 @@ const STEADY: [Column<NodeSample>; 3] = [
 ];
 
 /// Returns the values that grow from the second third to the last one. The first third is left to the effects of the events.
-pub(super) fn growths(quiet: &[Sample]) -> Vec<String> {
+/// `stream` is the room of the stream on a disk, in megabytes.
+pub(super) fn growths(quiet: &[Sample], stream: f64) -> Vec<String> {
     let third = quiet.len() / 3;
     let medians = |value: &dyn Fn(&Sample) -> f64| {
         [&quiet[third..2 * third], &quiet[2 * third..]].map(|part| median(part.iter().map(value)))
@@ -34,7 +35,7 @@ pub(super) fn growths(quiet: &[Sample]) -> Vec<String> {
         // The journal is a sawtooth, so only the same points of its cycles can be compared.
         if let [first, .., last] = troughs(quiet, node)[..] {
             let what = format!("node {}: the replica after a checkpoint (MB)", node + 1);
-            compare(what, [first, last], 1.1, 6.0 * SEGMENT);
+            compare(what, [first, last], 1.1, 6.0 * SEGMENT + stream);
         }
     }
     found
@@ -47,13 +48,13 @@ fn troughs(quiet: &[Sample], node: usize) -> Vec<f64> {
 }
 
 /// Returns the replicas that are larger in the last third than their checkpoints allow.
-pub(super) fn excesses(quiet: &[Sample]) -> Vec<String> {
+pub(super) fn excesses(quiet: &[Sample], stream: f64) -> Vec<String> {
     let excess = |node: usize| {
         let size = peak(quiet[quiet.len() * 2 / 3..].iter().map(|it| it.nodes[node].replica));
         let checkpoint = peak(quiet.iter().map(|it| it.nodes[node].checkpoint));
         // The node estimates the size of its checkpoint, so the log may be half as long again. The rest is spare and open files.
         let log = (24.0 * checkpoint).clamp(4.0 * SEGMENT, 64.0 * SEGMENT).max(3.0 * checkpoint);
-        let limit = log + 4.0 * checkpoint + 7.0 * SEGMENT;
+        let limit = log + 4.0 * checkpoint + 7.0 * SEGMENT + stream;
         (size > limit).then(|| format!("node {}: the replica has {size:.0} MB instead of at most {limit:.0}", node + 1))
     };
     (0..NODES).filter_map(excess).collect()
@@ -97,7 +98,7 @@ mod tests {
             change(&mut sample, n);
             sample
         }));
-        [growths(&quiet), excesses(&quiet)].concat().join("\n")
+        [growths(&quiet, 0.0), excesses(&quiet, 0.0)].concat().join("\n")
     }
 
     #[test]

@@ -9,6 +9,9 @@ use crate::wire::{Connect, Version};
 pub(super) const READINGS: &str = "in";
 pub(super) const PRESENCE: &str = "state";
 pub(super) const COMMANDS: &str = "command";
+/// The stream and the declared queue of the readings.
+pub(super) const STREAM: &str = "readings";
+pub(super) const QUEUE: &str = "jobs";
 /// The user of all clients that are no devices.
 pub(super) const SERVICE: &str = "service";
 

@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use serde_json::Value;
 
-use super::messages::{self, SERVICE};
+use super::messages::{self, QUEUE, READINGS, SERVICE, STREAM};
 use super::plan::NODES;
 use super::progress::Progress;
 use crate::Fallible;
@@ -57,6 +57,26 @@ impl<'a> Nodes<'a> {
         }
         self.progress.say(&format!("{} users are imported", users.len()));
         Ok(())
+    }
+
+    /// Creates the stream and the queue. That is refused until all nodes know that none is old.
+    pub fn declare(&self) -> Fallible<()> {
+        for (kind, name) in [("streams", STREAM), ("queues", QUEUE)] {
+            self.progress.retry(kind, || {
+                match self.cluster.nodes[0].control(&[kind, "create", name, &format!("{READINGS}/+")]) {
+                    Err(e) if !e.to_string().contains("exists") => Err(e),
+                    _ => Ok(()),
+                }
+            })?;
+        }
+        self.progress.state().ledger.note_declarations();
+        Ok(())
+    }
+
+    pub fn stream_megabytes(&self) -> Fallible<f64> {
+        let stream: Value =
+            serde_json::from_slice(&self.cluster.nodes[0].control(&["streams", "show", STREAM, "--json"])?)?;
+        Ok(stream["bytes"].as_f64().ok_or("the stream has no size")? / 1e6)
     }
 
     pub fn join(&self, node: usize) -> Fallible<()> {

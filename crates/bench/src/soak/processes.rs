@@ -38,7 +38,7 @@ pub(super) fn start<'s>(scope: &'s Scope<'s, '_>, progress: &'s Progress<'_>, cl
     }
     progress.spawn(scope, move || {
         while progress.pause(POLL / 2) {
-            if progress.state().subscribers == super::services::SUBSCRIBERS {
+            if progress.state().subscribers >= super::services::SUBSCRIBERS {
                 let line = progress.state().orders.encode();
                 inputs.iter_mut().try_for_each(|input| input.write_all(line.as_bytes()))?;
             }

@@ -38,6 +38,8 @@ pub(super) struct State {
     pub returned_at: Duration,
     /// The processes of the nodes.
     pub pids: Vec<u32>,
+    /// The size of the stream at the end.
+    pub stream_megabytes: f64,
     pub timeline: Timeline,
     pub faults: Vec<String>,
 }

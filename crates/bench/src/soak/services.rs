@@ -1,4 +1,5 @@
-//! The receivers: workers that share the readings, a monitor of presence, and a reader of the table in PostgreSQL.
+//! The receivers: workers that share the readings, a monitor of presence, and a reader of the table in PostgreSQL. After the upgrade
+//! there are also a reader of the stream, and the workers of the declared queue.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,7 +7,7 @@ use std::thread::Scope;
 use std::time::Duration;
 
 use super::ledger::Receiver;
-use super::messages::{self, PRESENCE, Presence, READINGS, SERVICE};
+use super::messages::{self, PRESENCE, Presence, QUEUE, READINGS, SERVICE, STREAM};
 use super::plan::NODES;
 use super::progress::{POLL, Progress};
 use crate::Fallible;
@@ -17,19 +18,27 @@ use crate::wire::{self, Ack, Packet, Version};
 
 /// The monitor and the workers.
 pub(super) const SUBSCRIBERS: usize = 9;
+const QUEUE_WORKERS: usize = 4;
 const TABLE_INTERVAL: Duration = Duration::from_secs(4);
 
 pub(super) fn start<'s>(scope: &'s Scope<'s, '_>, progress: &'s Progress<'_>, cluster: &Cluster, database: SocketAddr) {
-    for index in 0..SUBSCRIBERS {
-        let (name, filter) = match index {
-            0 => ("monitor".to_owned(), format!("{PRESENCE}/+")),
-            _ => (format!("worker-{index}"), format!("$share/workers/{READINGS}/+")),
+    for index in 0..=SUBSCRIBERS + QUEUE_WORKERS {
+        let (name, filter, receiver) = match index {
+            0 => ("monitor".to_owned(), format!("{PRESENCE}/+"), Receiver::Workers),
+            1..SUBSCRIBERS => (format!("worker-{index}"), format!("$share/workers/{READINGS}/+"), Receiver::Workers),
+            SUBSCRIBERS => ("reader".to_owned(), format!("$stream/{STREAM}@earliest"), Receiver::Stream),
+            _ => (format!("worker-{index}"), format!("$share/{QUEUE}/{READINGS}/+"), Receiver::Queue),
         };
-        let (mut subscriber, addresses) = (Subscriber { name, filter, has_subscribed: false }, cluster.addresses());
+        let (mut subscriber, addresses) =
+            (Subscriber { name, filter, receiver, has_subscribed: false }, cluster.addresses());
         progress.spawn(scope, move || {
             for node in (0..NODES).cycle().skip(index).take_while(|_| progress.pause(POLL)) {
+                let is_needed = progress.state().ledger.receivers.contains(&receiver);
                 let is_ready = progress.state().orders.is_ready(node);
-                if is_ready && let Err(e) = subscriber.serve(progress, addresses[node]) {
+                if is_needed
+                    && is_ready
+                    && let Err(e) = subscriber.serve(progress, addresses[node])
+                {
                     *progress.state().ledger.causes.entry(format!("services: {e}")).or_default() += 1;
                 }
             }
@@ -60,6 +69,7 @@ pub(super) fn note_presence(view: &mut [Option<Presence>], topic: &[u8], payload
 struct Subscriber {
     name: String,
     filter: String,
+    receiver: Receiver,
     has_subscribed: bool,
 }
 
@@ -92,7 +102,7 @@ impl Subscriber {
                 if topic.starts_with(PRESENCE.as_bytes()) {
                     note_presence(&mut state.monitored, topic, payload);
                 } else {
-                    state.ledger.receive(Receiver::Workers, topic, payload);
+                    state.ledger.receive(self.receiver, topic, payload);
                 }
                 wire::ack(out, Ack::PubAck, id);
             }

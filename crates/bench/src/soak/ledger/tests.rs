@@ -71,3 +71,19 @@ fn only_the_presence_of_the_last_connection_passes() {
     assert!(passing(&story[..2]).is_empty());
     assert_eq!(passing(&story[..]), [Some(Offline(2))]);
 }
+
+#[test]
+fn the_stream_and_the_queue_need_the_readings_after_their_creation() {
+    let mut ledger = after(&[Report::Measured, Report::Acknowledged(1)]);
+    ledger.note_declarations();
+    for number in 2..=3 {
+        [Report::Measured, Report::Acknowledged(1)].into_iter().for_each(|report| ledger.apply(0, report));
+        ledger.receive(Receiver::Queue, b"in/device-0", payload(0, number).as_bytes());
+    }
+    ledger.receivers.retain(|it| !matches!(it, Workers | Database));
+    assert_eq!(
+        found(|gaps| ledger.check_readings(&[3], gaps)),
+        ["Stream: acknowledged reading 3 of device 0 is missing"]
+    );
+    assert_eq!((ledger.declared_readings(), ledger.duplicates), (1, [0; 5]));
+}
