@@ -3,5 +3,7 @@
 # Takes: 40 s
 set -euo pipefail
 NODE_COUNT=3
+# One step waits until no alarm is left, and other tests keep the processors busy.
+SETTINGS="os_mon.cpu_check_interval=1h"
 . "$(dirname "$0")/dashboard/lib.sh"
 browse queues

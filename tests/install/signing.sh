@@ -14,10 +14,11 @@ mkdir -p "$INSTALLATION/bin" "$dir/tree/tools"
 # The scripts run in a tree of their own, with stand-ins for the program and the images.
 cc -x c -o "$INSTALLATION/bin/emqx" - <<END
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 int main(int count, char **words) {
 	puts("FlockMQ $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) (development)");
-	return count == 3 && mkdir(words[2], 0755);
+	return count == 3 && !strcmp(words[1], "init") && mkdir(words[2], 0755);
 }
 END
 ln -s emqx "$INSTALLATION/bin/emqx_ctl"

@@ -122,7 +122,8 @@ fn plant(nodes: &[Node], caller: &Caller<'_>, query: &str, mark: &str) -> Client
 
 /// Returns all data outside the tenant `acme`, as the platform sees it.
 fn data_of_others(platform: &Caller<'_>) -> Vec<String> {
-    let lists = "clients subscriptions retainer/topics delayed banned acl acl?_tenant=bolt auth_username auth_clientid trace users apps";
+    let lists = "clients subscriptions retainer/topics delayed banned acl acl?_tenant=bolt auth_username auth_clientid trace users apps \
+        streams queues payload_schemas";
     let mut rows = Vec::new();
     for list in lists.split(' ') {
         for mut row in platform.get(&format!("v4/{list}"))["data"].as_array().unwrap().clone() {
@@ -169,6 +170,10 @@ fn body_for(method: &str, path: &str, name: &str) -> Value {
     let has = |word| path.contains(word);
     let body = match () {
         () if matches!(method, "GET" | "DELETE") || has("/stop") => return Value::Null,
+        () if has("/resend") => return Value::Null,
+        () if (has("/queues") || has("/streams")) && method == "PUT" => json!({"max_bytes": "2MB"}),
+        () if has("/queues") || has("/streams") => json!({"name": name, "filter": name}),
+        () if has("payload_schemas") => json!({"name": name, "type": "cbor", "topic": name}),
         () if has("logout") => json!({"username": name}),
         () if has("change_pwd") => json!({"old_pwd": PASSWORD, "new_pwd": "Changed-7"}),
         () if has("keepalive") => json!({"interval": 777}),
@@ -205,8 +210,14 @@ fn no_route_shows_or_changes_the_data_of_others() {
     platform.ok("PUT v4/tenants/bolt", json!({"description": "MARKED"}));
     let _own = plant(&nodes, &user, "", "own");
     let others = [plant(&nodes, &platform, "?_tenant=bolt", "MARKED-b"), plant(&nodes, &platform, "", "MARKED-p")];
+    for (query, mark) in [("?_tenant=bolt", "MARKED-b"), ("", "MARKED-p")] {
+        for kind in ["streams", "queues"] {
+            platform.ok(&format!("POST v4/{kind}{query}"), json!({"name": "pump", "filter": format!("{mark}/kept")}));
+        }
+        platform.ok(&format!("POST v4/payload_schemas{query}"), json!({"name": "pump", "type": "cbor", "topic": mark}));
+    }
     let before = data_of_others(&platform);
-    assert!(before.iter().filter(|row| row.contains("MARKED")).count() >= 24, "{before:#?}");
+    assert!(before.iter().filter(|row| row.contains("MARKED")).count() >= 30, "{before:#?}");
     let delayed = platform.column("v4/delayed?_tenant=bolt", "id").remove(0);
     let names = ["pump", "$tenants/bolt/pump", "../bolt/pump", "#", "$tenants/+/#", "bolt", "bolt-user", &delayed];
     let mut routes = all_routes();

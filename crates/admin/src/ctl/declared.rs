@@ -18,7 +18,7 @@ use crate::api::declared::messages::{DeadJob, HistoryPage, LetterPage, StoredMes
 use crate::queues::message::{PayloadEncoding, QueuedMessage};
 
 pub(super) const QUEUES: &[Command] = command_table! {
-    "queues list [Options]" => |call| list(call, "queues"), "List the declared queues, with their jobs, workers and dead letters";
+    "queues list" => |call| list(call, "queues"), "List the declared queues, with their jobs, workers and dead letters";
     "queues create <Name> <Filter> [Options]" => |call| put(call, "queues", Method::POST), "Declare the shared group $share/NAME/FILTER a queue that loses no job\n\
         --ack-timeout 60s    a worker that acknowledges nothing for so long loses its jobs\n\
         --max-deliveries 5   a job that fails so often is a dead letter\n\
@@ -33,12 +33,12 @@ pub(super) const QUEUES: &[Command] = command_table! {
 };
 
 pub(super) const STREAMS: &[Command] = command_table! {
-    "streams list [Options]" => |call| list(call, "streams"), "List the streams with their sizes";
+    "streams list" => |call| list(call, "streams"), "List the streams with their sizes";
     "streams create <Name> <Filter> [Options]" => |call| put(call, "streams", Method::POST), "Keep the history of the topics of a filter\n\
         --max-age 7d, --max-bytes 1GB   the oldest messages beyond these go\n\
         --overflow refuse    a full stream refuses publishers instead\n\
         --tenant NAME        also for the other commands";
-    "streams show <Name> [Options]" => show, "Show a stream";
+    "streams show <Name>" => show, "Show a stream";
     "streams update <Name> [Options]" => |call| put(call, "streams", Method::PUT), "Change the given options; lower limits delete the oldest messages";
     "streams delete <Name> [Options]" => |call| delete(call, "streams"), "Delete a stream; with messages it needs --yes";
     "streams read <Name> [Options]" => read, "Print the messages of a stream, or of the filter after its name\n\
@@ -47,17 +47,14 @@ pub(super) const STREAMS: &[Command] = command_table! {
         --save FILE          write them as JSON Lines, which --json prints";
 };
 
-const TENANT: Parameter = Parameter::long("_tenant", "--tenant");
-const QUEUE_OPTIONS: [Parameter; 6] = [
-    TENANT,
+const QUEUE_OPTIONS: [Parameter; 5] = [
     Parameter::long("ack_timeout", "--ack-timeout"),
     Parameter::long("max_deliveries", "--max-deliveries").json(),
     Parameter::long("max_jobs", "--max-jobs").json(),
     Parameter::long("max_bytes", "--max-bytes"),
     Parameter::long("allow_clean", "--allow-clean").json(),
 ];
-const STREAM_OPTIONS: [Parameter; 4] = [
-    TENANT,
+const STREAM_OPTIONS: [Parameter; 3] = [
     Parameter::long("max_age", "--max-age"),
     Parameter::long("max_bytes", "--max-bytes"),
     Parameter::long("overflow", "--overflow"),
@@ -65,14 +62,11 @@ const STREAM_OPTIONS: [Parameter; 4] = [
 const PAGE_MESSAGES: u64 = 5_000;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-fn query(options: &Value) -> String {
-    let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}&", percent_encode(value.as_str()?)));
-    options.as_object().into_iter().flatten().filter_map(pair).collect()
-}
-
 /// Returns the path of the named stream or queue, with the options as its query.
 fn path(call: &CommandCall<'_>, kind: &str, rest: &str, options: &Value) -> String {
-    format!("/api/v4/{kind}/{}{rest}?{}", percent_encode(&call.arg(0)), query(options))
+    let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}&", percent_encode(value.as_str()?)));
+    let query = String::from_iter(options.as_object().into_iter().flatten().filter_map(pair));
+    format!("/api/v4/{kind}/{}{rest}?{query}", percent_encode(&call.arg(0)))
 }
 
 fn state_line(kind: &str, state: &Value) -> String {
@@ -84,13 +78,12 @@ fn state_line(kind: &str, state: &Value) -> String {
 }
 
 fn list(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let all: Vec<Value> =
-        call.api.get(&format!("/api/v4/{kind}?{}", query(&options::parse(&call.args, &[], &[TENANT])?)))?;
+    let all: Vec<Value> = call.api.get(&format!("/api/v4/{kind}"))?;
     call.print(&all, String::from_iter(all.iter().map(|state| state_line(kind, state))))
 }
 
 fn show(call: &mut CommandCall<'_>) -> Outcome {
-    let state: Value = call.api.get(&path(call, "streams", "", &options::parse(&call.args[1..], &[], &[TENANT])?))?;
+    let state: Value = call.api.get(&path(call, "streams", "", &Value::Null))?;
     call.print(&state, state_line("streams", &state))
 }
 
@@ -99,10 +92,9 @@ fn put(call: &mut CommandCall<'_>, kind: &str, method: Method) -> Outcome {
     let words = call.args[1 + usize::from(is_new)..].iter();
     let words = Vec::from_iter(words.map(|word| if *word == "--allow-clean" { "--allow-clean=true" } else { word }));
     let mut body = options::parse(&words, &[], if kind == "queues" { &QUEUE_OPTIONS } else { &STREAM_OPTIONS })?;
-    let tenant = body.as_object_mut().and_then(|fields| fields.remove("_tenant"));
-    let mut target = path(call, kind, "", &json!({"_tenant": tenant}));
+    let mut target = path(call, kind, "", &Value::Null);
     if is_new {
-        (body["name"], body["filter"], body["tenant"]) = (call.arg(0).into(), call.arg(1).into(), tenant.into());
+        (body["name"], body["filter"]) = (call.arg(0).into(), call.arg(1).into());
         target = format!("/api/v4/{kind}");
     }
     let state: Value = call.api.send(method, &target, Some(body))?;
@@ -119,7 +111,7 @@ fn put(call: &mut CommandCall<'_>, kind: &str, method: Method) -> Outcome {
 
 fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let (yes, words): (Vec<&str>, Vec<&str>) = call.args[1..].iter().partition(|word| **word == "--yes");
-    let path = path(call, kind, "", &options::parse(&words, &[], &[TENANT])?);
+    let path = path(call, kind, "", &options::parse(&words, &[], &[])?);
     let state: Value = call.api.get(&path)?;
     let counts = ["messages", "waiting", "dead_letters"].into_iter().filter_map(|name| state.get(name));
     if yes.is_empty() && counts.into_iter().any(|count| count != 0) {
@@ -131,7 +123,7 @@ fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 }
 
 fn remove_letters(call: &mut CommandCall<'_>, method: Method, rest: &str, verb: &str) -> Outcome {
-    let given = options::parse(&call.args[1..], &[], &[TENANT, Parameter::long("id", "--id")])?;
+    let given = options::parse(&call.args[1..], &[], &[Parameter::long("id", "--id")])?;
     let done: Value = call.api.send(method, &path(call, "queues", &format!("/dead_letters{rest}"), &given), None)?;
     call.print(&done, format!("Dead letters {verb}: {}\n", done["count"]))
 }
@@ -146,7 +138,7 @@ fn payload_text(message: &QueuedMessage) -> String {
 }
 
 fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {
-    let known = [TENANT, Parameter::long("limit", "--limit"), Parameter::long("after", "--after")];
+    let known = [Parameter::long("limit", "--limit"), Parameter::long("after", "--after")];
     let mut given = options::parse(&call.args[1..], &[], &known)?;
     given["payload"] = "plain".into();
     let page: LetterPage = call.api.get(&path(call, "queues", "/dead_letters", &given))?;
@@ -165,7 +157,7 @@ fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {
 
 fn read(call: &mut CommandCall<'_>) -> Outcome {
     let known = ["from", "until", "limit", "save"].into_iter().zip(["--from", "--until", "--limit", "--save"]);
-    let known = Vec::from_iter(known.map(|(field, long)| Parameter::long(field, long)).chain([TENANT]));
+    let known = Vec::from_iter(known.map(|(field, long)| Parameter::long(field, long)));
     let has_filter = call.args.get(1).is_some_and(|word| !word.starts_with("--"));
     let mut given = options::parse(&call.args[1..], &[Parameter::long("filter", "")][..has_filter.into()], &known)?;
     let limit = given["limit"].take().as_str().map_or(Ok(u64::MAX), str::parse);

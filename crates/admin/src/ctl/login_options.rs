@@ -15,6 +15,8 @@ const WITH_TENANT: &[&str] = &[
     "clients",
     "sessions",
     "queues",
+    "streams",
+    "schemas",
     "subscriptions",
     "retainer",
 ];

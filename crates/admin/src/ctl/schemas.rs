@@ -21,17 +21,15 @@ pub(super) const COMMANDS: &[Command] = command_table! {
         --cbor               the payloads are CBOR instead\n\
         --topic FILTER       show the payloads of these topics as JSON\n\
         --tenant NAME        also for the other commands";
-    "schemas show <Name> [Options]" => show, "Print a schema with its files";
+    "schemas show <Name>" => show, "Print a schema with its files";
     "schemas update <Name> [Options]" => |call| put(call, Method::PUT), "Change the given options";
-    "schemas delete <Name> [Options]" => delete, "Delete a schema that no rule names";
+    "schemas delete <Name>" => delete, "Delete a schema that no rule names";
 };
 
 const PATH: &str = "/api/v4/payload_schemas";
-const TENANT: Parameter = Parameter::long("tenant", "--tenant");
 
-fn path(call: &CommandCall<'_>, tenant: &Value) -> String {
-    let query = tenant.as_str().map_or_else(String::new, |name| format!("?_tenant={}", percent_encode(name)));
-    format!("{PATH}/{}{query}", percent_encode(&call.arg(0)))
+fn path(call: &CommandCall<'_>) -> String {
+    format!("{PATH}/{}", percent_encode(&call.arg(0)))
 }
 
 fn line(SchemaEntry { name, tenant, kind, message, topic, .. }: &SchemaEntry) -> String {
@@ -48,7 +46,7 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn show(call: &mut CommandCall<'_>) -> Outcome {
-    let entry: SchemaEntry = call.api.get(&path(call, &options::parse(&call.args[1..], &[], &[TENANT])?["tenant"]))?;
+    let entry: SchemaEntry = call.api.get(&path(call))?;
     let mut text = line(&entry);
     for (name, source) in &entry.files {
         text.extend(
@@ -63,10 +61,9 @@ fn show(call: &mut CommandCall<'_>) -> Outcome {
 
 fn put(call: &mut CommandCall<'_>, method: Method) -> Outcome {
     let (cbor, words): (Vec<&str>, Vec<&str>) = call.args[1..].iter().partition(|word| **word == "--cbor");
-    let known = [("protobuf", "--protobuf"), ("message", "--message"), ("topic", "--topic"), ("tenant", "--tenant")];
+    let known = [("protobuf", "--protobuf"), ("message", "--message"), ("topic", "--topic")];
     let mut body = options::parse(&words, &[], &known.map(|(field, long)| Parameter::long(field, long)))?;
-    let [file, tenant] =
-        ["protobuf", "tenant"].map(|name| body.as_object_mut().and_then(|it| it.remove(name)).unwrap_or_default());
+    let file = body.as_object_mut().and_then(|it| it.remove("protobuf")).unwrap_or_default();
     match (file.as_str(), cbor.is_empty()) {
         (Some(file), true) => {
             let files = proto_files::read(Path::new(file));
@@ -79,16 +76,15 @@ fn put(call: &mut CommandCall<'_>, method: Method) -> Outcome {
         (None, true) if method == Method::PUT => {}
         _ => return Err(invalid_options("give either --protobuf FILE or --cbor")),
     }
-    let mut target = path(call, &tenant);
+    let mut target = path(call);
     if method == Method::POST {
-        (target, body["name"], body["tenant"]) = (PATH.to_owned(), call.arg(0).into(), tenant);
+        (target, body["name"]) = (PATH.to_owned(), call.arg(0).into());
     }
     let entry: SchemaEntry = call.api.send(method, &target, Some(body))?;
     call.print(&entry, "ok\n")
 }
 
 fn delete(call: &mut CommandCall<'_>) -> Outcome {
-    let target = path(call, &options::parse(&call.args[1..], &[], &[TENANT])?["tenant"]);
-    let done: Value = call.api.send(Method::DELETE, &target, None)?;
+    let done: Value = call.api.send(Method::DELETE, &path(call), None)?;
     call.print(&done, "ok\n")
 }

@@ -12,6 +12,7 @@ export const reports = {
   "EMQ X Topic Rewrite Module": "主题重写",
   "EMQ X Subscription Module": "代理订阅",
   "EMQ X Slow Subscribers Statistics Module": "慢订阅统计",
+  "Births of Sparkplug as retained certificates": "将 Sparkplug 出生消息保留为证书",
   "EMQ X Topic Metrics Module": "主题统计",
   "EMQ X Trace Module": "日志追踪",
   "Users and ACL rules in the cluster": "集群内置的用户和访问规则",

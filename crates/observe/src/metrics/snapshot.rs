@@ -370,7 +370,7 @@ All values are those of one node, since its start. A metric has the same value e
 | gauge, histogram | `emqx_vm_cpu_use` | – | – |
 
 [Monitoring](../guide/monitoring.md) says how Prometheus reads them. Rules and buffers have [further metrics](rule-actions.md#metrics),
-and so has [an evacuation](../guide/draining.md#progress).
+and so have [an evacuation](../guide/draining.md#progress), [streams](../guide/streams.md) and [declared queues](../guide/work-queues.md).
 
 | name | Prometheus | type | meaning |
 |---|---|---|---|

@@ -117,7 +117,7 @@ fn a_metric_gets_the_name_and_the_type_of_its_birth() {
     assert_eq!(bytes(value_of("bin2hexstr(spb_encode(spb_decode(payload)))", &birth).trim_matches('"')), birth);
 
     let arrays = r#"
-        23 6AA= => [-24344]
+        23 6KA= => [-24344]
         32 AwAAAKA= => [true,false,true]
         33 YQBiYwA= => ["a","bc"]
         23 6A== => "6A==""#;

@@ -19,7 +19,7 @@ const ANSWER_BYTES_MAX: usize = 256 << 10;
 /// The same for a page of a list, such as the audit, which grows with the requests.
 const PAGE_BYTES_MAX: usize = 16 << 20;
 /// The same for the OpenAPI document, which grows with the API.
-const OPENAPI_BYTES_MAX: usize = 448 << 10;
+const OPENAPI_BYTES_MAX: usize = 576 << 10;
 
 /// Requests at the limits of HTTP, in addition to one for each endpoint.
 const SAMPLES: [&str; 12] = [

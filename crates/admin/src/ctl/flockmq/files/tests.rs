@@ -123,6 +123,6 @@ fn each_written_text_is_read_again() {
 }
 
 #[test]
-fn the_published_schema_is_current() {
+fn the_reference_has_the_published_schema() {
     crate::tests::check_reference_page("manifest.schema.json", &format!("{:#}\n", published_schema()));
 }
