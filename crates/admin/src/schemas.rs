@@ -4,7 +4,7 @@ pub(crate) mod export;
 
 use std::collections::BTreeMap;
 
-use ::schemas::{Definition, Format, Schema};
+use ::schemas::{Definition, Format, Registry, Schema};
 use integration::schemas::{SCHEMAS, Schemas};
 use mqtt::tenant;
 use node::{Node, RecordMap, RecordWrite};
@@ -12,7 +12,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::refusal::Mistake;
-use crate::state::Admin;
 
 const NAME_BYTES_MAX: usize = 64;
 /// The limits of the platform, and of each tenant. A node compiles all schemas when it starts.
@@ -113,9 +112,8 @@ pub fn broken_rule<'a>(
 }
 
 /// Warns of each schema and message type that a statement names in vain.
-pub fn rule_warnings(admin: &Admin, sql: &str, dialect: rules::Dialect) -> Vec<String> {
-    let registry = admin.integration.schemas.registry();
-    let lacks_births = sql.contains("spb_decode") && !admin.node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
+pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
+    let lacks_births = sql.contains("spb_decode") && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
     let advice = "aliases get no names until you run `emqx_ctl conf set plugins.preset.emqx_mod_sparkplug on`";
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {

@@ -1617,4 +1617,34 @@ export const descriptions = {
   "Replaces that list of subscriptions.": "替换该订阅列表。",
   "Lists the rules that rewrite topics.": "列出主题重写规则。",
   "Replaces that list of rules.": "替换该规则列表。",
+  "Lists the declared queues with their jobs and workers.": "列出声明的队列及其任务和工作进程。",
+  "Declares a queue. Fields: name, filter, ack_timeout, max_deliveries, max_jobs, max_bytes, allow_clean.":
+    "声明一个队列。字段：name、filter、ack_timeout、max_deliveries、max_jobs、max_bytes、allow_clean。",
+  "Returns a declared queue.": "返回一个声明的队列。",
+  "Changes the given limits of a declared queue.": "修改声明的队列的指定限额。",
+  "Deletes a declared queue with its waiting jobs and dead letters.": "删除声明的队列及其等待中的任务和死信。",
+  "Lists the dead letters, the oldest first. `after` is the id of the last one of the previous page.":
+    "列出死信，最旧的在前。`after` 是上一页最后一条的 id。",
+  "Makes all dead letters jobs again, or that of `id`.": "将全部死信或 `id` 指定的死信重新变为任务。",
+  "Deletes all dead letters, or that of `id`.": "删除全部死信或 `id` 指定的死信。",
+  "Lists the streams with their sizes.": "列出消息流及其大小。",
+  "Creates a stream. Fields: name, filter, max_age, max_bytes, overflow.":
+    "创建消息流。字段：name、filter、max_age、max_bytes、overflow。",
+  "Returns a stream.": "返回一个消息流。",
+  "Changes the given limits of a stream. Lower ones delete its oldest messages.":
+    "修改消息流的指定限额。降低限额会删除其最旧的消息。",
+  "Deletes a stream with its messages.": "删除消息流及其消息。",
+  "Reads the messages of a filter. `from` and `until` are microseconds since 1970, or ages such as `-2h`.":
+    "读取某个过滤器的消息。`from` 和 `until` 是自 1970 年起的微秒数，或 `-2h` 这样的时长。",
+  "Lists the schemas of payloads, without the texts of their files.": "列出载荷的 Schema，不含其文件内容。",
+  "Creates a schema. Fields: name, type, files, message, topic.": "创建 Schema。字段：name、type、files、message、topic。",
+  "Returns a schema with its files.": "返回一个 Schema 及其文件。",
+  "Replaces the given fields of a schema.": "替换 Schema 的指定字段。",
+  "Deletes a schema that no rule names.": "删除未被任何规则引用的 Schema。",
+  "Returns the settings, tenants, users, ACL rules, bans, accounts, API keys, resources and rules of the cluster, without secrets.":
+    "返回集群的配置、租户、用户、ACL 规则、黑名单、账号、API 密钥、资源和规则，不含机密。",
+  "Checks a manifest, and makes the cluster match it. Fields: name, manifest, dry_run, prune, yes.":
+    "检查清单，并使集群与之一致。字段：name、manifest、dry_run、prune、yes。",
+  "Ends the ownership of a set. Its entries stay.": "结束一组文件的所有权，其条目保留。",
+  "Returns the step of the manifest that this node applies.": "返回本节点正在应用的清单的当前步骤。",
 };
