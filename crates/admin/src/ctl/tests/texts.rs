@@ -121,6 +121,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("clients show ''", 1, "Not Found.\n"),
     ("clients history c9", 0, "No node has an event of this client id. A restart forgets them, but log/emqx.log has the abnormal ends.\n"),
     ("queues remove c1 0A", 0, "ok\n"),
+    ("queues list", 0, ""),
     ("queues list --tenant acme", 0, "queue(name='print', waiting=2)\n"),
     ("queues create print j/# --allow-clean", 0, "Created. Workers subscribe to $share/print/j/#\n"),
     ("queues update print --max-jobs 5", 0, "ok\n"),
