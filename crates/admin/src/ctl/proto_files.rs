@@ -36,9 +36,19 @@ fn read_text(path: &Path) -> Result<String, String> {
     config::text_file::decode(&bytes, Some('/'))
 }
 
-fn without_comments(source: &str) -> String {
-    let lines = Vec::from_iter(source.lines().map(|line| line.split("//").next().unwrap_or_default())).join("\n");
-    lines.split("*/").map(|part| part.split("/*").next().unwrap_or_default()).collect()
+fn without_comments(mut source: &str) -> String {
+    let mut kept = String::new();
+    while let Some((before, rest)) = source.split_once('/') {
+        let after = |end: &str| rest[1..].split_once(end).map_or("", |(_, after)| after);
+        let (replacement, rest) = match rest.chars().next() {
+            Some('/') => (" ", after("\n")),
+            Some('*') => (" ", after("*/")),
+            _ => ("/", rest),
+        };
+        kept.extend([before, replacement]);
+        source = rest;
+    }
+    kept + source
 }
 
 /// The imported names that are relative paths of `.proto` files, apart from the standard types.
@@ -57,5 +67,7 @@ mod tests {
     fn imports_are_found_across_lines_and_not_in_comments() {
         let source = "/* see https://example.com\n import 'no.proto'; */\nimport\n 'a.proto'; // import 'no.proto';\nmessage M {}\nimport public \"b/c.proto\";";
         assert_eq!(Vec::from_iter(imports(&without_comments(source))), ["a.proto", "b/c.proto"]);
+        let source = "/* https://example.com */\nimport 'a.proto'; // dev/*\nimport 'b.proto';";
+        assert_eq!(Vec::from_iter(imports(&without_comments(source))), ["a.proto", "b.proto"]);
     }
 }
