@@ -48,6 +48,16 @@ fn lists_are_tables_and_a_client_is_found_on_any_node() {
 }
 
 #[test]
+fn the_alarms_of_all_nodes_are_listed() {
+    let mut nodes = crate::node::cluster(3);
+    nodes[2].kill();
+    let listed = || nodes[0].flockmq(&["alarms", "list"]);
+    let has_own_line = |node: &Node| listed().out.lines().any(|line| line.starts_with(&node.name));
+    crate::node::until("both miss the third node", || nodes[..2].iter().all(has_own_line));
+    assert_eq!(nodes[0].json(&["alarms", "list"]).as_array().unwrap().len(), 1, "emqx_ctl keeps to its node");
+}
+
+#[test]
 fn another_machine_manages_a_node_as_far_as_its_key_allows() {
     let (mut node, mut workstation) = (Node::new(), Node::new());
     node.start();

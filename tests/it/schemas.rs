@@ -131,6 +131,7 @@ fn the_views_show_json_by_the_topic() {
         ctl(node, line).has(WARM_JSON).ok();
         node.flockmq(&Vec::from_iter(line.split(' '))).has(WARM_JSON).ok();
     }
+    ctl(node, "streams read all dev/2/#").has("(does not decode: ").has("the field temp").ok();
 }
 
 #[test]
@@ -173,6 +174,11 @@ fn schemas_are_in_files_and_exports() {
     apply(node, "plant", &format!("{rule}{}", schema.replace("Reading", "Raeding")), &[]).has("plant.yaml:4: ").fails();
     apply(node, "plant", &format!("{rule}{schema}"), &[]).has("2 added").ok();
     apply(node, "plant", &format!("{rule}{schema}"), &[]).has("nothing to change").ok();
+    let with_name = |name: &str| format!("{}{schema}", rule.replace("reading", name));
+    apply(node, "plant", &with_name("readng"), &[]).has("plant.yaml:2: ").has("did you mean `reading`?").fails();
+    apply(node, "plant", &with_name("of-a-tenant"), &["--dry-run"]).has("there is no schema of-a-tenant").ok();
+    let broken = apply(node, "plant", &format!("{rule}{}", schema.replace("Reading", "Raeding")), &["--prune"]);
+    assert!(!format!("{broken:?}").contains("would fail"), "{broken:?}");
     let mistaken = "SELECT schema_decode('reading', payload, 'Other') FROM \"t\"";
     node.ctl(&["rules", "create", mistaken, "[]", "-i", "mistaken"]).ok();
     apply(node, "present", node.flockmq(&["dump"]).ok(), &["--dry-run", "--exit-code"]).ok();

@@ -111,6 +111,16 @@ pub fn broken_rule<'a>(
     })
 }
 
+/// Says so unless the platform or a tenant has a schema of this name, and whether one has a similar name.
+pub fn missing<'a>(name: &str, all: impl Iterator<Item = &'a String>) -> Option<(String, bool)> {
+    let (names, why) =
+        (Vec::from_iter(all.map(|it| tenant::device_name(it))), format!("there is no schema {name:.64}"));
+    (!names.contains(&name)).then(|| match config::nearest_word(name, names.iter().copied()) {
+        Some(near) => (format!("{why}; did you mean `{near}`?"), true),
+        None => (why, false),
+    })
+}
+
 /// Warns of each schema and message type that a statement names in vain.
 pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules::Dialect) -> Vec<String> {
     let lacks_births = sql.contains("spb_decode") && !node.settings().modules.loaded.is_on("emqx_mod_sparkplug");
@@ -118,8 +128,7 @@ pub fn rule_warnings(node: &Node, registry: &Registry, sql: &str, dialect: rules
     let statement = sql.contains("schema_").then(|| rules::Statement::compile_in(dialect, sql).ok()).flatten();
     let fault = |(name, message): &(String, Option<String>)| match registry.0.get(name) {
         Some(schema) => schema.codec(message.as_deref()).err(),
-        None if registry.0.keys().any(|other| tenant::device_name(other) == name) => None,
-        None => Some(format!("there is no schema {name:.64}")),
+        None => missing(name, registry.0.keys()).map(|(why, _)| why),
     };
     statement
         .iter()

@@ -133,6 +133,17 @@ fn a_message_on_which_the_sql_fails_outlives_a_crash_and_runs_the_corrected_rule
 }
 
 #[test]
+fn a_message_on_which_the_sql_fails_is_shown_with_its_topic_and_all_its_bytes() {
+    let node = &patient(1)[0];
+    posting(node, 200, json!({}));
+    set_statement(node, "SELECT payload.n FROM \"dev/+\"", json!({}));
+    let mut client = node.client("device");
+    client.send_publish("dev/7", b"\xff\xfe\x00", 0, false, vec![]);
+    becomes(json!(["base64://4A"]), || column(&get(node, "rules/r/dead_letters"), "payload"));
+    node.flockmq(&["rules", "dead-letters", "r"]).has("dev/7").ok();
+}
+
+#[test]
 fn of_failed_sql_the_newest_messages_stay_and_go_with_their_rule() {
     let node = &patient(1)[0];
     posting(node, 200, json!({}));

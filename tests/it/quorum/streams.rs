@@ -145,6 +145,10 @@ fn a_stream_that_refuses_keeps_its_messages() {
     until("it takes messages again", || meter.publish_with("dev/1", "more", 1, false, vec![]) == 0);
 }
 
+fn explain_request(id: &str, filter: &str) -> String {
+    format!("GET /api/v4/explain?action=subscribe&anonymous=true&clientid={id}&topic={}", filter.replace('#', "%23"))
+}
+
 #[test]
 fn history_needs_its_own_right_beside_that_of_the_topics() {
     let nodes = with_stream(1, "");
@@ -160,6 +164,8 @@ fn history_needs_its_own_right_beside_that_of_the_topics() {
         ("own", "$stream/meters@-1h/dev/1/#", 1),
     ] {
         assert_eq!(nodes[0].client(id).subscribe_code(filter, 1, vec![]), code, "{id} {filter}");
+        let explained = platform(&nodes[0], &explain_request(id, filter), "");
+        assert_eq!(explained["data"]["result"] == "allow", code == 1, "{id} {filter}: {explained}");
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use auth::expression::{self, ClientFacts};
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
 use broker::access::{Attributes, Grant, Operation, Verdict, is_checked_at_subscribe};
+use broker::streams::catalog::Catalog;
 use broker::{ConnInfo, Pressure};
 use config::Zone;
 use mqtt::packet::Connect;
@@ -17,6 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clients::ListClients;
+use crate::declared::log::declarations;
 use crate::rest::{
     Answer, Code, Endpoint, Page, Refusal, Request, Result, Scope, endpoint_table, paging, query, query_table,
 };
@@ -298,17 +300,21 @@ async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>)
 async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let subscribed = broker::check_filter(&attempt.topic, zone);
     let mut steps = vec![zone_limits_step(subscribed.map(drop), zone)];
-    match subscribed {
-        Ok(parsed) if zone.enable_acl && !is_checked_at_subscribe(parsed, zone) => {
+    if let Ok(parsed) = subscribed {
+        let (catalog, mount) = (Catalog::new(declarations(node).iter()), mountpoint(node, attempt, zone).await);
+        let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
+        let rights = catalog.rights(&mount, parsed.filter());
+        let mut wanted = Vec::from_iter(rights.map(|right| (operation, right.into_owned())));
+        if zone.enable_acl && !is_checked_at_subscribe(parsed, zone) {
             let text =
                 format!("acl_read_check is delivery in the zone {}: each message is checked instead.", zone.name);
             steps.push(DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text });
+            // The right to the history of a stream is still checked now.
+            wanted.pop();
         }
-        Ok(parsed) => {
-            let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
-            steps.extend(explain_acl(node, attempt, vec![(operation, parsed.filter().to_owned())], zone).await);
+        if !wanted.is_empty() {
+            steps.extend(explain_acl(node, attempt, wanted, zone).await);
         }
-        Err(_) => {}
     }
     if let Ok(shared @ mqtt::topic::ParsedFilter::Shared { .. }) = subscribed
         && zone.checks_deliveries()
@@ -327,6 +333,14 @@ async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone
         }
     }
     steps
+}
+
+/// Returns the prefix of the client's topics, with that of its tenant.
+async fn mountpoint(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> String {
+    let (AclRequest { client, .. }, grant) = acl_request(node, attempt, Vec::new(), zone).await;
+    let of_zone = || broker::fill_mountpoint(zone.mountpoint.as_deref()?, &client.as_subject()).ok();
+    let own = grant.and_then(|grant| grant.mountpoint.clone()).or_else(of_zone).unwrap_or_default();
+    tenant::stored_name(attempt.clientid.as_deref().and_then(tenant::of), &own).into_owned()
 }
 
 async fn explain_receive(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {

@@ -1,4 +1,4 @@
-//! Commands about the alarms of this node: `alarms`.
+//! Commands about alarms: `alarms`.
 
 use std::fmt::Write;
 
@@ -13,14 +13,17 @@ use crate::api::alarms::{AlarmJson, NodeAlarms};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "alarms list" => list, "List the alarms that go on, on this node";
+    "alarms list" => list, "List the alarms that go on: emqx_ctl those of this node, flockmq those of all";
     "alarms history" => history, "List the past alarms of this node";
     "alarms history clear" => clear_history, "Delete the past alarms of this node";
     "alarms deactivate <Name>" => deactivate, "Clear an alarm of this node";
 };
 
 fn list(call: &mut CommandCall<'_>) -> Outcome {
-    let nodes: Vec<NodeAlarms> = call.api.get("/api/v4/alarms")?;
+    let path = if call.api.sees_cluster() { "/api/v4/alarms/activated" } else { "/api/v4/alarms" };
+    let nodes: Vec<NodeAlarms> = call.api.get(path)?;
+    let silent = nodes.iter().filter(|it| it.error.is_some());
+    call.api.warnings.extend(silent.map(|it| format!("{} has not answered, so its alarms are missing", it.node)));
     let mut text = String::new();
     for alarm in nodes.iter().flat_map(|node| &node.alarms) {
         let since = local_time(alarm.activate_at / 1000);

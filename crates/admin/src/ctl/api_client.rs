@@ -57,7 +57,7 @@ pub(crate) struct ApiClient {
     /// The node on another machine that takes the place of `node`.
     server: Option<Arc<Server>>,
     remote: Option<(Runtime, remote::Connection)>,
-    /// True for `flockmq`, which finds clients and subscriptions on all nodes.
+    /// True for `flockmq`, which finds clients, subscriptions and alarms on all nodes.
     is_flockmq: bool,
     /// The members that did not contribute to one of the answers so far, because they are down or did not answer.
     pub silent: BTreeSet<String>,
@@ -115,6 +115,11 @@ impl ApiClient {
     /// True if the node cannot read the files of this machine.
     pub fn is_remote(&self) -> bool {
         self.server.is_some()
+    }
+
+    /// True if a list covers all nodes.
+    pub fn sees_cluster(&self) -> bool {
+        self.is_flockmq
     }
 
     pub fn own_name(&self) -> &'static str {

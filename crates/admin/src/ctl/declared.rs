@@ -130,11 +130,10 @@ fn remove_letters(call: &mut CommandCall<'_>, method: Method, rest: &str, verb: 
 
 fn payload_text(message: &QueuedMessage) -> String {
     let prefix = if message.encoding == PayloadEncoding::Base64 { "base64:" } else { "" };
-    message
-        .decoded
-        .json
-        .clone()
-        .unwrap_or_else(|| format!("{prefix}{}", message.payload.as_deref().unwrap_or_default()))
+    let fault =
+        message.decoded.json_error.as_ref().map(|why| format!("  (does not decode: {why})")).unwrap_or_default();
+    let raw = || format!("{prefix}{}{fault}", message.payload.as_deref().unwrap_or_default());
+    message.decoded.json.clone().unwrap_or_else(raw)
 }
 
 fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {

@@ -176,12 +176,15 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let rules = sections::rules::Planner::new(&tables, &environment, Some(dialect));
     let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
     let is_kept = |id: &str| !plan.report.changes.iter().any(|it| it.section == Section::Rules && it.name == id);
-    let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id)).map(|it| (&*it.id, &*it.rawsql, it.dialect));
-    let changed = manifest.rules.iter().filter(|it| !is_kept(&it.id)).map(|it| (&*it.id, &*it.rawsql, dialect));
-    let (kept, changed) = (Vec::from_iter(kept), Vec::from_iter(changed));
+    let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id));
+    let kept = kept.map(|it| schemas::RuleText { id: &it.id, sql: &it.rawsql, dialect: it.dialect, changed_at: None });
+    let changed = manifest.rules.iter().enumerate().filter(|(_, it)| !is_kept(&it.id));
+    let changed =
+        changed.map(|(at, it)| schemas::RuleText { id: &it.id, sql: &it.rawsql, dialect, changed_at: Some(at) });
+    let texts = Vec::from_iter(kept.chain(changed));
     let entries = manifest.schemas;
     let checked = schemas::check(run_blocking(move || schemas::compile(entries)).await?, plan);
-    let schemas = schemas::plan(node, checked, [&kept, &changed], plan);
+    let schemas = schemas::plan(node, checked, &texts, plan);
     Ok(Writes { tenants, settings, rules, declared, schemas, acl, bans, users, accounts })
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::replica::RecordTrigger;
 use mqtt::{Epoch, QoS};
 use node::{FullQueuePolicy, Publisher};
@@ -173,7 +174,13 @@ impl Sink for RerunSink {
     fn describe(&self, data: &[u8]) -> serde_json::Value {
         let event = FailedEvent::decode(data).map(|failure| failure.event).unwrap_or_default();
         let columns = ActionInput::decode(&event, Epoch(0)).map(|event| event.result);
-        let text = |name| Some(String::from_utf8_lossy(columns?.get(name)?.as_bytes()?));
+        let text = |name| {
+            let bytes = columns?.get(name)?.as_bytes()?;
+            Some(
+                str::from_utf8(bytes)
+                    .map_or_else(|_| format!("base64:{}", BASE64_STANDARD.encode(bytes)), str::to_owned),
+            )
+        };
         match text("payload") {
             Some(payload) => json!({ "target": text("topic"), "payload": payload }),
             None => json!({ "target": text("event"), "payload": columns.map(Value::to_json) }),

@@ -4,7 +4,7 @@ use crate::ctl::command::Command;
 
 const CLUSTER: &str = "result running_nodes stopped_nodes untold_nodes dropped_records";
 const USERS: &str = "username clientid tenant is_superuser is_platform created_at";
-const DEAD_LETTERS: &str = "time node action error warning payload";
+const DEAD_LETTERS: &str = "time node action error warning target payload";
 const ALARMS: &str = "| alarms: node name activate_at message";
 const MESSAGES: &str =
     "count bytes hasnext position | messages: msgid publish_at topic qos from_clientid size json?payload";

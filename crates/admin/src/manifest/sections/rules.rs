@@ -129,7 +129,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn check_rule(&mut self, entry: &RuleEntry, earlier: Option<&Rule>) -> Result<Rule, Mistake> {
+    fn build_rule(&mut self, entry: &RuleEntry, earlier: Option<&Rule>) -> Result<Rule, Mistake> {
         let named =
             entry.dialect.map(|name| if name == DialectName::Classic { Dialect::Classic } else { Dialect::Extended });
         let compiles = |dialect: &Dialect| rules::Statement::compile_in(*dialect, &entry.rawsql).is_ok();
@@ -169,7 +169,7 @@ impl<'a> Planner<'a> {
     fn add_rule(&mut self, entry: &RuleEntry, are_resources_valid: bool, plan: &mut Plan) -> Result<(), Mistake> {
         let (key, earlier) = (EntryKey::named(Section::Rules, &entry.id), self.before.rules.by_id.get(&entry.id));
         plan.declare(&key)?;
-        let mut rule = self.check_rule(entry, earlier)?;
+        let mut rule = self.build_rule(entry, earlier)?;
         if self.dialect.is_none() || !are_resources_valid {
             let resources = &self.draft.tables.resources.by_id;
             leave_out(&mut rule.actions, &|it| {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use ::schemas::{Definition, Schema};
 use node::{Node, RecordWrite};
-use rules::Dialect;
+use rules::{Dialect, Statement};
 
 use crate::access::records;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
 use crate::rest::Result;
 use crate::rest::refusal::Mistake;
-use crate::schemas::{SchemaEntry, broken_rule, check_limits, definitions, record_write};
+use crate::schemas::{Definitions, SchemaEntry, broken_rule, check_limits, definitions, missing, record_write};
 
 type Compiled = std::result::Result<(String, Schema), Mistake>;
 
@@ -38,16 +38,29 @@ pub fn check(compiled: Vec<Compiled>, plan: &mut Plan) -> Vec<(usize, String, Sc
     all
 }
 
-/// `rules` has the id, the SQL and the dialect of each rule that the cluster has afterwards: the unchanged ones, and the others.
-pub fn plan(
-    node: &Node,
-    declared: Vec<(usize, String, Schema)>,
-    rules: [&[(&str, &str, Dialect)]; 2],
-    plan: &mut Plan,
-) -> Writes {
+/// A rule that the cluster has afterwards.
+pub struct RuleText<'a> {
+    pub id: &'a str,
+    pub sql: &'a str,
+    pub dialect: Dialect,
+    /// Its position in the manifest, if that adds or changes it.
+    pub changed_at: Option<usize>,
+}
+
+impl<'a> RuleText<'a> {
+    fn parts(&self) -> (&'a str, &'a str, Dialect) {
+        (self.id, self.sql, self.dialect)
+    }
+}
+
+pub fn plan(node: &Node, declared: Vec<(usize, String, Schema)>, rules: &[RuleText<'_>], plan: &mut Plan) -> Writes {
     let (mut all, mut writes) = (definitions(node), Writes::default());
+    // A schema with a mistake would count as removed.
+    if plan.problems.iter().any(|problem| problem.section == Section::Schemas) {
+        return writes;
+    }
     for EntryKey(_, name, ..) in plan.removals(Section::Schemas, |key| all.contains_key(&key.1)) {
-        let broken = broken_rule(&name, None, rules.concat().into_iter());
+        let broken = broken_rule(&name, None, rules.iter().map(RuleText::parts));
         broken.into_iter().for_each(|why| plan.add_problem(Section::Schemas, None, "", why));
         all.remove(&name);
         writes.removed.push(record_write(&name, None));
@@ -64,7 +77,7 @@ pub fn plan(
         };
         let is_changed = plan.compare(&EntryKey::named(Section::Schemas, &name), all.get(&name).map(changes));
         // A rule that has failed before is no mistake of these files.
-        let affected = rules[usize::from(!is_changed)..].iter().copied().flatten().copied();
+        let affected = rules.iter().filter(|rule| is_changed || rule.changed_at.is_some()).map(RuleText::parts);
         let broken = broken_rule(&name, Some(&schema), affected).map_or(Ok(()), |why| Err(("", why)));
         plan.checked(Section::Schemas, index, broken);
         if is_changed {
@@ -73,7 +86,21 @@ pub fn plan(
             writes.written.push(record_write(&name, Some(new)));
         }
     }
+    rules.iter().for_each(|rule| check_names(rule, &all, plan));
     writes
+}
+
+/// Warns of each schema that a new rule names in vain, as a tenant may add it later. A misspelt name is a mistake.
+fn check_names(rule: &RuleText<'_>, all: &Definitions, plan: &mut Plan) {
+    let Some(index) = rule.changed_at.filter(|_| rule.sql.contains("schema_")) else { return };
+    let Ok(statement) = Statement::compile_in(rule.dialect, rule.sql) else { return };
+    for (why, is_misspelt) in statement.schemas().iter().filter_map(|(name, _)| missing(name, all.keys())) {
+        if is_misspelt {
+            plan.add_problem(Section::Rules, Some(index), "rawsql", why);
+        } else {
+            plan.warn(format!("rule {}: {why}", rule.id));
+        }
+    }
 }
 
 impl Writes {
