@@ -13,7 +13,7 @@ use crate::api::alarms::{AlarmJson, NodeAlarms};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "alarms list" => list, "List the alarms that go on: emqx_ctl those of this node, flockmq those of all";
+    "alarms list" => list, "List the alarms that go on: of this node, or with flockmq of all nodes";
     "alarms history" => history, "List the past alarms of this node";
     "alarms history clear" => clear_history, "Delete the past alarms of this node";
     "alarms deactivate <Name>" => deactivate, "Clear an alarm of this node";
