@@ -201,6 +201,7 @@ fn answers_name_the_members_that_are_down_and_state_nothing_about_their_clients(
     asked.ctl(&["subscriptions", "add", "far", "u", "1"]).has("the client may be there").fails();
     let routes = asked.ctl(&["routes", "show", "t"]);
     assert!(routes.ok().is_empty() && routes.err.contains(&format!("No answer from {}", silent.name)), "{routes:?}");
+    asked.flockmq(&["alarms", "list"]).has(&format!("No answer from {}", silent.name)).ok();
     asked.ctl(&["durable", "status"]).has(&format!("{}: does not answer", silent.name));
     silent.signal("CONT");
 }

@@ -240,6 +240,8 @@ fn a_certificate_stays_in_its_tenant_and_needs_the_module() {
     edge.retain("$sparkplug/certificates/old", "as before");
     node.ctl(&["rules", "create", "SELECT spb_decode(payload) FROM \"t\"", "[]"]).has("aliases get no names").ok();
     ctl(node, "modules load emqx_mod_sparkplug").ok();
+    let quiet = node.ctl(&["rules", "create", "SELECT spb_decode(payload) AS p FROM \"t\"", "[]"]);
+    assert_eq!((quiet.code, &*quiet.err), (0, ""));
     edge.publish("spBv1.0/g/NBIRTH/n", &birth('a'), 1);
     assert_eq!(edge.publish_with(CERTIFICATE, "x", 1, true, vec![]), BAD_TOPIC);
     assert_eq!(edge.subscribe("$sparkplug/certificates/spBv1.0/#", 1).message().topic, CERTIFICATE);

@@ -5,6 +5,7 @@ pub(crate) mod export;
 use std::collections::BTreeMap;
 
 use ::schemas::{Definition, Format, Registry, Schema};
+use integration::definition::Rule;
 use integration::schemas::{SCHEMAS, Schemas};
 use mqtt::tenant;
 use node::{Node, RecordMap, RecordWrite};
@@ -94,13 +95,29 @@ pub fn check_limits(name: &str, all: &Definitions) -> Result<(), Mistake> {
     (own.count() <= count_max && bytes <= bytes_max).then_some(()).ok_or_else(why)
 }
 
+/// A rule, as far as the checks of schemas need it.
+#[derive(Clone, Copy)]
+pub struct RuleText<'a> {
+    pub id: &'a str,
+    pub sql: &'a str,
+    pub dialect: rules::Dialect,
+    /// Its position in a manifest, if that adds or changes it.
+    pub changed_at: Option<usize>,
+}
+
+impl<'a> From<&'a Rule> for RuleText<'a> {
+    fn from(rule: &'a Rule) -> Self {
+        RuleText { id: &rule.id, sql: &rule.rawsql, dialect: rule.dialect, changed_at: None }
+    }
+}
+
 /// Returns the first of these rules that would fail without a schema of the platform, or without the message type that it names.
 pub fn broken_rule<'a>(
     name: &str,
     new: Option<&Schema>,
-    mut rules: impl Iterator<Item = (&'a str, &'a str, rules::Dialect)>,
+    mut rules: impl Iterator<Item = RuleText<'a>>,
 ) -> Option<String> {
-    rules.find_map(|(id, sql, dialect)| {
+    rules.find_map(|RuleText { id, sql, dialect, .. }| {
         let statement = sql.contains(name).then(|| rules::Statement::compile_in(dialect, sql).ok())??;
         let mut uses = statement.schemas().iter().filter(|(own, _)| own == name);
         let why = uses.find_map(|(_, message)| match new {

@@ -129,6 +129,8 @@ fn a_job_on_which_workers_crash_becomes_a_dead_letter_without_its_neighbours() {
     );
     until("the alarm is raised", || has_alarm(&nodes[0], "queue_dead_letters/print"));
     until("Prometheus has it", || scrape(&nodes[0]).contains("queue_dead_letters{queue=\"print\"} 1"));
+    let listed = nodes[0].flockmq(&["queues", "dead-letters", "print"]);
+    assert_eq!(listed.has("its worker disconnected").ok().lines().count(), 2, "a heading and a row: {listed:?}");
 
     ctl(&nodes[0], "queues dead-letters print resend").has("resent: 1").ok();
     assert_eq!(does(&mut worker(&nodes[0], "mended")), 7);

@@ -124,6 +124,9 @@ fn trimming_passes_an_absent_reader_which_is_told_of_the_gap() {
     assert!(first.topic != "dev/1" && user_property(&first, "stream-gap").is_some(), "{}", first.topic);
     assert_eq!(user_property(&second, "stream-gap"), None);
     until("the alarm is raised", || has_alarm(&nodes[0], "stream_gap/meters"));
+    let listed = nodes[0].flockmq(&["streams", "list"]);
+    let is_date = |word: &str| word.starts_with("20") && word.matches('-').count() == 2;
+    assert!(listed.ok().split_whitespace().any(is_date), "it is complete since a date: {listed:?}");
     assert_eq!(
         user_property(&nodes[0].client("new").subscribe("$stream/meters@earliest", 1).message(), "stream-gap"),
         None
@@ -145,8 +148,12 @@ fn a_stream_that_refuses_keeps_its_messages() {
     until("it takes messages again", || meter.publish_with("dev/1", "more", 1, false, vec![]) == 0);
 }
 
-fn explain_request(id: &str, filter: &str) -> String {
-    format!("GET /api/v4/explain?action=subscribe&anonymous=true&clientid={id}&topic={}", filter.replace('#', "%23"))
+/// Checks the code of the SUBACK, and that `acl explain` foretells it for the client of this stored id.
+fn subscribes_as_explained(node: &Node, client: &mut Client, id: &str, filter: &str, code: u8) {
+    let [id, topic] = [id, filter].map(|text| text.replace('#', "%23"));
+    let explained = platform(node, &format!("GET /api/v4/explain?action=subscribe&clientid={id}&topic={topic}"), "");
+    assert_eq!(explained["data"]["result"], if code == 1 { "allow" } else { "deny" }, "{id} {filter}: {explained}");
+    assert_eq!(client.subscribe_code(filter, 1, vec![]), code, "{id} {filter}");
 }
 
 #[test]
@@ -163,9 +170,35 @@ fn history_needs_its_own_right_beside_that_of_the_topics() {
         ("own", "$stream/meters@-1h/dev/2/#", NOT_AUTHORIZED),
         ("own", "$stream/meters@-1h/dev/1/#", 1),
     ] {
-        assert_eq!(nodes[0].client(id).subscribe_code(filter, 1, vec![]), code, "{id} {filter}");
-        let explained = platform(&nodes[0], &explain_request(id, filter), "");
-        assert_eq!(explained["data"]["result"] == "allow", code == 1, "{id} {filter}: {explained}");
+        subscribes_as_explained(&nodes[0], &mut nodes[0].client(id), id, filter, code);
+    }
+}
+
+#[test]
+fn history_needs_its_right_also_below_a_mountpoint_and_if_deliveries_are_checked() {
+    let nodes = quorum_with(1, |node| {
+        node.set("listener.tcp.external.mountpoint", "plant/");
+        node.set("acl_read_check", "delivery");
+    });
+    ctl(&nodes[0], "streams create meters plant/dev/#").ok();
+    for rule in ["live $stream/meters/dev/# sub deny", "past dev/# sub deny"] {
+        ctl(&nodes[0], &format!("acl add clientid {rule}")).ok();
+    }
+    for (id, code) in [("live", NOT_AUTHORIZED), ("past", 1)] {
+        subscribes_as_explained(&nodes[0], &mut nodes[0].client(id), id, "$stream/meters@earliest", code);
+    }
+}
+
+#[test]
+fn the_history_of_a_tenant_needs_both_rights() {
+    let node = &quorum(1)[0];
+    add_tenant(node, "acme");
+    add_user(node, "acme", "user");
+    ctl(node, "streams create meters dev/# --tenant acme").ok();
+    ctl(node, "acl add clientid c dev/2/# sub deny --tenant acme").ok();
+    let mut client = tenants::device(node, "user", "c").open();
+    for (filter, code) in [("$stream/meters@-1h/dev/1/#", 1), ("$stream/meters@-1h/dev/2/#", NOT_AUTHORIZED)] {
+        subscribes_as_explained(node, &mut client, "$tenants/acme/c", filter, code);
     }
 }
 

@@ -11,7 +11,7 @@ use crate::rest::answer::Done;
 use crate::rest::refusal::run_blocking;
 use crate::rest::request::parse_item;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
-use crate::schemas::{SchemaEntry, broken_rule, check_limits, definitions, record_write};
+use crate::schemas::{RuleText, SchemaEntry, broken_rule, check_limits, definitions, record_write};
 use crate::state::Admin;
 
 /// Locked between the check of a change and its write.
@@ -83,7 +83,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 async fn write(admin: &Admin, name: &str, new: Option<&Schema>) -> Result<()> {
     let (mut all, definition) = (definitions(&admin.node), new.map(|it| &it.definition));
     let tables = admin.rules.lock().await?;
-    let rules = tables.rules.by_id.values().map(|rule| (&*rule.id, &*rule.rawsql, rule.dialect));
+    let rules = tables.rules.by_id.values().map(RuleText::from);
     if let Some(why) = broken_rule(name, new, rules).filter(|_| all.contains_key(name)) {
         return Err(Refusal::new(Code::BadRequest, "in_use", why));
     }

@@ -20,10 +20,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 };
 
 fn list(call: &mut CommandCall<'_>) -> Outcome {
-    let path = if call.api.sees_cluster() { "/api/v4/alarms/activated" } else { "/api/v4/alarms" };
-    let nodes: Vec<NodeAlarms> = call.api.get(path)?;
-    let silent = nodes.iter().filter(|it| it.error.is_some());
-    call.api.warnings.extend(silent.map(|it| format!("{} has not answered, so its alarms are missing", it.node)));
+    let nodes: Vec<NodeAlarms> = call.api.get("/api/v4/alarms")?;
+    call.api.silent.extend(nodes.iter().filter(|it| it.error.is_some()).map(|it| it.node.clone()));
     let mut text = String::new();
     for alarm in nodes.iter().flat_map(|node| &node.alarms) {
         let since = local_time(alarm.activate_at / 1000);

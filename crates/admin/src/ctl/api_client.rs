@@ -87,6 +87,15 @@ struct Meta {
     silent: Vec<String>,
 }
 
+/// Returns the path of the same list for all nodes, if `flockmq` shows that one.
+fn cluster_path(path: &str) -> Option<String> {
+    if path == "/api/v4/alarms" {
+        return Some(format!("{path}/activated"));
+    }
+    let rest = path.strip_prefix("/api/v4/nodes/self/")?;
+    ["clients", "subscriptions"].iter().any(|it| rest.starts_with(it)).then(|| format!("/api/v4/{rest}"))
+}
+
 impl ApiClient {
     pub fn new(node: &ControlledNode) -> ApiClient {
         ApiClient {
@@ -115,11 +124,6 @@ impl ApiClient {
     /// True if the node cannot read the files of this machine.
     pub fn is_remote(&self) -> bool {
         self.server.is_some()
-    }
-
-    /// True if a list covers all nodes.
-    pub fn sees_cluster(&self) -> bool {
-        self.is_flockmq
     }
 
     pub fn own_name(&self) -> &'static str {
@@ -278,10 +282,7 @@ impl ApiClient {
 
     /// Adds the tenant to a path, and for `flockmq` widens it to the cluster.
     fn scoped(&self, path: &str) -> String {
-        let is_of_clients =
-            |rest: &&str| self.is_flockmq && ["clients", "subscriptions"].iter().any(|it| rest.starts_with(it));
-        let of_cluster =
-            path.strip_prefix("/api/v4/nodes/self/").filter(is_of_clients).map(|rest| format!("/api/v4/{rest}"));
+        let of_cluster = cluster_path(path).filter(|_| self.is_flockmq);
         let path = of_cluster.as_deref().unwrap_or(path);
         let separator = if path.contains('?') { '&' } else { '?' };
         let with_tenant = |name| format!("{path}{separator}{TENANT_PARAMETER}={}", percent_encode(name));

@@ -21,6 +21,7 @@ use crate::api::settings::changes::{self, Requester};
 use crate::rest::refusal::run_blocking;
 use crate::rest::{Code, Refusal, Request, Result};
 use crate::rule_engine::store::Tables;
+use crate::schemas::RuleText;
 use crate::settings::edits::EditRequest;
 use crate::state::Admin;
 
@@ -176,11 +177,9 @@ async fn plan_sections(admin: &Admin, manifest: Manifest, request: &Request, pla
     let rules = sections::rules::Planner::new(&tables, &environment, Some(dialect));
     let rules = rules.plan(&manifest.resources, &manifest.rules, plan);
     let is_kept = |id: &str| !plan.report.changes.iter().any(|it| it.section == Section::Rules && it.name == id);
-    let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id));
-    let kept = kept.map(|it| schemas::RuleText { id: &it.id, sql: &it.rawsql, dialect: it.dialect, changed_at: None });
+    let kept = tables.rules.by_id.values().filter(|it| is_kept(&it.id)).map(RuleText::from);
     let changed = manifest.rules.iter().enumerate().filter(|(_, it)| !is_kept(&it.id));
-    let changed =
-        changed.map(|(at, it)| schemas::RuleText { id: &it.id, sql: &it.rawsql, dialect, changed_at: Some(at) });
+    let changed = changed.map(|(at, it)| RuleText { id: &it.id, sql: &it.rawsql, dialect, changed_at: Some(at) });
     let texts = Vec::from_iter(kept.chain(changed));
     let entries = manifest.schemas;
     let checked = schemas::check(run_blocking(move || schemas::compile(entries)).await?, plan);

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use ::schemas::{Definition, Schema};
 use node::{Node, RecordWrite};
-use rules::{Dialect, Statement};
+use rules::Statement;
 
 use crate::access::records;
 use crate::manifest::owners::{EntryKey, Section};
 use crate::manifest::plan::{Plan, differing};
 use crate::rest::Result;
 use crate::rest::refusal::Mistake;
-use crate::schemas::{Definitions, SchemaEntry, broken_rule, check_limits, definitions, missing, record_write};
+use crate::schemas::{
+    Definitions, RuleText, SchemaEntry, broken_rule, check_limits, definitions, missing, record_write,
+};
 
 type Compiled = std::result::Result<(String, Schema), Mistake>;
 
@@ -38,21 +40,7 @@ pub fn check(compiled: Vec<Compiled>, plan: &mut Plan) -> Vec<(usize, String, Sc
     all
 }
 
-/// A rule that the cluster has afterwards.
-pub struct RuleText<'a> {
-    pub id: &'a str,
-    pub sql: &'a str,
-    pub dialect: Dialect,
-    /// Its position in the manifest, if that adds or changes it.
-    pub changed_at: Option<usize>,
-}
-
-impl<'a> RuleText<'a> {
-    fn parts(&self) -> (&'a str, &'a str, Dialect) {
-        (self.id, self.sql, self.dialect)
-    }
-}
-
+/// `rules` are those that the cluster has afterwards.
 pub fn plan(node: &Node, declared: Vec<(usize, String, Schema)>, rules: &[RuleText<'_>], plan: &mut Plan) -> Writes {
     let (mut all, mut writes) = (definitions(node), Writes::default());
     // A schema with a mistake would count as removed.
@@ -60,7 +48,7 @@ pub fn plan(node: &Node, declared: Vec<(usize, String, Schema)>, rules: &[RuleTe
         return writes;
     }
     for EntryKey(_, name, ..) in plan.removals(Section::Schemas, |key| all.contains_key(&key.1)) {
-        let broken = broken_rule(&name, None, rules.iter().map(RuleText::parts));
+        let broken = broken_rule(&name, None, rules.iter().copied());
         broken.into_iter().for_each(|why| plan.add_problem(Section::Schemas, None, "", why));
         all.remove(&name);
         writes.removed.push(record_write(&name, None));
@@ -77,7 +65,7 @@ pub fn plan(node: &Node, declared: Vec<(usize, String, Schema)>, rules: &[RuleTe
         };
         let is_changed = plan.compare(&EntryKey::named(Section::Schemas, &name), all.get(&name).map(changes));
         // A rule that has failed before is no mistake of these files.
-        let affected = rules.iter().filter(|rule| is_changed || rule.changed_at.is_some()).map(RuleText::parts);
+        let affected = rules.iter().filter(|rule| is_changed || rule.changed_at.is_some()).copied();
         let broken = broken_rule(&name, Some(&schema), affected).map_or(Ok(()), |why| Err(("", why)));
         plan.checked(Section::Schemas, index, broken);
         if is_changed {
