@@ -40,7 +40,7 @@ def process(command, log, is_ready):
     with open(log, "w") as output:
         child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
-        until(f"the start of {command[0]}", lambda: child.poll() is not None or is_ready())
+        until(f"the start of {command[0]}", lambda: child.poll() is not None or is_ready(child.pid))
         assert child.poll() is None, f"{command[0]} does not start:\n{Path(log).read_text()}"
         yield
         assert child.poll() is None, f"{command[0]} has ended:\n{Path(log).read_text()}"
@@ -52,14 +52,19 @@ def process(command, log, is_ready):
             child.kill()
 
 
+def is_asleep(pid: int) -> bool:
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].startswith("S")
+
+
 def mosquitto(conf="mosquitto.conf"):
     log = Path(conf).with_suffix(".log")
-    return process([MOSQUITTO, "-c", conf], log, lambda: " running\n" in log.read_text())
+    # Mosquitto 2.0 forgets a SIGTERM that comes between this line of its log and its first wait for events.
+    return process([MOSQUITTO, "-c", conf], log, lambda pid: " running\n" in log.read_text() and is_asleep(pid))
 
 
 def flockmq():
     log = Path("node.log")
-    return process(["node/bin/emqx", "foreground"], log, lambda: " is running now!" in log.read_text())
+    return process(["node/bin/emqx", "foreground"], log, lambda _: " is running now!" in log.read_text())
 
 
 def takes_shipped_password(port):

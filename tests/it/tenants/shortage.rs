@@ -101,7 +101,9 @@ fn retained_messages() {
 fn delayed_messages() {
     let node = with_little_memory("");
     spares_the_neighbour(&node, |client, _| {
-        client.publish_burst("$delayed/3600/t", 1..=1_000).contains(&QUOTA_EXCEEDED)
+        // Each burst keeps to the node's Receive Maximum.
+        let codes = (0..10).flat_map(|_| client.publish_burst("$delayed/3600/t", 1..=100));
+        Vec::from_iter(codes).contains(&QUOTA_EXCEEDED)
     });
     device(&node, "bolt", "late").open().publish("$delayed/3600/t", "passes", 1);
 }
