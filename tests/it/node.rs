@@ -1,12 +1,14 @@
 //! Nodes for tests. Each has a directory with the layout of the release, the program that cargo has built, and its own ports.
 //! Dropping it ends its process.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Connect, LIMIT};
@@ -60,7 +62,7 @@ impl CommandOutput {
 pub struct Node {
     pub root: PathBuf,
     pub name: String,
-    ports: Ports,
+    ports: Arc<Ports>,
     child: Option<Child>,
     env: Vec<(String, String)>,
 }
@@ -93,6 +95,18 @@ fn set_processor_share(nodes: u32) {
     }
 }
 
+/// The ports stay reserved after their node is dropped. Its cluster may still look for its name, and would find another test's node.
+fn reserve_ports() -> Arc<Ports> {
+    /// `cargo test` runs all tests in one process, which must not use up the ports.
+    const KEPT_MAX: usize = 100;
+    static KEPT: Mutex<VecDeque<Arc<Ports>>> = Mutex::new(VecDeque::new());
+    let ports = Arc::new(Ports::take());
+    let mut kept = KEPT.lock().expect("no test has failed here");
+    kept.push_front(ports.clone());
+    kept.truncate(KEPT_MAX);
+    ports
+}
+
 impl Node {
     /// Creates a node, not started. Its name contains its cluster port: `emqxN@127.0.0.1` listens on 4370+N.
     pub fn new() -> Self {
@@ -102,7 +116,7 @@ impl Node {
     /// The same with `prefix` instead of `emqx`.
     pub fn named(prefix: &str) -> Self {
         set_processor_share(NODES.fetch_add(1, Ordering::Relaxed) + 1);
-        let ports = Ports::take();
+        let ports = reserve_ports();
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("node-{}-{number}", std::process::id()));
         let _ = fs::remove_dir_all(&root);

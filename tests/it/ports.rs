@@ -38,6 +38,12 @@ fn the_number_at_the_end_of_the_node_name_is_the_port_offset() {
 }
 
 #[test]
+fn the_name_of_a_dropped_node_goes_to_no_other_test() {
+    let dropped = Node::new().name.clone();
+    assert_ne!(Node::new().name, dropped);
+}
+
+#[test]
 fn port_offsets_wrap_at_60000() {
     let mut node = Node::new();
     let offset = u32::from(node.port(6)) - 4370 + 60000;
