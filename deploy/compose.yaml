@@ -5,7 +5,7 @@
 #   docker compose up --detach --wait
 #   docker compose exec emqx1 emqx_ctl cluster status
 x-node: &node
-  image: flockmq:0.6.0
+  image: flockmq:0.7.0
   restart: unless-stopped
   # A node hands over its clients and sessions within node.stop_timeout, which is 30 s unless you set it.
   stop_grace_period: 35s

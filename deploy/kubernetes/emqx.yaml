@@ -217,7 +217,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: emqx
-          image: flockmq:0.6.0
+          image: flockmq:0.7.0
           imagePullPolicy: IfNotPresent
           envFrom:
             - configMapRef:

@@ -116,7 +116,7 @@ emqx_4_4() {
 }
 
 apt() { inside apt-get -qq -o Dpkg::Use-Pty=0 "$@"; }
-serves() { says "Node '$1@127.0.0.1' 0.6.0 is started" inside emqx_ctl status; }
+serves() { says "Node '$1@127.0.0.1' 0.7.0 is started" inside emqx_ctl status; }
 # edit KEY VALUE : changes a setting of the host.
 edit() { inside sed -i "s|^$1 = .*|$1 = $2|" /etc/emqx/emqx.conf; }
 by_tls() { # CA : a client connects with TLS.
@@ -150,7 +150,7 @@ retain s1 kept "from the first version"
 
 echo "-- commands of an operator"
 edit node.name edited@127.0.0.1
-prints "FlockMQ 0.6.0 is started successfully!" inside emqx restart
+prints "FlockMQ 0.7.0 is started successfully!" inside emqx restart
 serves edited
 edit node.name nonsense
 refuses "" inside emqx restart
@@ -158,7 +158,7 @@ serves edited
 edit node.name edited@127.0.0.1
 prints ok inside emqx stop
 exactly 3 inactive inside systemctl is-active emqx
-prints "FlockMQ 0.6.0 is started successfully!" inside emqx start
+prints "FlockMQ 0.7.0 is started successfully!" inside emqx start
 prints active inside systemctl is-active emqx
 
 echo "-- systemctl reload"
