@@ -93,6 +93,7 @@ impl Service {
             measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
         });
+        crate::access::latches::close_due(node);
         register_query_responder(&admin);
         let (stop_socket, stopped) = oneshot::channel();
         let stopped = async { stopped.await.unwrap_or(()) };
@@ -113,6 +114,7 @@ impl Service {
             boxed_local(crate::rule_engine::declared::run(admin.clone())),
             boxed_local(crate::v5::cluster_files::run(admin.clone())),
             boxed_local(crate::access::people::end_outdated_sessions(admin.clone())),
+            boxed_local(crate::access::latches::run(node.clone())),
             boxed_local(crate::access::shipped_acl::run(node.clone())),
             boxed_local(crate::api::login_keys::write_learned_digests(admin.clone())),
             boxed_local(crate::api::login_keys::sweep_digests(admin.clone())),

@@ -15,7 +15,7 @@ use crate::back_end::limiter::BackEndMetrics;
 use crate::back_end::shipped_acl::{self, DefaultAclProbe, FailingDefaultAcl};
 use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
-use crate::lists::Lists;
+use crate::lists::{Latch, Lists};
 use crate::login_key::LoginKey;
 use crate::method::Method;
 use crate::named::OpenSource;
@@ -219,6 +219,12 @@ impl AccessControl {
     /// Returns the number of failed logins that no shard has counted, as their connections had ended.
     pub fn unsent_refusals(&self) -> u64 {
         self.workers.unsent()
+    }
+
+    /// Closes a latch on this node. Returns true if it was open.
+    pub fn close(&self, latch: Latch<'_>) -> bool {
+        let is_closed = self.lists().is_closed(latch);
+        !is_closed && self.lists.write().close(latch)
     }
 
     /// Returns a read guard for the bans, users and ACL entries. Writers block until the guard is dropped.

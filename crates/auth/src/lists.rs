@@ -8,6 +8,7 @@ pub mod ban_file;
 mod bans;
 mod digests;
 mod kind;
+mod latches;
 mod table;
 mod tenant_records;
 mod tenants;
@@ -35,6 +36,8 @@ pub use bans::{Ban, BanTarget};
 pub(crate) use digests::StoredDigest;
 use digests::{DIGEST, Digests};
 pub use kind::Kind;
+use latches::Latches;
+pub use latches::{LATCH, Latch};
 pub use table::FileError;
 pub use tenant_records::TenantRecord;
 use tenants::Tenants;
@@ -164,6 +167,7 @@ pub struct Lists {
     acl: ByName<Acl>,
     acl_lists: ByName<StoredList>,
     tenants: Tenants,
+    latches: Latches,
 }
 
 impl Lists {
@@ -273,7 +277,9 @@ impl Lists {
     /// True if the lists are built from records with this key.
     pub fn owns_key(key: &[u8]) -> bool {
         let first_word = key.split(|byte| *byte == 0).next();
-        [BAN, ACCOUNT, USER, DIGEST, ACL_ENTRY, ACL_LIST, TENANT].iter().any(|word| Some(word.as_bytes()) == first_word)
+        [BAN, ACCOUNT, USER, DIGEST, ACL_ENTRY, ACL_LIST, TENANT, LATCH]
+            .iter()
+            .any(|word| Some(word.as_bytes()) == first_word)
     }
 
     /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
@@ -287,6 +293,11 @@ impl Lists {
         let words: Vec<&str> = text.split('\0').collect();
         let [record, kind, name, rest @ ..] = words.as_slice() else { return None };
         let kind = Kind::parse(kind)?;
+        match *record {
+            USER | TENANT if value.is_some() => _ = self.close(Latch::Logins),
+            ACCOUNT if value.is_some() => _ = self.close(Latch::Joins),
+            _ => {}
+        }
         match (*record, rest) {
             (BAN, []) => {
                 let is_new = self.bans.set(kind, name, decode_json_value(value));
@@ -296,6 +307,11 @@ impl Lists {
             (TENANT, []) if kind == Kind::All && mqtt::tenant::is_valid_name(name) => {
                 self.set_tenant(name, decode_json_value(value));
                 Some(ListChange::Tenant)
+            }
+            (LATCH, []) => {
+                let latch = Latch::parse(name)?;
+                self.latches.apply(latch, value);
+                matches!(latch, Latch::Acl(_)).then_some(ListChange::Acl)
             }
             (ACCOUNT, []) => {
                 self.accounts.set(kind, name, decode_json_value(value));

@@ -6,6 +6,7 @@ pub mod bans;
 mod configured_passwords;
 pub mod ignored_tenants;
 pub mod import_jobs;
+pub mod latches;
 pub(crate) mod moved_users;
 pub mod people;
 pub mod records;

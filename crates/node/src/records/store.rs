@@ -217,7 +217,11 @@ impl RecordStore {
             }
             return;
         }
-        match self.lists.write().apply_shared(&shared_key, shared.as_ref()) {
+        let change = self.lists.write().apply_shared(&shared_key, shared.as_ref());
+        if !self.changed_kinds.contains(auth::LATCH) && self.lists.read().has_unstored_latch() {
+            self.changed_kinds.insert(auth::LATCH.into());
+        }
+        match change {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(ListChange::Acl) => self.acl_changed = true,
             Some(ListChange::Digest) => return,
