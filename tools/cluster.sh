@@ -14,10 +14,9 @@ no_emqx_variables
 node() {
 	local n=$1 to=$dir/$1
 	if [[ ! -d $to ]]; then
-		make_node "$to" "emqx$n@127.0.0.1" node.cookie="$(cat $dir/cookie)" \
+		AS_SHIPPED=1 make_node "$to" "emqx$n@127.0.0.1" node.cookie="$(cat $dir/cookie)" \
 			listener.tcp.external="127.0.0.1:1883$n" listener.ssl.external="127.0.0.1:1884$n" \
-			listener.ws.external="127.0.0.1:1885$n" listener.wss.external="127.0.0.1:1886$n" \
-			listener.tcp.internal="127.0.0.1:1887$n"
+			listener.ws.external="127.0.0.1:1885$n" listener.wss.external="127.0.0.1:1886$n"
 		set_key "$to/etc/plugins/emqx_management.conf" management.listener.http "127.0.0.1:1808$n"
 		set_key "$to/etc/plugins/emqx_dashboard.conf" dashboard.listener.http "127.0.0.1:1809$n"
 	elif ! cmp -s $INSTALLATION/bin/emqx "$to/bin/emqx"; then

@@ -78,7 +78,8 @@ set_key() {
 	if grep -q "^$k *=" "$1"; then sed -i "s|^$k *=.*|$2 = $3|" "$1"; else echo "$2 = $3" >>"$1"; fi
 }
 
-# make_node DIR NAME KEY=VALUE... : copies the release to the directory and sets the node's name and these settings.
+# make_node DIR NAME KEY=VALUE... : copies the release to the directory and sets the node's name and these settings. Unless AS_SHIPPED is
+# set, the node admits clients without a login, and allows the topics that no rule names.
 make_node() {
 	local to=$1 kv
 	mkdir -p "$to/data" "$to/log"
@@ -87,6 +88,7 @@ make_node() {
 	cp -R "$INSTALLATION/etc" "$to/"
 	set_key "$to/etc/emqx.conf" node.name "$2"
 	shift 2
+	[[ -n ${AS_SHIPPED:-} ]] || set -- allow_anonymous=true acl_nomatch=allow "$@"
 	for kv in "$@"; do set_key "$to/etc/emqx.conf" "${kv%%=*}" "${kv#*=}"; done
 }
 

@@ -38,6 +38,8 @@ install -m 644 deploy/packages/emqx.service "$tree/usr/lib/systemd/system/"
 cp -R release/etc "$tree/usr/share/emqx/etc"
 find "$tree/usr/share/emqx/etc" -type f -exec sed -Ei \
 	-e 's#((= |")etc)/#\2/etc/emqx/#; s#= data(/|$)#= /var/lib/emqx\1#; s#= log(/|$)#= /var/log/emqx\1#' {} +
+printf '\n## The paths of the package.\n%s\n%s\n%s\n%s\n' "node.data_dir = /var/lib/emqx" "log.dir = /var/log/emqx" \
+	"acl_file = /etc/emqx/acl.conf" "plugins.etc_dir = /etc/emqx/plugins/" >>"$tree/usr/share/emqx/etc/emqx.conf"
 
 # page NAME : a manual page with the usage of the command.
 page() {

@@ -41,7 +41,7 @@ else
 	for n in "${letters[@]:0:${NODE_COUNT:-2}}"; do
 		ten_ports
 		make_node "$nodes/$n" "$n$((ports + 5 - 4370))@127.0.0.1" node.cookie=cookie-of-the-tests node.dist_use_interface=127.0.0.1 \
-			listener.tcp.external="127.0.0.1:$ports" listener.tcp.internal="127.0.0.1:$((ports + 1))" \
+			listener.tcp.external="127.0.0.1:$ports" \
 			listener.ssl.external="127.0.0.1:$((ports + 2))" listener.ws.external="127.0.0.1:$((ports + 3))" \
 			listener.wss.external="127.0.0.1:$((ports + 4))" ${SETTINGS:-}
 		set_key "$nodes/$n/etc/plugins/emqx_management.conf" management.listener.http "127.0.0.1:$((ports + 6))"

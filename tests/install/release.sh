@@ -24,7 +24,7 @@ fi
 [[ -z $(ldd $INSTALLATION/bin/emqx | grep -vE 'linux-vdso|libc\.|libm\.|libgcc_s|libpthread|libdl|librt|ld-linux') ]] || fail "it needs more than libc: $(ldd $INSTALLATION/bin/emqx)"
 
 echo "-- moved, under a path with a blank"
-make_node "$dir/made" emqx23@127.0.0.1 listener.tcp.external=127.0.0.1:18995 listener.tcp.internal=127.0.0.1:18996 \
+make_node "$dir/made" emqx23@127.0.0.1 listener.tcp.external=127.0.0.1:18995 \
 	listener.ssl.external=127.0.0.1:18997 listener.ws.external=127.0.0.1:18998 listener.wss.external=127.0.0.1:18999
 mv "$dir/made" "$dir/moved here"
 (cd / && "$dir/moved here/bin/emqx" start | grep -q "is started successfully!") || fail "it does not start"

@@ -224,6 +224,7 @@ pub struct Connect {
     props: Props,
     will: Option<(String, Vec<u8>, u8, bool, Props)>,
     login: Option<(String, Option<String>)>,
+    proxy_header: String,
 }
 
 impl Connect {
@@ -238,6 +239,7 @@ impl Connect {
             props: vec![],
             will: None,
             login: None,
+            proxy_header: String::new(),
         }
     }
     /// Sets user name and password.
@@ -248,6 +250,11 @@ impl Connect {
     /// Sets the user name, without a password.
     pub fn username(mut self, username: &str) -> Self {
         self.login = Some((username.into(), None));
+        self
+    }
+    /// Begins with a PROXY header that names this address.
+    pub fn proxied_for(mut self, address: &str) -> Self {
+        self.proxy_header = format!("PROXY TCP4 {address} 192.0.2.1 4711 1883\r\n");
         self
     }
     pub fn level(mut self, level: Level) -> Self {
@@ -352,7 +359,7 @@ impl Connect {
             last_id: 0,
             by_hand: false,
         };
-        client.send_raw(&self.encode());
+        client.send_raw(&[self.proxy_header.as_bytes(), &self.encode()].concat());
         client
     }
 

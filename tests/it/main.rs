@@ -105,6 +105,7 @@ mod sinks;
 mod slow_readers;
 mod sources;
 mod stored;
+mod strangers;
 mod tenants;
 mod timing;
 mod tls_records;

@@ -68,17 +68,29 @@ pub struct Node {
 }
 
 /// Timers that end or disturb the connection of a client that is merely slow. A test of one of them sets its own value.
-const LONG_TIMERS: [&str; 9] = [
+const LONG_TIMERS: [&str; 7] = [
     "zone.external.idle_timeout",
-    "zone.internal.idle_timeout",
     "zone.external.retry_interval",
     "listener.ssl.external.handshake_timeout",
     "listener.tcp.external.send_timeout",
-    "listener.tcp.internal.send_timeout",
     "listener.ssl.external.send_timeout",
     "listener.ws.external.send_timeout",
     "listener.wss.external.send_timeout",
 ];
+
+/// Most tests use clients without a login. They also have the listener `internal` of EMQ X, which checks nothing.
+const OPEN: &str = "allow_anonymous = true
+acl_nomatch = allow
+zone.internal.allow_anonymous = true
+zone.internal.bypass_auth_plugins = true
+zone.internal.enable_acl = off
+zone.internal.enable_ban = off
+zone.internal.mountpoint = none
+zone.internal.max_inflight = 128
+zone.internal.max_awaiting_rel = 1000
+zone.internal.idle_timeout = 10m
+listener.tcp.internal.zone = internal
+listener.tcp.internal.send_timeout = 10m";
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 /// The nodes of this process that exist.
@@ -115,6 +127,18 @@ impl Node {
 
     /// The same with `prefix` instead of `emqx`.
     pub fn named(prefix: &str) -> Self {
+        let node = Self::with_own_ports(prefix);
+        node.line(OPEN);
+        node.set("listener.tcp.internal", &format!("127.0.0.1:{}", node.port(1)));
+        node
+    }
+
+    /// Creates a node that admits only the clients that the shipped files admit.
+    pub fn as_shipped() -> Self {
+        Self::with_own_ports("emqx")
+    }
+
+    fn with_own_ports(prefix: &str) -> Self {
         set_processor_share(NODES.fetch_add(1, Ordering::Relaxed) + 1);
         let ports = reserve_ports();
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -144,10 +168,8 @@ impl Node {
             node.set("mqtt.session_groups", "12");
         }
         LONG_TIMERS.iter().for_each(|key| node.set(key, "10m"));
-        for (i, key) in
-            ["tcp.external", "tcp.internal", "ssl.external", "ws.external", "wss.external"].iter().enumerate()
-        {
-            node.set(&format!("listener.{key}"), &format!("127.0.0.1:{}", base + i as u16));
+        for (i, protocol) in [(0, "tcp"), (2, "ssl"), (3, "ws"), (4, "wss")] {
+            node.set(&format!("listener.{protocol}.external"), &format!("127.0.0.1:{}", base + i));
         }
         for (plugin, port) in [("management", base + 8), ("dashboard", base + 9)] {
             let line = format!("{plugin}.listener.http = 127.0.0.1:{port}\n");
@@ -476,21 +498,13 @@ pub fn status_line(running: &[&Node], stopped: &[&Node]) -> String {
     }
 }
 
-/// Replaces the shipped lines for sessions by those of EMQ X 4.4: sessions are in memory, and a queue has 1,000 messages.
+/// Gives a node the sessions of EMQ X 4.4: they are in memory, and a queue has 1,000 messages. The other lines of its file win.
 pub fn sessions_of_4_4(node: &Node) {
-    let mut text = fs::read_to_string(node.conf()).expect("the release has etc/emqx.conf");
-    for (shipped, old) in [
-        ("mqtt.session_durability = quorum", ""),
-        ("mqtt.session_alone_after = 3s", ""),
-        ("zone.external.max_mqueue_bytes = 1GB", ""),
-        ("zone.internal.max_mqueue_bytes = 1GB", ""),
-        ("zone.external.max_mqueue_len = 0", "zone.external.max_mqueue_len = 1000"),
-        ("zone.internal.max_mqueue_len = 0", "zone.internal.max_mqueue_len = 10000"),
-    ] {
-        assert!(text.contains(shipped), "{shipped} is not shipped");
-        text = text.replacen(shipped, old, 1);
-    }
-    fs::write(node.conf(), text).expect("etc/emqx.conf can be written");
+    let lines = "mqtt.session_durability = memory\nmqtt.session_alone_after = off\n\
+        zone.external.max_mqueue_len = 1000\nzone.external.max_mqueue_bytes = 0\n\
+        zone.internal.max_mqueue_len = 10000\nzone.internal.max_mqueue_bytes = 0\n";
+    let text = fs::read_to_string(node.conf()).expect("the release has etc/emqx.conf");
+    fs::write(node.conf(), format!("{lines}{text}")).expect("etc/emqx.conf can be written");
 }
 
 /// Stops these nodes at once, and waits until they have ended.

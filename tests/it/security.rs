@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use self::visit::{Outcome, visit};
 use crate::emqx5::installation;
 use crate::http_api::{DASHBOARD, exchange_with, send};
-use crate::live::{has_alarm, remove_lines};
+use crate::live::has_alarm;
 use crate::node::{Node, until};
 
 const CLOSED_ACL: &str = "{allow, all, pubsub, [\"${username}/#\"]}.\n{deny, all}.\n";
@@ -28,13 +28,6 @@ fn store_acl(node: &Node, text: &str) {
     let socket = UnixStream::connect(node.root.join("data/ctl.sock")).unwrap();
     let answer = exchange_with(socket, "Accept: */*", "PUT /api/v4/acl_file", &json!({"text": text}).to_string());
     assert_eq!(answer.json()["code"], 0);
-}
-
-/// Takes out the lines that the shipped file of release 0.4 does not have.
-fn with_file_of_0_4(node: &Node) {
-    for start in ["enable_acl ", "enable_ban ", "zone.internal.enable_ban", "zone.internal.mountpoint"] {
-        remove_lines(node, start);
-    }
 }
 
 #[test]
@@ -61,16 +54,17 @@ fn all_three_commands_name_the_shipped_weaknesses_and_only_strict_fails() {
 }
 
 #[test]
-fn an_older_file_keeps_its_meaning_and_a_listener_that_is_open_by_omission_is_reported() {
-    const ALARM: &str = "open_access/mqtt:tcp:plant";
+fn a_change_names_the_listener_that_does_not_check_it() {
     let mut node = Node::new();
-    with_file_of_0_4(&node);
+    node.line("enable_acl = off\nenable_ban = off\nzone.external.enable_acl = on\nzone.external.enable_ban = on");
     fs::write(node.root.join("etc/acl.conf"), CLOSED_ACL).unwrap();
     node.start();
-    assert!(findings(&node.json(&["security"]), "omission").is_empty());
     let listener = format!("listener.tcp.plant=127.0.0.1:{}", node.port(6));
-    node.ctl(&["conf", "set", &listener]).has("mqtt:tcp:plant is open by omission").has("enable_acl, enable_ban").ok();
-    until("the alarm is raised", || has_alarm(&node, ALARM));
+    node.ctl(&["conf", "set", &listener]).ok();
+    assert_eq!(
+        findings(&node.json(&["security"]), "no_acl")[0]["ports"],
+        json!(["mqtt:tcp:internal", "mqtt:tcp:plant"])
+    );
     assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Unconfined);
     node.ctl(&["banned", "add", "clientid", "x"]).has("NOT IN EFFECT on mqtt:tcp:plant,").ok();
     node.ctl(&["acl", "add", "_all", "t", "pub", "deny"]).has("NOT IN EFFECT on mqtt:tcp:plant,").ok();
@@ -82,7 +76,6 @@ fn an_older_file_keeps_its_meaning_and_a_listener_that_is_open_by_omission_is_re
     assert!(ban("v5").contains("x-warning: the change is not in effect on mqtt:tcp:plant,"));
 
     node.ctl(&["conf", "set", "enable_acl=on", "enable_ban=on"]).ok();
-    until("the alarm ends", || !has_alarm(&node, ALARM));
     assert_eq!(visit(&node, &port(&node, "mqtt:tcp:plant"), "c", None), Outcome::Confined);
     assert_eq!(node.ctl(&["banned", "add", "clientid", "y"]).err, "");
     assert!(!ban("later").contains("x-warning"));
@@ -109,7 +102,7 @@ fn a_password_of_a_client_id_is_reported_if_the_acl_trusts_user_names() {
 fn the_shipped_files_of_this_and_the_last_release_serve_the_mode_of_emqx_5() {
     let node = installation::new();
     assert!(!node.emqx(&["check_conf"]).ok().contains("No effect here"));
-    with_file_of_0_4(&node);
+    fs::write(node.conf(), include_str!("../../crates/config/src/distributed.conf")).unwrap();
     node.emqx(&["check_conf"]).ok();
 }
 
@@ -117,6 +110,7 @@ fn the_shipped_files_of_this_and_the_last_release_serve_the_mode_of_emqx_5() {
 fn a_change_that_listeners_do_not_follow_names_the_cause() {
     let mut node = Node::new();
     node.line("zone.external.allow_anonymous = true\nzone.external.bypass_auth_plugins = true");
+    node.set("zone.external.acl_deny_action", "ignore");
     node.start();
     for (command, cause) in [
         (

@@ -13,7 +13,7 @@ node s3 $n3
 node s4 $n4
 # A second node on the first host, on other client ports.
 make_node "$DIR/second" $other node.cookie=cookie-of-the-lab $(range 6369 6370) listener.tcp.external=2883 \
-	listener.tcp.internal=127.0.0.1:12883 listener.ssl.external=9883 listener.ws.external=9083 listener.wss.external=9084
+	listener.ssl.external=9883 listener.ws.external=9083 listener.wss.external=9084
 second() { LAB_TIMEOUT=$COMMAND_LIMIT $NET exec s1 env -C "$DIR/second" WITH_EPMD=1 "$@"; }
 names() { $NET exec "$1" epmd -names 2>&1 | sed 1d | sort; }
 

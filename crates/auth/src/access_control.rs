@@ -84,8 +84,8 @@ impl AccessControl {
     /// # Errors
     /// The file cannot be read, or contains a line that is not a rule.
     pub fn prepare_rules(&self, settings: &Settings) -> Result<Sources, String> {
-        let rules = acl_file(settings).as_deref().map(read_rules_and_log_warnings).transpose()?.unwrap_or_default();
         let current = self.sources();
+        let rules = read_rules(settings, &current)?;
         let named = self.open_named(settings, |known| known.rules().is_none())?;
         let of_plugin = |open: &&Arc<OpenBackEnd>| current.named.iter().all(|source| source.name != open.name());
         let back_ends = current.back_ends.iter().filter(of_plugin).cloned().collect();
@@ -138,6 +138,9 @@ impl AccessControl {
 
     /// Activates new auth sources. Each shard holds its own reference, so the caller must notify the shards afterwards.
     pub fn install_sources(&self, sources: Sources) {
+        if sources.has_external_logins() {
+            self.close(Latch::Logins);
+        }
         sources.back_ends.iter().for_each(|open| open.limiter.set_refuses_on_error(sources.refuses_on_error));
         self.sources.rcu(|current| sources.clone().into_next_generation(current, current.hook.clone()));
     }
@@ -158,6 +161,9 @@ impl AccessControl {
 
     /// Replaces the access hook, and keeps the other auth sources. The caller must notify the shards afterwards.
     pub fn set_hook(&self, hook: Option<Arc<dyn AccessHook>>) {
+        if hook.as_ref().is_some_and(|hook| hook.has_login()) {
+            self.close(Latch::Logins);
+        }
         self.sources.rcu(|current| Sources::clone(current).into_next_generation(current, hook.clone()));
     }
 
@@ -266,13 +272,21 @@ fn check_ban_file(settings: &Settings) -> Result<(), String> {
     settings.access.ban_bootstrap_file.iter().try_for_each(|file| crate::ban_file::read_file(file, 0).map(drop))
 }
 
-/// Returns the path of `acl_file`, or `None` if it is not set or [`FILE_MODULE`] is off.
+/// Returns the path of `acl_file`, or `None` if [`FILE_MODULE`] is off.
 pub fn acl_file(settings: &Settings) -> Option<PathBuf> {
-    settings.access.acl_file.clone().filter(|_| settings.modules.acl_internal)
+    settings.modules.acl_internal.then(|| settings.access.acl_file.clone())
 }
 
-fn read_rules_and_log_warnings(file: &Path) -> Result<RuleFile, String> {
-    let mut file = acl_file::read(file)?;
+/// Reads `acl_file`. An installation without that line may lack the file, but a running node does not give up the rules of a lost one.
+fn read_rules(settings: &Settings, current: &Sources) -> Result<RuleFile, String> {
+    let Some(path) = acl_file(settings) else { return Ok(RuleFile::default()) };
+    if settings.values.text("acl_file").is_none() && !path.exists() {
+        let shipped = acl_file::parse(config::shipped::ACL).expect("the shipped rules are valid");
+        if current.rules_path.is_none() || current.rules.digest() == shipped.digest() {
+            return Ok(shipped);
+        }
+    }
+    let mut file = acl_file::read(&path)?;
     for warning in std::mem::take(&mut file.warnings) {
         tracing::warn!("{warning}");
     }

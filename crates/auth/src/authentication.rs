@@ -9,6 +9,7 @@ use platform::Clock;
 
 use crate::access_control::AccessControl;
 use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
+use crate::lists::Latch;
 use crate::method::{Answer, CheckOutcome, CheckWork, Comparison, Denial, LoginRequest, Method};
 use crate::methods::built_in::refusal;
 use crate::sources::Sources;
@@ -185,7 +186,7 @@ impl Sources {
             let grant = if is_certified && !zone.bypass_auth_plugins { self.mark_external(None) } else { None };
             return self.allow_known(grant, request);
         }
-        let allow_unknown = admits_unknown(zone, username);
+        let allow_unknown = self.admits_unknown(request, zone);
         if zone.bypass_auth_plugins {
             let text = || "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.".into();
             let verdict = if allow_unknown { Verdict::Allow } else { Verdict::Deny };
@@ -243,7 +244,13 @@ impl Sources {
             }
             Ok(Answer::Unknown) => {
                 trail.record_step(DecisionSource::User, None, explain::describe_unknown_user);
-                let text = || "allow_anonymous is off: clients that have no password here stay out.".into();
+                let text = || match zone.allow_anonymous {
+                    AnonymousPolicy::Auto => {
+                        "Clients without a login get in only from this host, and only until the first login exists."
+                            .into()
+                    }
+                    _ => "allow_anonymous is off: clients that have no password here stay out.".into(),
+                };
                 trail.record_step(DecisionSource::Zone, Some(Verdict::Deny), text);
                 if self.asks_back_end(zone) {
                     self.refuse_bad_credentials(request, zone)
@@ -283,6 +290,29 @@ impl Sources {
         let verdict = if outcome.is_ok() { Verdict::Allow } else { Verdict::Deny };
         trail.record_step(DecisionSource::User, Some(verdict), || text.into());
         outcome.map_or_else(Decision::Deny, |grant| self.allow_verified(grant, request))
+    }
+
+    /// True if `allow_anonymous` admits a client that no method knows.
+    fn admits_unknown(&self, request: &LoginRequest<'_>, zone: &Zone) -> bool {
+        match zone.allow_anonymous {
+            AnonymousPolicy::Auto => request.peer.ip().to_canonical().is_loopback() && self.has_no_logins(),
+            AnonymousPolicy::Allow => true,
+            AnonymousPolicy::WithoutUsername => request.username.is_none_or(str::is_empty),
+            AnonymousPolicy::Deny | AnonymousPolicy::QuickDeny => false,
+        }
+    }
+
+    /// True if the cluster has never had a user, a login source or a tenant.
+    pub fn has_no_logins(&self) -> bool {
+        !self.has_external_logins() && !self.lists.read().is_closed(Latch::Logins)
+    }
+
+    /// Returns what to do about a failed login, unless the operator has set `allow_anonymous`. It tells nothing about the user.
+    pub fn advice_for_refusal(&self, zone: &Zone) -> Option<&'static str> {
+        (zone.allow_anonymous == AnonymousPolicy::Auto).then(|| match self.has_no_logins() {
+            true => "Only programs on the host of the broker get in without a login. Add a user there: flockmq users add NAME PASSWORD",
+            false => "The login is missing or wrong. The operator adds a user by: flockmq users add NAME PASSWORD",
+        })
     }
 
     fn asks_back_end(&self, zone: &Zone) -> bool {
@@ -397,15 +427,6 @@ impl Sources {
         let named = zone.auth_sources.iter().filter_map(of_name);
         let all = self.methods.iter().filter(|method| zone.auth_sources.is_empty() && method.listener().is_none());
         named.chain(all).map(|method| &**method)
-    }
-}
-
-/// True if `allow_anonymous` admits a client that no method knows.
-fn admits_unknown(zone: &Zone, username: Option<&str>) -> bool {
-    match zone.allow_anonymous {
-        AnonymousPolicy::Allow => true,
-        AnonymousPolicy::WithoutUsername => username.is_none_or(str::is_empty),
-        AnonymousPolicy::Deny | AnonymousPolicy::QuickDeny => false,
     }
 }
 

@@ -27,7 +27,6 @@ mod reader;
 #[cfg(test)]
 mod reference;
 pub mod secrets;
-mod session_risks;
 mod settings;
 pub mod shipped;
 pub mod ssl_dist;

@@ -54,7 +54,8 @@ impl Values {
         // A zone key that is not set inherits its value from `mqtt.…`, so setting it counts as a change even with the
         // default value.
         let is_added = shipped.is_none() && row.key.contains('$');
-        is_added || (!self.is_as_shipped(key) && self.value_or_default(key, row) != shipped.or(row.default))
+        let usual = shipped.or(row.default);
+        is_added || (!self.has_value_of(key, usual) && self.value_or_default(key, row) != usual)
     }
 
     /// Returns the settings that have an effect and whose value in `files` differs from this one, sorted by key.

@@ -7,9 +7,6 @@ use crate::settings::Settings;
 use crate::values::Values;
 use crate::{lines, shipped};
 
-/// Keys that the shipped file of release 0.4 lacks. That file counts as the shipped one too.
-const ADDED_SINCE_0_4: [&str; 4] = ["enable_acl", "enable_ban", "zone.internal.enable_ban", "zone.internal.mountpoint"];
-
 impl Settings {
     /// Returns the lines of an `etc/emqx.conf` that has all values, also those of plugins, variables and the cluster. Secrets are
     /// in clear text, unless they come from a file of their own.
@@ -47,7 +44,7 @@ pub fn changes_to_shipped_file(text: &str) -> Option<Vec<String>> {
     let values = Values { entries, ..Values::default() };
     let (_, original) = shipped::FILES.iter().find(|(file, _)| *file == "etc/emqx.conf")?;
     let shipped_keys = lines::parse(original, "").settings.into_iter().map(|(key, ..)| key);
-    let removed = shipped_keys.filter(|key| values.text(key).is_none() && !ADDED_SINCE_0_4.contains(&key.as_str()));
+    let removed = shipped_keys.filter(|key| values.text(key).is_none());
     let changed = values.iter().map(|(key, _)| key.to_owned()).filter(|key| !values.is_as_shipped(key));
     Some(changed.chain(removed).chain(parsed.includes.iter().map(|_| "include".to_owned())).collect())
 }

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::groups::{GROUPS, all_rows, file_of};
-use crate::problem::Origin;
-use crate::table::{Effect, Kind, Row, split_words};
-use crate::values::Values;
+use crate::groups::{GROUPS, file_of};
+use crate::table::{Effect, Kind, Row};
 
 const INTRODUCTION: &str = "\
 # Settings
 
 Settings are lines `key = value` in `etc/emqx.conf`, or in the file that a section below names. In a key, `$name` and the like stand for a word
-that you choose. *Default* is the value without a line, *shipped* the value in the files that FlockMQ ships. An environment variable overrides
+that you choose. *Default* is the value without a line. An environment variable overrides
 a line: `EMQX_` and the key in capitals, with `__` for each dot, such as `EMQX_CLUSTER__DISCOVERY=static`. An empty variable removes the line.
 A [value of the cluster](../guide/settings.md) overrides a line too, but no variable.
 
@@ -33,8 +31,8 @@ Settings of EMQ X 4.4 that have no effect in FlockMQ are [at the end](#settings-
 const WITHOUT_EFFECT: &str = "
 ## Settings without an effect
 
-FlockMQ accepts these settings of EMQ X 4.4, so that its files can stay as they are, and ignores them. Behind `=` is the default. The shipped
-value is named if it differs. Each list begins with the reason.
+FlockMQ accepts these settings of EMQ X 4.4, so that its files can stay as they are, and ignores them. Behind `=` is the default.
+Each list begins with the reason.
 ";
 
 /// Returns the text of the page.
@@ -49,7 +47,7 @@ pub fn page() -> String {
                 if group.name != "core" {
                     out.push_str(&format!("In `{}`.\n\n", file_of(group.name)));
                 }
-                out.push_str("| key | type | default | shipped | applies | description |\n|---|---|---|---|---|---|\n");
+                out.push_str("| key | type | default | applies | description |\n|---|---|---|---|---|\n");
             }
             out.push_str(&table_line(row));
         }
@@ -85,25 +83,10 @@ fn kind_name(kind: Kind) -> String {
     }
 }
 
-/// Returns the key and value of each line in the shipped files that belongs to `row`, in file order.
-pub fn shipped_lines(row: &Row) -> Vec<(&'static str, &'static str)> {
-    let mut lines: Vec<_> = Values::shipped().iter_with_origins().filter(|(key, ..)| row.matches(key)).collect();
-    lines.sort_by_key(|(_, _, origin)| if let Origin::Line { line, .. } = origin { *line } else { 0 });
-    lines.into_iter().map(|(key, value, _)| (key, value)).collect()
-}
-
 fn table_line(row: &Row) -> String {
-    let line = |(key, value)| if key == row.key { code_span(value) } else { code_span(&format!("{key} = {value}")) };
-    let lines = shipped_lines(row);
-    let shipped: Vec<String> = match lines[..] {
-        [(_, first), ..] if lines.len() > 5 && lines.iter().all(|(_, value)| *value == first) => {
-            vec![format!("{} for each", code_span(first))]
-        }
-        _ => lines.into_iter().map(line).collect(),
-    };
     let default = row.default.map(code_span).unwrap_or_default();
     let applies = row.applies.as_str().replace('_', " ");
-    let cells = [code_span(row.key), kind_name(row.kind), default, shipped.join("<br>"), applies, row.doc.to_owned()];
+    let cells = [code_span(row.key), kind_name(row.kind), default, applies, row.doc.to_owned()];
     format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
 }
 
@@ -136,21 +119,9 @@ fn no_effect_section(title: &str, is_in: impl Fn(Effect) -> bool) -> String {
     out
 }
 
-/// Returns `key = default`, and the shipped value if it differs.
+/// Returns `key = default`.
 fn list_entry(row: &Row) -> String {
-    let setting = match row.default {
-        Some(default) => code_span(&format!("{} = {default}", row.key)),
-        None => code_span(row.key),
-    };
-    let differing = shipped_lines(row).into_iter().filter(|(_, value)| Some(*value) != row.default);
-    let shipped: Vec<String> = differing.map(|(key, value)| placeholder_words(row, key) + &code_span(value)).collect();
-    if shipped.is_empty() { setting } else { format!("{setting} (shipped: {})", shipped.join(", ")) }
-}
-
-/// Returns the words of `key` that fill the row's placeholders, such as `$name`, each followed by a space.
-fn placeholder_words(row: &Row, key: &str) -> String {
-    let pairs = row.key.split('.').zip(split_words(key));
-    pairs.filter(|(declared, _)| declared.starts_with('$')).map(|(_, word)| format!("{word} ")).collect()
+    code_span(&row.default.map_or_else(|| row.key.to_owned(), |default| format!("{} = {default}", row.key)))
 }
 
 /// Breaks a list entry into lines, never inside of backticks.
@@ -184,6 +155,7 @@ fn code_span(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::all_rows;
 
     #[test]
     fn no_cell_of_a_table_is_long() {

@@ -5,6 +5,9 @@ use std::path::Path;
 /// The cookie of the shipped configuration, which everybody knows.
 pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
 
+/// The text of `etc/acl.conf`.
+pub const ACL: &str = include_str!("../../../release/etc/acl.conf");
+
 macro_rules! shipped {
     ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../../release/", $path)))),*] };
 }

@@ -8,9 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::*;
-use crate::groups::{GROUPS, find_declaration, rows_of};
+use crate::groups::{GROUPS, find_declaration};
 use crate::reader::Reader;
-use crate::reference::shipped_lines;
 
 /// An installation in a temporary directory.
 struct Installation {
@@ -50,11 +49,6 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The active lines of a group's file as EMQ X 4.4.19 distributes it.
-fn shipped(group: &str) -> Vec<(String, String)> {
-    rows_of(group).flat_map(shipped_lines).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
-}
-
 #[test]
 fn every_setting_of_4_4_is_declared_in_its_group() {
     let mut declared = BTreeSet::new();
@@ -68,18 +62,6 @@ fn every_setting_of_4_4_is_declared_in_its_group() {
     // Groups and keys of the schema of EMQ X 4.4.19.
     for key in include_str!("tests/keys-of-4.4.txt").lines() {
         assert!(declared.contains(key), "{key} is missing");
-    }
-}
-
-#[test]
-fn every_shipped_value_has_the_type_of_its_row() {
-    for group in GROUPS.iter() {
-        for row in &group.rows {
-            for (key, value) in shipped_lines(row) {
-                assert!(row.matches(key), "{key}");
-                assert_eq!(value::check(row.kind, value), Ok(()), "{key} = {value}");
-            }
-        }
     }
 }
 
@@ -155,83 +137,67 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
     }
 }
 
+fn shipped_file() -> String {
+    fs::read_to_string(repository().join("release/etc/emqx.conf")).unwrap()
+}
+
 #[test]
-fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
-    let lines = |group: &str| -> String {
-        shipped(group).iter().map(|(key, value)| format!("## as shipped\n{key} = {value}\n\n")).collect()
-    };
-    let installation = Installation::with(&lines("core"));
-    for group in GROUPS.iter().filter(|group| group.name != "core") {
-        installation.file(&format!("etc/plugins/{}.conf", group.name), &lines(group.name));
-    }
-    let settings = installation.settings(&[]);
+fn the_shipped_file_is_short_and_opens_its_listeners() {
+    assert!(shipped_file().lines().count() <= 48, "two screens");
+    let settings = load(&repository().join("release"), &Environment::default()).unwrap();
     let open: Vec<String> =
         settings.listeners.iter().map(|listener| format!("{} {}", listener.full_name(), listener.address)).collect();
-    assert_eq!(
-        open,
-        [
-            "mqtt:tcp:external 0.0.0.0:1883",
-            "mqtt:tcp:internal 127.0.0.1:11883",
-            "mqtt:ssl:external 0.0.0.0:8883",
-            "mqtt:ws:external 0.0.0.0:8083",
-            "mqtt:wss:external 0.0.0.0:8084"
-        ]
-    );
-    assert_eq!(settings.node.name, "emqx@127.0.0.1");
-    assert_eq!(settings.cluster.autoclean, Some(Duration::from_secs(300)));
-    let zone = &settings.listeners[0].zone;
-    assert_eq!((zone.name.as_str(), zone.max_inflight, zone.max_awaiting_rel), ("external", Some(32), Some(100)));
-    assert_eq!((zone.allow_anonymous, zone.enable_acl, zone.enable_ban), (AnonymousPolicy::Allow, true, true));
-    assert_eq!(zone.mqueue_default_priority, DefaultPriority::Highest);
-    let durable = Zone {
-        session_durability: crate::SessionDurability::Quorum,
-        max_mqueue_len: None,
-        max_mqueue_bytes: Some(1 << 30),
-        ..Zone::default()
-    };
-    assert_eq!(**zone, durable);
-    assert_eq!(settings.broker.session_alone_after, Some(Duration::from_secs(3)));
-    let inner = &settings.listeners[1].zone;
-    assert_eq!(
-        (inner.max_inflight, inner.max_mqueue_len, inner.max_mqueue_bytes, inner.bypass_auth_plugins),
-        (Some(128), None, Some(1 << 30), true)
-    );
-    assert_eq!(settings.broker.shared_strategy, SharedStrategy::Random);
-    assert_eq!(settings.access.flapping, (30, Duration::from_secs(60), Duration::from_secs(300)));
-    assert_eq!(settings.modules.presence_qos, Some(1));
-    assert!(settings.retainer.enabled);
-    assert_eq!(settings.listeners[2].tls.as_ref().map(|tls| tls.ciphers.len() > 30), Some(true));
+    let ports = [("tcp", 1883), ("ssl", 8883), ("ws", 8083), ("wss", 8084)];
+    assert_eq!(open, ports.map(|(protocol, port)| format!("mqtt:{protocol}:external 0.0.0.0:{port}")));
+    assert_eq!(Installation::with(&shipped_file()).settings(&[]).values.without_effect(), []);
 }
 
 #[test]
-fn a_file_without_lines_for_sessions_means_those_of_4_4() {
-    let lines =
-        shipped("core").into_iter().filter(|(key, _)| !key.starts_with("mqtt.session_") && !key.contains("max_mqueue"));
-    let text: String = lines.map(|(key, value)| format!("{key} = {value}\n")).collect();
-    let settings = Installation::with(&text).settings(&[]);
-    let zone = &settings.listeners[0].zone;
-    assert_eq!(**zone, Zone::default());
-    assert_eq!(zone.session_durability, crate::SessionDurability::Memory);
-    assert_eq!((zone.max_mqueue_len, zone.max_mqueue_bytes), (Some(1000), None));
-    assert_eq!(settings.broker.session_alone_after, None);
-}
-
-#[test]
-fn the_files_of_a_release_have_exactly_the_shipped_lines() {
-    let active = |path: &str| -> BTreeSet<(String, String)> {
-        let text = fs::read_to_string(repository().join("release").join(path)).unwrap();
-        let lines = lines::parse(&text, path);
-        assert_eq!(lines.problems, []);
-        lines.settings.into_iter().map(|(key, value, _)| (key, value)).collect()
-    };
-    for group in GROUPS.iter() {
-        let path =
-            if group.name == "core" { "etc/emqx.conf".into() } else { format!("etc/plugins/{}.conf", group.name) };
-        assert_eq!(active(&path), shipped(group.name).into_iter().collect(), "{path}");
+fn an_empty_file_and_the_shipped_one_differ_only_in_the_listeners() {
+    let installation = Installation::with(&shipped_file());
+    let shipped = installation.settings(&[]);
+    for (key, _) in shipped.values.iter() {
+        let parts = ["external", "zone", "keyfile", "certfile", "cacertfile"];
+        let is_of_listener = key.starts_with("listener.") && parts.iter().any(|part| key.ends_with(part));
+        assert!(key == "node.name" || is_of_listener, "{key}");
     }
-    load(&repository().join("release"), &Environment::default()).unwrap();
-    let rules = fs::read_to_string(repository().join("release/etc/acl.conf")).unwrap();
-    assert_eq!(crate::erlang_term::parse(&rules).unwrap().len(), 4);
+    installation.file("etc/emqx.conf", "");
+    let empty = installation.settings(&[]);
+    for listener in &shipped.listeners {
+        assert_eq!(Zone { name: String::new(), ..Zone::clone(&listener.zone) }, *empty.zones[""]);
+    }
+    let rest = |settings: Settings| {
+        let (values, layers) = Default::default();
+        format!("{:#?}", Settings { listeners: Vec::new(), zones: Default::default(), values, layers, ..settings })
+    };
+    assert_eq!(rest(shipped), rest(empty));
+}
+
+#[test]
+fn each_zone_and_gateway_is_protected_without_a_line() {
+    let installation = Installation::with("listener.tcp.a = 1\nlistener.ws.b = 2\nlistener.ws.b.zone = new\n");
+    installation.file("etc/plugins/emqx_coap.conf", "coap.bind.udp.1 = 3\n");
+    installation.file("etc/plugins/emqx_lwm2m.conf", "lwm2m.bind.udp.1 = 4\n");
+    let settings = installation.settings(&[("EMQX_PLUGINS__ENABLED", "emqx_sn,emqx_stomp,emqx_coap,emqx_lwm2m")]);
+    assert_eq!(settings.all_listeners().count(), 6);
+    for Listener { zone, .. } in settings.all_listeners() {
+        assert_eq!((zone.allow_anonymous, zone.enable_acl, zone.enable_ban), (AnonymousPolicy::Auto, true, true));
+        assert_eq!((zone.max_mqueue_len, zone.max_mqueue_bytes), (None, Some(1 << 30)));
+        assert_eq!((zone.session_durability, zone.ignore_loop_deliver), (SessionDurability::Quorum, false));
+    }
+    assert_eq!(settings.broker.session_alone_after, Some(Duration::from_secs(3)));
+    assert!(settings.access.acl_file.ends_with("etc/acl.conf"));
+}
+
+#[test]
+fn the_lines_of_an_older_file_count_and_are_not_reported() {
+    let text = include_str!("distributed.conf");
+    let settings = Installation::with(text).settings(&[]);
+    assert!(settings.values.iter().all(|(key, _)| settings.values.is_as_shipped(key)));
+    assert_eq!(changes_to_shipped_file(text), Some(Vec::new()));
+    assert_eq!(settings.zones["external"].allow_anonymous, AnonymousPolicy::Allow);
+    assert!(settings.values.is_changed("allow_anonymous") && settings.zones["internal"].bypass_auth_plugins);
+    assert!(are_shipped_ciphers(&settings.listeners[2].tls.as_ref().unwrap().ciphers));
 }
 
 #[test]
@@ -249,14 +215,14 @@ fn the_reference_page_is_up_to_date() {
 #[test]
 fn an_empty_file_gives_the_defaults() {
     let settings = Installation::with("").settings(&[]);
-    assert!(!settings.cluster.autoheal);
-    assert_eq!(settings.cluster.autoclean, None);
-    assert_eq!(settings.broker.shared_strategy, SharedStrategy::RoundRobin);
+    assert!(settings.cluster.autoheal);
+    assert_eq!(settings.cluster.autoclean, Some(Duration::from_secs(300)));
+    assert_eq!(Installation::with("cluster.autoclean = off").settings(&[]).cluster.autoclean, None);
+    assert_eq!(settings.broker.shared_strategy, SharedStrategy::Random);
     assert_eq!(settings.node.cookie.reveal(), "emqxsecretcookie");
     assert_eq!(format!("{:?}", settings.node.cookie), "******");
     assert_eq!(settings.listeners.len(), 0);
     assert_eq!(settings.zones[""].max_packet_size, Some(1 << 20));
-    assert_eq!(settings.zones[""].allow_anonymous, AnonymousPolicy::Deny);
     assert_eq!(settings.node.max_memory, MemoryLimit::Share);
     let addresses: Vec<_> = settings.peer_addresses().map(|a| a.to_string()).collect();
     assert_eq!(addresses, ["0.0.0.0:4370"]);

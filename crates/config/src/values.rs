@@ -17,18 +17,28 @@ pub struct Values {
 }
 
 impl Values {
+    /// Returns the active lines of files, which are given by their names and texts.
+    pub(crate) fn parse<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> Values {
+        let mut values = Values::default();
+        for (file, text) in files {
+            for (key, value, line) in lines::parse(text, file).settings {
+                values.entries.insert(key, (value, Origin::Line { file: file.to_owned(), line }));
+            }
+        }
+        values
+    }
+
     /// Returns the active lines of the shipped files.
     pub(crate) fn shipped() -> &'static Values {
-        static SHIPPED: LazyLock<Values> = LazyLock::new(|| {
-            let mut values = Values::default();
-            for &(file, text) in shipped::FILES.iter().filter(|(file, _)| file.contains("/emqx")) {
-                for (key, value, line) in lines::parse(text, file).settings {
-                    values.entries.insert(key, (value, Origin::Line { file: file.to_owned(), line }));
-                }
-            }
-            values
-        });
+        static SHIPPED: LazyLock<Values> =
+            LazyLock::new(|| Values::parse(shipped::FILES.iter().copied().filter(|(file, _)| file.contains("/emqx"))));
         &SHIPPED
+    }
+
+    /// Returns the lines that the files of EMQ X 4.4 and of earlier releases have before anybody edits them.
+    pub(crate) fn distributed() -> &'static Values {
+        static LINES: LazyLock<Values> = LazyLock::new(|| Values::parse([("", include_str!("distributed.conf"))]));
+        &LINES
     }
 
     /// Returns the value of a key that is set.
@@ -97,10 +107,15 @@ impl Values {
         words
     }
 
-    /// Returns true if the key still has its value from the shipped files, so the user has not chosen it.
+    /// Returns true if the key still has the value with which its file came, so the user has not chosen it.
     pub fn is_as_shipped(&self, key: &str) -> bool {
-        let both = self.text(key).zip(Values::shipped().text(key));
-        both.is_some_and(|(mine, shipped)| mine == shipped || Some(mine) == packaged_path(shipped).as_deref())
+        [Values::shipped(), Values::distributed()].iter().any(|original| self.has_value_of(key, original.text(key)))
+    }
+
+    /// Returns true if the key is set to this value, or to the path that a package has for it.
+    pub(crate) fn has_value_of(&self, key: &str, other: Option<&str>) -> bool {
+        let both = self.text(key).zip(other);
+        both.is_some_and(|(mine, other)| mine == other || Some(mine) == packaged_path(other).as_deref())
     }
 }
 

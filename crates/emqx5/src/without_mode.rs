@@ -168,7 +168,7 @@ impl Guard<'_> {
         let is_same = |own: &Path| {
             own == path || own.canonicalize().is_ok_and(|own| path.canonicalize().is_ok_and(|path| path == own))
         };
-        self.0.modules.acl_internal && self.0.access.acl_file.as_deref().is_some_and(is_same)
+        self.0.modules.acl_internal && is_same(&self.0.access.acl_file)
     }
 }
 

@@ -21,9 +21,7 @@ pub(crate) use check::ConvertedAcl;
 use providers::Providers;
 
 /// The settings of every import. They also hold for the listeners and gateways that are added later.
-const FIXED: [(&str, &str); 8] = [
-    ("enable_acl", "on"),
-    ("enable_ban", "on"),
+const FIXED: [(&str, &str); 6] = [
     ("uniform_login_refusal", "on"),
     ("acl_percent_placeholders", "off"),
     ("stomp.allow_anonymous", "auto"),

@@ -227,6 +227,7 @@ fn convert_limits(conf: &Conf, listener: &Listener, out: &mut Conversion) {
     let limit = own.into_iter().chain(global).min();
     let count = limit.map_or(CONNECTIONS_MAX, |(count, _)| count);
     out.set(format!("{}.max_connections", listener.key()), count, limit.map(|(_, place)| place));
+    out.set(format!("{}.max_conn_rate", listener.key()), 0, None);
     if let Some((_, place)) = global.filter(|_| std::ptr::eq(listener, &conf.listeners[0])) {
         out.note(place, "global_max_connections holds for each listener of each node, and not for their sum");
     }

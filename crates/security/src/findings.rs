@@ -20,7 +20,10 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
     if setup.sources.rules_in_force().iter().any(has_username) {
         clients.iter().for_each(|(listener, port)| check_usernames(setup, listener, port, &mut all));
     }
-    for port in clients.iter().map(|(_, port)| port).chain(others).filter(|port| !port.is_local) {
+    // No client can trust a test certificate, so a port for clients has no remedy until the node has a certificate of its own.
+    let has_certificate = crate::secrets::has_own_certificate(setup.settings);
+    let exposed = clients.iter().map(|(_, port)| port).chain(others).filter(|port| !port.is_local);
+    for port in exposed.filter(|port| has_certificate || port.service == Service::Cluster) {
         check_transport(setup.settings, port, &mut all);
     }
     let mut all = all.into_findings();

@@ -5,7 +5,7 @@
 
 mod changes;
 mod findings;
-mod omissions;
+mod open_ports;
 mod ports;
 mod report;
 mod secrets;
@@ -36,7 +36,7 @@ pub struct Setup<'a> {
 pub fn examine(setup: Setup<'_>) -> Report {
     let clients = ports::of_clients(setup);
     let others = ports::of_operators_and_peers(setup.settings);
-    let mut findings = [secrets::findings(setup), omissions::findings(setup.settings, &clients)].concat();
+    let mut findings = [secrets::findings(setup), open_ports::findings(setup.settings, &clients)].concat();
     findings.extend(findings::of_ports(setup, &clients, &others));
     findings.sort_by_key(|finding| finding.alarm.is_none());
     Report {

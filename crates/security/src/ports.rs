@@ -41,7 +41,7 @@ fn is_local(listener: &Listener) -> bool {
     !matches!(listener.address, ListenAddress::Socket(at) if !at.ip().to_canonical().is_loopback())
 }
 
-/// Returns true for a listener like the shipped `internal`, which is meant to admit the programs of its host without checks.
+/// Returns true for a listener like `internal` of EMQ X, which is meant to admit the programs of its host without checks.
 pub(crate) fn is_internal(listener: &Listener) -> bool {
     listener.zone.name == "internal" && is_local(listener)
 }

@@ -22,6 +22,12 @@ impl Report {
         self.findings.iter().filter(|finding| finding.alarm.is_some()).map(Finding::to_string)
     }
 
+    /// Returns a line for each mistake, and for each way in that needs no secret of the operator.
+    pub fn openings(&self) -> impl Iterator<Item = String> {
+        const OPEN: [&str; 5] = ["anonymous", "open_acl", "no_acl", "default_password", "shared_login"];
+        self.findings.iter().filter(|it| it.alarm.is_some() || OPEN.contains(&it.id.as_str())).map(Finding::to_string)
+    }
+
     /// Replaces the findings that depend on stored records by those of the running node.
     pub fn correct_by(&mut self, running: Report) {
         let depends_on_records = |finding: &Finding| match finding.id.as_str() {

@@ -63,7 +63,8 @@ fn default_password(settings: &Settings, kind: AccountKind, name: &str) -> Optio
     (!ports.is_empty()).then(|| Finding::new("default_password", ports, text, remedy))
 }
 
-fn test_certificates(settings: &Settings) -> Vec<Finding> {
+/// Returns the ports that have a certificate file, each with that file and with whether it is a test certificate.
+fn certificates(settings: &Settings) -> impl Iterator<Item = (String, PathBuf, bool)> {
     let mut files: Vec<(String, PathBuf)> = Vec::new();
     files.extend(
         settings
@@ -73,13 +74,21 @@ fn test_certificates(settings: &Settings) -> Vec<Finding> {
     let http = settings.management.listeners.iter();
     files.extend(http.filter_map(|it| Some((it.name.clone(), it.tls.as_ref()?.certfile.clone()))));
     files.extend(ports::cluster_tls(settings).and_then(|tls| Some(("cluster".to_owned(), tls.server.certfile?))));
+    files.into_iter().filter(|(_, file)| file.is_file()).map(|(port, file)| {
+        let issuer = read_certificate_info(&port, &file).map(|certificate| certificate.issuer).unwrap_or_default();
+        (port, file, issuer.ends_with(AUTHORITY) || issuer.ends_with(EMQX_AUTHORITY))
+    })
+}
+
+pub(crate) fn has_own_certificate(settings: &Settings) -> bool {
+    certificates(settings).any(|(.., is_test)| !is_test)
+}
+
+fn test_certificates(settings: &Settings) -> Vec<Finding> {
     let mut all = Merged::default();
-    for (port, file) in files.iter().filter(|(_, file)| file.is_file()) {
-        let issuer = read_certificate_info(port, file).map(|certificate| certificate.issuer).unwrap_or_default();
-        if issuer.ends_with(AUTHORITY) || issuer.ends_with(EMQX_AUTHORITY) {
-            let text = format!("{} is a test certificate", ports::shown(settings, file));
-            all.add("test_certificate", port, text, "replace it by one that your clients trust");
-        }
+    for (port, file, _) in certificates(settings).filter(|(.., is_test)| *is_test) {
+        let text = format!("{} is a test certificate", ports::shown(settings, &file));
+        all.add("test_certificate", &port, text, "replace it by one that your clients trust");
     }
     all.into_findings()
 }

@@ -18,7 +18,8 @@ fn findings(variables: &str) -> Vec<Finding> {
 #[test]
 fn only_probable_mistakes_raise_alarms() {
     let stomp = |more: &str| format!("LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=false {more}");
-    let listener = |more: &str| format!("LISTENER__TCP__NEW=1884 {more}");
+    let internal =
+        "LISTENER__TCP__INTERNAL=11883 LISTENER__TCP__INTERNAL__ZONE=internal ZONE__INTERNAL__ALLOW_ANONYMOUS=true";
     for (variables, expected) in [
         ("", ""),
         ("NODE__COOKIE=emqxsecretcookie", "cookie"),
@@ -26,8 +27,8 @@ fn only_probable_mistakes_raise_alarms() {
         ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=127.0.0.1", ""),
         ("NODE__COOKIE_ACCEPT=old,emqxsecretcookie", "cookie"),
         ("LOADED_PLUGINS=emqx_stomp", ""),
-        ("LOADED_PLUGINS=emqx_stomp ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_stomp"),
-        ("LOADED_PLUGINS=emqx_coap ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_coap"),
+        ("LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=true ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_stomp"),
+        ("LOADED_PLUGINS=emqx_coap ALLOW_ANONYMOUS=true ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_coap"),
         (&stomp(""), ""),
         (&stomp("STOMP__ALLOW_ANONYMOUS=true"), "emqx_stomp"),
         (&stomp("STOMP__ALLOW_ANONYMOUS=false"), "emqx_stomp"),
@@ -36,19 +37,8 @@ fn only_probable_mistakes_raise_alarms() {
         ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__SECRET=own", ""),
         ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__JWKS=http://127.0.0.1/keys", ""),
         ("ALLOW_ANONYMOUS=false", ""),
-        ("LISTENER__TCP__INTERNAL=11883", ""),
-        ("LISTENER__TCP__INTERNAL=11883 ALLOW_ANONYMOUS=false", "internal_zone"),
-        (&listener(""), ""),
-        (&listener("ENABLE_ACL=off"), ""),
-        (&listener("ENABLE_ACL="), "mqtt:tcp:new"),
-        (&listener("ENABLE_BAN="), "mqtt:tcp:new"),
-        (&listener("ZONE__EXTERNAL__ALLOW_ANONYMOUS=false"), "mqtt:tcp:new"),
-        (&listener("ZONE__EXTERNAL__ALLOW_ANONYMOUS=false LISTENER__TCP__NEW__ENABLE_AUTHN=false"), ""),
-        (&listener("ZONE__EXTERNAL__ACL_NOMATCH=deny"), "mqtt:tcp:new"),
-        (&listener("ZONE__EXTERNAL__USE_USERNAME_AS_CLIENTID=true"), "mqtt:tcp:new"),
-        (&listener("ZONE__EXTERNAL__MOUNTPOINT=%u/"), "mqtt:tcp:new"),
-        (&listener("ZONE__EXTERNAL__MOUNTPOINT=%u/ LISTENER__TCP__NEW__MOUNTPOINT=none"), ""),
-        (&listener("MQTT__MOUNTPOINT=%u/"), ""),
+        (&format!("{internal} ALLOW_ANONYMOUS=true"), ""),
+        (internal, "internal_zone"),
     ] {
         let alarms: String = findings(variables).into_iter().filter_map(|finding| finding.alarm).collect();
         assert_eq!(alarms.replace(Finding::ALARM, ""), expected, "{variables}");
@@ -60,9 +50,9 @@ fn each_remedy_ends_its_finding() {
     let acl = |rules: &str| format!("ACL__SOURCE__A__TYPE=file ACL__SOURCE__A__RULES={rules}");
     let closed = acl("{deny,all}.");
     for (id, cause, remedy) in [
-        ("anonymous", "", "ALLOW_ANONYMOUS=false LISTENER__TCP__INTERNAL="),
-        ("no_acl", "", "ZONE__INTERNAL__ENABLE_ACL=on"),
-        ("no_bans", "", "ZONE__INTERNAL__ENABLE_BAN=on"),
+        ("anonymous", "ALLOW_ANONYMOUS=true", "ALLOW_ANONYMOUS=auto"),
+        ("no_acl", "ENABLE_ACL=off", "ENABLE_ACL=on"),
+        ("no_bans", "ENABLE_BAN=off", "ENABLE_BAN=on"),
         ("open_acl", "ACL_NOMATCH=deny", &closed),
         ("open_acl", &acl("{allow,all,subscribe,[\"#\"]}.\n{deny,all}."), &closed),
         ("forged_address", &acl("{allow,{ipaddr,\"127.0.0.1\"}}.\n{deny,all}."), &closed),

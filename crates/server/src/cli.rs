@@ -232,8 +232,7 @@ fn check_conf(install: &Installation) -> ExitCode {
             }
             lines.extend(found.login);
             lines.extend(security_lines(install, &settings));
-            let warnings = [found.warnings, settings.session_risks()].concat();
-            lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
+            lines.extend(found.warnings.iter().map(|line| format!("WARNING: {line}")));
             lines.extend(
                 texts::closed_listeners_message(&without_test_files).lines().map(|line| format!("WARNING: {line}")),
             );

@@ -8,7 +8,7 @@ use config::Settings;
 use integration::record_kinds::RESOURCES;
 use node::{Node, RecordKind};
 
-/// Interval between two checks of the login sources, which announce no change.
+/// Interval between two checks for the latches that a login source or an ACL source has closed, as those announce no change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Repeats [`store`] after each change that can close a latch.

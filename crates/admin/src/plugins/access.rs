@@ -47,9 +47,6 @@ pub(super) fn prepare_hook_servers<'a>(
 
 pub(super) fn prepare_acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let is_on = change.after.modules.acl_internal;
-    if is_on && change.after.access.acl_file.is_none() {
-        return Err("no acl_file is set".to_owned());
-    }
     let sources = admin.node.access_control().prepare_rules(&change.after)?;
     Ok(Box::pin(async move {
         install_auth_sources(admin, sources).await;

@@ -1,6 +1,5 @@
 //! Installs a release of FlockMQ for one load, and joins its nodes.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -12,8 +11,6 @@ use crate::disk::{copy_tree, place_program};
 use crate::ports::node_name;
 use crate::scenarios::Needs;
 
-const QUORUM: &str = "mqtt.session_durability = quorum\n";
-
 /// Returns the command that starts the node. It has the shipped durability and access rules.
 pub(super) fn install(release: &Path, home: &Home, needs: Needs, cookie: &str) -> Fallible<Command> {
     let program = home.path.join("bin/emqx");
@@ -22,10 +19,7 @@ pub(super) fn install(release: &Path, home: &Home, needs: Needs, cookie: &str) -
     copy_tree(&release.join("etc"), &home.path.join("etc"))?;
     let mut lines = settings::emqx(home, needs, cookie);
     lines += "node.dist_use_interface = 127.0.0.1\nzone.external.enable_acl = on\nacl_file = etc/acl.conf\n";
-    let ships_quorum = fs::read_to_string(release.join("etc/emqx.conf"))?.lines().any(|line| line == QUORUM.trim());
-    if needs == Needs::Quorum || ships_quorum && needs != Needs::Memory {
-        lines += QUORUM;
-    }
+    lines += &format!("mqtt.session_durability = {}\n", if needs == Needs::Memory { "memory" } else { "quorum" });
     if needs == Needs::ReadCheck {
         lines += "acl_read_check = delivery\n";
         home.write("etc/acl.conf", settings::OUR_ACL)?;

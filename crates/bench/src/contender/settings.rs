@@ -22,6 +22,7 @@ pub(super) fn emqx(home: &Home, needs: Needs, cookie: &str) -> String {
         format!(
             "listener.{kind}.external = 127.0.0.1:{port}\n\
              listener.{kind}.external.max_connections = 200000\n\
+             listener.{kind}.external.max_conn_rate = 1000000\n\
              listener.{kind}.external.nodelay = true\n\
              listener.{kind}.external.zone = external\n"
         )

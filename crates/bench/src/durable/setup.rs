@@ -166,6 +166,7 @@ impl Setup {
              mqtt.session_durability = {durability}\n\
              listener.tcp.external = 127.0.0.1:{port}\n\
              listener.tcp.external.max_connections = 100000\n\
+             listener.tcp.external.max_conn_rate = 100000\n\
              listener.tcp.external.zone = external\n\
              zone.external.max_inflight = 100\n\
              zone.external.max_mqueue_len = 0\n\
@@ -180,7 +181,7 @@ impl Setup {
         Ok(())
     }
 
-    /// Copies the settings of the installation, and moves all listeners to free ports on loopback. The shipped limit of the
+    /// Copies the settings of the installation, and moves all listeners to free ports on loopback. The default limit of the
     /// connect rate would only delay the start of a load.
     fn write_shipped_settings(&self, home: &Path, own: Ports) -> Fallible<()> {
         let release = self.program.ancestors().nth(2).ok_or("the program is in no installation")?;
@@ -191,7 +192,7 @@ impl Setup {
             fs::write(&file, fs::read_to_string(&file)? + "\n" + lines)
         };
         let (name, Ports { plain, tls, web }) = (node_name(own), own);
-        let Ports { plain: internal, web: secure_web, tls: spare } = Ports::free()?;
+        let Ports { web: secure_web, tls: spare, .. } = Ports::free()?;
         let (web, api) = if self.has_api { (spare, web) } else { (web, 0) };
         let settings = format!(
             "node.name = {name}\n\
@@ -201,7 +202,7 @@ impl Setup {
              cluster.discovery = manual\n\
              listener.tcp.external = 127.0.0.1:{plain}\n\
              listener.tcp.external.max_conn_rate = 100000\n\
-             listener.tcp.internal = 127.0.0.1:{internal}\n\
+             allow_anonymous = true\n\
              listener.ssl.external = 127.0.0.1:{tls}\n\
              listener.ws.external = 127.0.0.1:{web}\n\
              listener.wss.external = 127.0.0.1:{secure_web}\n"

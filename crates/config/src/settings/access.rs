@@ -15,8 +15,8 @@ settings! {
     /// Settings of authentication and ACL that count for the whole node.
     #[derive(Debug, Clone)]
     pub struct Access(reader) @ AtOnce {
-        /// File of access rules.
-        acl_file: Option<PathBuf> = optional(path), ["acl_file": Text];
+        /// File of access rules. Without this line and this file, the rules of the shipped file count.
+        acl_file: PathBuf = path, ["acl_file": Text = "etc/acl.conf"];
         /// Gateways that ask the named sources of authentication for `mqtt`, unless they have their own: `stomp`, `mqttsn`, `coap`,
         /// `lwm2m`. With `EMQX_COMPAT=5` these are the gateways that the configuration does not name.
         auth_gateways: Vec<String> = read_gateway_names, ["auth_gateways": Text = "none" @ NewConnections];

@@ -47,14 +47,14 @@ settings! {
         /// for the other node. A value of up to 10 s is that for a silent node: it is shorter for a process that has ended, and longer for
         /// a stalled disk.
         session_alone_after: Option<Duration> = |it| (!it.has_value("off")).then(|| duration(it)),
-            ["mqtt.session_alone_after": DurationOr["off"] = "off" @ Restart];
+            ["mqtt.session_alone_after": DurationOr["off"] = "3s" @ Restart];
         /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
         session_move_rate: Option<u64> = nonzero(bytes), ["mqtt.session_move_rate": ByteSize = "100MB" @ Restart];
         /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
         session_quorum_wait: Option<Duration> = Zone::read_by_name(reader, "").session_quorum_wait;
         /// Choice of the member of a shared group that gets a message.
         shared_strategy: SharedStrategy = read_shared_strategy,
-            ["broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "round_robin"];
+            ["broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "random"];
         /// `broker.shared_subscription_strategy` for one group.
         shared_strategy_of: BTreeMap<String, SharedStrategy> = group_strategies,
             ["broker.$name.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"]];

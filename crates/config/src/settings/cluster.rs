@@ -20,11 +20,11 @@ settings! {
         /// Method by which nodes find one another: manual, static, mcast, dns, etcd or k8s. With manual, a node joins only by
         /// `emqx_ctl cluster join`.
         discovery: Discovery = read_discovery, ["cluster.discovery": Atom = "manual"];
-        /// Time after which the cluster forgets a member that is down. The member can come back with its data. Without this line
+        /// Time after which the cluster forgets a member that is down. The member can come back with its data. With `off`
         /// absent members are kept forever.
-        autoclean: Option<Duration> = optional(duration), ["cluster.autoclean": Duration];
+        autoclean: Option<Duration> = |it| (!it.has_value("off")).then(|| duration(it)), ["cluster.autoclean": DurationOr["off"] = "5m"];
         /// Joins the sides of a network partition when it ends. off: they stay apart until `emqx_ctl cluster heal`.
-        autoheal: bool = flag, ["cluster.autoheal": Flag = "off"];
+        autoheal: bool = flag, ["cluster.autoheal": Flag = "on"];
         /// Maximum time for which a starting node delays clients while it looks for its cluster.
         join_wait: Duration = duration, ["cluster.join_wait": Duration = "5s"];
         /// Transport between nodes: TCP over IPv4, TCP over IPv6, or TLS. All nodes of a cluster need the same.

@@ -42,9 +42,9 @@ settings! {
             "listener.quic.$name": Listen
         ];
         /// Maximum number of clients that are connected through this listener.
-        max_connections: usize = number, ["listener.{tcp,ssl,ws,wss,quic}.$name.max_connections": Integer = "1024"];
-        /// Maximum number of clients that connect per second.
-        max_conn_rate: Option<u32> = nonzero(number), ["listener.{tcp,ssl,ws,wss,quic}.$name.max_conn_rate": Integer];
+        max_connections: usize = number, ["listener.{tcp,ssl,ws,wss,quic}.$name.max_connections": Integer = "1024000"];
+        /// Maximum number of clients that connect per second; 0 is no limit. It also bounds the guessing of passwords.
+        max_conn_rate: Option<u32> = nonzero(number), ["listener.{tcp,ssl,ws,wss,quic}.$name.max_conn_rate": Integer = "1000"];
         /// The zone, with the settings that this listener has in place of the zone's.
         zone: Arc<Zone> = |it| read_listener_zone(it, zones), {
             /// Zone of the clients of this listener.

@@ -7,7 +7,7 @@ use super::back_ends::is_back_end;
 use super::monitoring::PushGateway;
 use super::rewriting::Rewriting;
 use crate::environment::Environment;
-use crate::reader::{Reader, Setting, duration, flag, list, nonzero, number};
+use crate::reader::{Reader, Setting, duration, flag, list, nonzero, number, string};
 use crate::switches::{EnabledList, EnabledListFile, EnabledState};
 use crate::table::{Row, rows, settings};
 use crate::value::{check_between, check_not_negative};
@@ -20,16 +20,16 @@ settings! {
         /// name in `plugins.loaded_file` or `modules.loaded_file` wins; a load or an unload writes such a line.
         presets: BTreeMap<String, bool> = read_presets, ["plugins.preset.$name": Flag];
         /// File that lists the modules and whether they are on.
-        module_file: EnabledListFile = |it| locate_enabled_list_file(it, "data/loaded_modules", MODULES, presets_of(&presets, is_module), environment.list_items("EMQX_LOADED_MODULES")),
-            ["modules.loaded_file": Text @ Restart];
+        module_file: EnabledListFile = |it| locate_enabled_list_file(it, MODULES, presets_of(&presets, is_module), environment.list_items("EMQX_LOADED_MODULES")),
+            ["modules.loaded_file": Text = "data/loaded_modules" @ Restart];
         /// The list of modules.
         loaded: EnabledList = running.filter(|it| it.module_file.presets == module_file.presets).map_or_else(|| read_enabled_list(reader, &module_file), |it| it.loaded.clone());
         /// The file of the list of plugins. The loader reads the directory, before there are any settings.
-        plugin_file: EnabledListFile = |[_directory, it]| locate_enabled_list_file(it, "data/loaded_plugins", PLUGINS, presets_of(&presets, |name| !is_module(name)), environment.list_items("EMQX_LOADED_PLUGINS")), {
+        plugin_file: EnabledListFile = |[_directory, it]| locate_enabled_list_file(it, PLUGINS, presets_of(&presets, |name| !is_module(name)), environment.list_items("EMQX_LOADED_PLUGINS")), {
             /// Directory of the configuration files of the plugins. With `none` in `etc/emqx.conf`, that file has their settings too.
-            "plugins.etc_dir": Text @ Restart;
+            "plugins.etc_dir": Text = "etc/plugins/" @ Restart;
             /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
-            "plugins.loaded_file": Text @ Restart;
+            "plugins.loaded_file": Text = "data/loaded_plugins" @ Restart;
         };
         /// Plugins that are loaded beside those of `plugins.loaded_file`, separated by commas, such as `emqx_auth_jwt`.
         enabled: Vec<String> = plugin_names, ["plugins.enabled": Text];
@@ -136,12 +136,11 @@ const SUPPORTED: &[&str] = &[
 /// container image of EMQ X 4.4.
 fn locate_enabled_list_file(
     setting: &Setting,
-    usual: &str,
     shipped: &'static [(&'static str, bool)],
     presets: BTreeMap<String, bool>,
     forced: impl Iterator<Item = String>,
 ) -> EnabledListFile {
-    let shown = setting.text().unwrap_or(usual).to_owned();
+    let shown = string(setting);
     let path = setting.reader.root.join(&shown);
     EnabledListFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect(), presets }
 }

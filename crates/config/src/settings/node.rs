@@ -59,7 +59,7 @@ settings! {
         /// First and last port for peers in epmd mode.
         dist_listen: (u16, u16) = port_range, {
             /// First port that this node tries for its peers, if `WITH_EPMD` is set.
-            "node.dist_listen_min": Integer where check_between::<1, 65_535>;
+            "node.dist_listen_min": Integer = "6369" where check_between::<1, 65_535>;
             /// Last port that this node tries for its peers, if `WITH_EPMD` is set.
             "node.dist_listen_max": Integer where check_between::<1, 65_535>;
         };
@@ -176,10 +176,10 @@ fn read_interface_address(setting: &Setting, transport: Option<&str>) -> IpAddr 
     if address.is_unspecified() && transport == Some("inet6_tcp") { Ipv6Addr::UNSPECIFIED.into() } else { address }
 }
 
-/// Reads the port range as Erlang does: without a minimum the OS chooses a port; without a maximum only the minimum is used.
+/// Reads the port range as Erlang does: without a maximum only the minimum is used.
 fn port_range([min, max]: &[Setting; 2]) -> (u16, u16) {
     let first = number(min);
-    let last = max.parse(value::number).filter(|_| first != 0).unwrap_or(first);
+    let last = max.parse(value::number).unwrap_or(first);
     max.require(last >= first, "must not be less than node.dist_listen_min");
     (first, last)
 }

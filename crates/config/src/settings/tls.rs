@@ -181,9 +181,9 @@ pub struct RevocationLists {
     pub from_certificates: bool,
 }
 
-/// Returns true if these are the cipher suites of the shipped files.
+/// Returns true if these are the cipher suites in the files of EMQ X 4.4.
 pub fn are_shipped_ciphers(names: &[String]) -> bool {
-    Values::shipped().iter().any(|(key, text)| key.ends_with(".ciphers") && value::split_list(text) == names)
+    Values::distributed().iter().any(|(key, text)| key.ends_with(".ciphers") && value::split_list(text) == names)
 }
 
 pub(super) fn verify_peer(setting: &Setting) -> bool {

@@ -20,9 +20,9 @@ settings! {
         /// Name of the zone; empty for listeners without a zone.
         name: String = name.to_owned();
         /// Checks the access rules for each publish and subscribe.
-        enable_acl: bool = flag, ["zone.$name.enable_acl": Flag else "enable_acl" = "off"];
+        enable_acl: bool = flag, ["zone.$name.enable_acl": Flag else "enable_acl" = "on"];
         /// Refuses banned clients.
-        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag else "enable_ban" = "off" @ UnlessReplicated];
+        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag else "enable_ban" = "on" @ UnlessReplicated];
         /// Bans clients that connect too often (`flapping_detect_policy`).
         enable_flapping_detect: bool = flag, ["zone.$name.enable_flapping_detect": Flag = "off" @ NewConnections];
         /// Ignores user names and passwords: `allow_anonymous` alone accepts or refuses all clients of this zone.
@@ -56,9 +56,9 @@ settings! {
         upgrade_qos: bool = flag, ["zone.$name.upgrade_qos": Flag = "off" @ UnlessReplicated];
         /// Maximum number of unacknowledged QoS 1 and 2 messages to a client; 0 is no limit. A higher number is faster over
         /// networks with a long delay; with a lower one less is repeated after a reconnect.
-        max_inflight: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_inflight": Integer = "0" @ UnlessReplicated];
+        max_inflight: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_inflight": Integer = "32" @ UnlessReplicated];
         /// Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.
-        max_awaiting_rel: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_awaiting_rel": Integer = "0" @ NewConnections];
+        max_awaiting_rel: Option<u16> = nonzero(read_packet_id_count), ["zone.$name.max_awaiting_rel": Integer = "100" @ NewConnections];
         /// Time after which a QoS 2 message no longer waits for its PUBREL.
         await_rel_timeout: Option<Duration> = nonzero(read_whole_seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
         /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect, but
@@ -71,9 +71,9 @@ settings! {
         /// Longest session expiry interval that an MQTT 5.0 client gets. Without this line there is no limit.
         max_session_expiry_interval: Option<Duration> = optional(read_whole_seconds), ["zone.$name.max_session_expiry_interval": Seconds @ NewConnections];
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
-        max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000" @ UnlessReplicated];
+        max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "0" @ UnlessReplicated];
         /// Maximum size of the messages in that queue; 0 is no limit.
-        max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "0" @ UnlessReplicated];
+        max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "1GB" @ UnlessReplicated];
         /// Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.
         max_mqueue_qos0_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_qos0_len": Integer = "10000" @ UnlessReplicated];
         /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
@@ -84,7 +84,7 @@ settings! {
         mqueue_priorities: Vec<(String, u8)> = read_with_parser(parse_topic_priorities), ["zone.$name.mqueue_priorities": Text = "none" @ UnlessReplicated];
         /// Position of topics without a priority: before or after all others.
         mqueue_default_priority: DefaultPriority = choice_converter([DefaultPriority::Highest, DefaultPriority::Lowest]),
-            ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "lowest" @ UnlessReplicated];
+            ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "highest" @ UnlessReplicated];
         /// Queues QoS 0 messages too.
         mqueue_store_qos0: bool = flag, ["zone.$name.mqueue_store_qos0": Boolean = "true" @ UnlessReplicated];
         /// `MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for
@@ -109,10 +109,10 @@ settings! {
         /// Time without congestion after which that alarm ends.
         conn_congestion_min_alarm_sustain_duration: Duration = duration,
             ["zone.$name.conn_congestion.min_alarm_sustain_duration": Duration = "1m"];
-        /// Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if
-        /// its client id has a password. `without_username` accepts only those that send no user name.
-        allow_anonymous: AnonymousPolicy = choice_converter([AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny, AnonymousPolicy::WithoutUsername]),
-            ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny", "without_username"] else "allow_anonymous" = "false" @ NewConnections];
+        /// Accepts clients that no authentication method knows. `auto`: only from this host, until the cluster has a user, a login source
+        /// or a tenant. `without_username`: only if they send no user name. `false_quick_deny` refuses every client without a user name.
+        allow_anonymous: AnonymousPolicy = choice_converter([AnonymousPolicy::Auto, AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny, AnonymousPolicy::WithoutUsername]),
+            ["zone.$name.allow_anonymous": OneOf["auto", "true", "false", "false_quick_deny", "without_username"] else "allow_anonymous" = "auto" @ NewConnections];
         /// Answer to a publish or subscribe that no access rule matches.
         acl_nomatch: Verdict = choice_converter([Verdict::Allow, Verdict::Deny]),
             ["zone.$name.acl_nomatch": OneOf["allow", "deny"] else "acl_nomatch" = "deny"];
@@ -175,7 +175,7 @@ settings! {
         /// again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is
         /// acknowledged when it is there.
         session_durability: SessionDurability = choice_converter([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
-            ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "memory" @ Restart];
+            ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "quorum" @ Restart];
         /// Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries
         /// again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on
         /// alone.
@@ -185,7 +185,7 @@ settings! {
         exclusive_subscription: bool = flag,
             ["zone.$name.exclusive_subscription": Boolean else "mqtt.exclusive_subscription" = "false"];
         /// Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.
-        ignore_loop_deliver: bool = flag, ["zone.$name.ignore_loop_deliver": Boolean else "mqtt.ignore_loop_deliver" = "true" @ NewConnections];
+        ignore_loop_deliver: bool = flag, ["zone.$name.ignore_loop_deliver": Boolean else "mqtt.ignore_loop_deliver" = "false" @ NewConnections];
         /// Refuses names, topics and filters with characters that MQTT advises against, such as control characters.
         strict_mode: bool = flag, ["zone.$name.strict_mode": Boolean = "false" else "mqtt.strict_mode" = "false"];
         /// Response information for MQTT 5.0 clients that request it.
@@ -281,18 +281,13 @@ impl Zone {
     }
 }
 
-/// Settings whose shipped value in FlockMQ differs from the default value that EMQ X 4.4.19 uses.
-const CHANGED_SINCE_4_4: [&str; 3] =
-    ["mqtt.session_durability", "zone.external.max_mqueue_len", "zone.external.max_mqueue_bytes"];
-
 impl Default for Zone {
-    /// Returns the zone `external` of the files that EMQ X 4.4.19 ships.
+    /// Returns a zone for tests and simulations. As in EMQ X 4.4 it admits everybody, and has short queues in memory.
     fn default() -> Self {
-        static EXTERNAL: LazyLock<Zone> = LazyLock::new(|| {
-            let mut values = Values::shipped().clone();
-            values.entries.retain(|key, _| !CHANGED_SINCE_4_4.contains(&key.as_str()));
-            Zone::read_by_name(&Reader::from_values(&values), "external")
-        });
+        const LINES: &str = "allow_anonymous = true\nacl_nomatch = allow\nmqtt.session_durability = memory\n\
+            zone.external.max_mqueue_len = 1000\nzone.external.max_mqueue_bytes = 0\n";
+        static EXTERNAL: LazyLock<Zone> =
+            LazyLock::new(|| Zone::read_by_name(&Reader::from_values(&Values::parse([("", LINES)])), "external"));
         EXTERNAL.clone()
     }
 }
@@ -324,6 +319,8 @@ impl Default for PlaceholderRules {
 /// Treatment of clients that no authentication method knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AnonymousPolicy {
+    /// Local clients are accepted until the cluster has its first login.
+    Auto,
     /// Anonymous clients are accepted.
     Allow,
     /// Anonymous clients are refused.
@@ -504,13 +501,21 @@ fn parse_tcp_keepalive(text: &str) -> Option<[u16; 3]> {
     }
 }
 
-/// Returns a warning for each invalid `tcp_keepalive`. It is no error, because releases without its effect accept any text.
+/// Returns a warning for each line of a zone that has no effect. An invalid `tcp_keepalive` is no error, because EMQ X accepts any text.
 pub(crate) fn warnings(values: &Values) -> Vec<String> {
     let is_invalid = |text: &str| !["none", "off", "false", "0"].contains(&text) && parse_tcp_keepalive(text).is_none();
-    let keys = values.names_under_prefix("zone").into_iter().map(|zone| format!("zone.{zone}.tcp_keepalive"));
-    keys.filter(|key| values.text(key).is_some_and(is_invalid))
-        .map(|key| format!("{key} has no effect: it is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5, from 1,1,1 to 32767,32767,127"))
-        .collect()
+    let mut lines = Vec::new();
+    for zone in values.names_under_prefix("zone") {
+        let own = |setting| values.text(&format!("zone.{zone}.{setting}"));
+        if own("tcp_keepalive").is_some_and(is_invalid) {
+            lines.push(format!("zone.{zone}.tcp_keepalive has no effect: it is neither none nor IDLE,INTERVAL,PROBES such as 240,30,5, from 1,1,1 to 32767,32767,127"));
+        }
+        let durability = own("session_durability").or(values.text("mqtt.session_durability"));
+        if own("mqueue_overflow") == Some("refuse") && durability.is_some_and(|it| it != "quorum") {
+            lines.push(format!("zone.{zone}.mqueue_overflow = refuse has no effect without session_durability = quorum: a full queue drops its oldest message"));
+        }
+    }
+    lines
 }
 
 /// Settings of EMQ X 4.4 without an effect.
@@ -527,7 +532,7 @@ mod tests {
 
     #[test]
     fn a_connection_takes_a_new_value_as_its_row_says() {
-        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse highest local both";
+        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse lowest local both off";
         let before = Zone::read_by_name(&Reader::from_values(&Values::default()), "z");
         for row in Zone::rows() {
             let with = |text: &str| {

@@ -24,7 +24,7 @@ const ALL: &[Key] = &[
     key("max_connections", "max_connections", Form::Integer)
         .or("infinity", UNLIMITED_CONNECTIONS)
         .default(UNLIMITED_CONNECTIONS),
-    key("max_conn_rate", "max_conn_rate", Form::PerSecond).or("infinity", ""),
+    key("max_conn_rate", "max_conn_rate", Form::PerSecond).or("infinity", "0").default("0"),
     key("bytes_rate", "rate_limit", Form::Rate).or("infinity", ""),
 ];
 const MESSAGES: &[Key] = &[key("messages_rate", "rate_limit.conn_messages_in", Form::Rate)];

@@ -34,7 +34,7 @@ const OF_ZONE: &[Key] = &[
     key("session_expiry_interval", "session_expiry_interval", Form::Duration).or("infinity", "4294967295s"),
     key("max_awaiting_rel", "max_awaiting_rel", Form::Integer).or("infinity", "0").default("100"),
     key("await_rel_timeout", "await_rel_timeout", Form::Duration),
-    key("mqueue_default_priority", "mqueue_default_priority", Form::Text),
+    key("mqueue_default_priority", "mqueue_default_priority", Form::Text).default("lowest"),
     key("mqueue_store_qos0", "mqueue_store_qos0", Form::Boolean),
     key("max_mqueue_len", "max_mqueue_len", Form::Integer).or("infinity", "0"),
     key("max_inflight", "max_inflight", Form::Integer).default("32"),
@@ -47,13 +47,9 @@ const BESIDE_MQTT: &[Key] = &[
     key("conn_congestion.enable_alarm", "conn_congestion.alarm", Form::Flag).default("on"),
     key("conn_congestion.min_alarm_sustain_duration", "conn_congestion.min_alarm_sustain_duration", Form::Duration),
 ];
-/// Our values for all installations. The first three are the shipped ones, with which sessions are replicated.
-const FIXED: [(&str, &str); 8] = [
-    ("mqtt.session_durability", "quorum"),
-    ("mqtt.session_alone_after", "3s"),
-    ("zone.default.max_mqueue_bytes", "1GB"),
-    ("enable_acl", "on"),
-    ("enable_ban", "on"),
+/// Our values for all installations.
+const FIXED: [(&str, &str); 4] = [
+    ("broker.shared_subscription_strategy", "round_robin"),
     ("recheck_publishers", "on"),
     ("acl_check_delay_prefix", "off"),
     ("acl_percent_placeholders", "off"),

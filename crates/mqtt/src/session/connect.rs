@@ -182,14 +182,14 @@ pub fn send_auth_packet(
 /// because 3.x has no return code for that [MQTT-3.2.2-6], or if the CONNACK is larger than the client accepts
 /// [MQTT-3.1.2-24].
 pub fn refuse_connect(client: impl Into<ClientCapabilities>, reason: Reason, out: &mut OutputBuffer) {
-    redirect_client(client, reason, None, out);
+    refuse_connect_with(client, reason, None, out);
 }
 
-/// Like [`refuse_connect`], but a client of MQTT 5.0 also gets the Server Reference.
-pub fn redirect_client(
+/// Like [`refuse_connect`], but a client of MQTT 5.0 also gets a property: a Server Reference, or a Reason String.
+pub fn refuse_connect_with(
     client: impl Into<ClientCapabilities>,
     reason: Reason,
-    reference: Option<&str>,
+    property: Option<Property<'_>>,
     out: &mut OutputBuffer,
 ) {
     let ClientCapabilities { version, packet_bytes_max } = client.into();
@@ -199,23 +199,25 @@ pub fn redirect_client(
     );
     if version.is_v5() || !is_violation {
         let reason = reason.or_unspecified(on::CONNACK);
-        send_with_server_reference(reference, packet_bytes_max as usize, out, |properties, bytes| {
+        send_with_optional_property(property, packet_bytes_max as usize, out, |properties, bytes| {
             Connack { session_present: false, reason, properties }.encode(version, bytes);
         });
     }
     out.close(CloseCause::ByServer(reason));
 }
 
-/// Sends a packet with a Server Reference, or without it if the packet would be too large. Returns false if neither fits.
-pub(super) fn send_with_server_reference(
-    reference: Option<&str>,
+/// Sends a packet with a property, or without it if the packet would be too large. Returns false if neither fits.
+pub(super) fn send_with_optional_property(
+    property: Option<Property<'_>>,
     bytes_max: usize,
     out: &mut OutputBuffer,
     write: impl Fn(Properties<'_>, &mut Vec<u8>),
 ) -> bool {
     let mut list = Vec::new();
-    if let Some(reference) = reference.filter(|text| text.len() <= usize::from(u16::MAX)) {
-        Property::ServerReference(reference).write(&mut list);
+    let is_too_long =
+        |it: &Property<'_>| matches!(it, Property::ServerReference(text) if text.len() > usize::from(u16::MAX));
+    if let Some(property) = property.filter(|it| !is_too_long(it)) {
+        property.write(&mut list);
     }
     out.append_packet_within(bytes_max, |bytes| write(Properties::from_trusted_bytes(&list), bytes))
         || out.append_packet_within(bytes_max, |bytes| write(Properties::NONE, bytes))

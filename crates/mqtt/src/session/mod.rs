@@ -23,7 +23,7 @@ use config::Zone;
 pub use ack_queue::AckTicket;
 pub use burst::{Burst, BurstLimits};
 pub use connect::{
-    ClientCapabilities, ConnackParams, check_connect, check_will, redirect_client, refuse_connect, send_auth_packet,
+    ClientCapabilities, ConnackParams, check_connect, check_will, refuse_connect, refuse_connect_with, send_auth_packet,
 };
 pub use encode_cache::EncodeCache;
 pub use inflight::{InflightEntry, InflightState};
@@ -490,9 +490,14 @@ impl Session {
         if self.version().is_v5() {
             let reason = reason.or_unspecified(on::DISCONNECT);
             let bytes_max = self.rules.client_packet_max as usize;
-            let fits = connect::send_with_server_reference(reference, bytes_max, out, |properties, bytes| {
-                Disconnect { reason, properties }.encode(self.version(), bytes);
-            });
+            let fits = connect::send_with_optional_property(
+                reference.map(crate::Property::ServerReference),
+                bytes_max,
+                out,
+                |properties, bytes| {
+                    Disconnect { reason, properties }.encode(self.version(), bytes);
+                },
+            );
             if !fits {
                 out.close(CloseCause::ByServer(Reason::PacketTooLarge));
             }

@@ -2,7 +2,8 @@
 
 use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
 use broker::{ConnInfo, Endpoint, EventKind};
-use mqtt::session::{ClientCapabilities, redirect_client};
+use mqtt::Property;
+use mqtt::session::{ClientCapabilities, refuse_connect_with};
 
 use super::super::authentication;
 use super::super::connect_packet::{self, Admitted};
@@ -204,6 +205,7 @@ impl Worker {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
         let (client_id, username) = (&login.client_id, login.effective_connect().username.unwrap_or("undefined"));
         let has_failed = matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized);
+        let advice = self.advice(at, reason);
         self.report_login(at, login, client_id);
         if has_failed && self.effects.observers.selection.wants_event_kind(EventKind::Authenticated) {
             self.report_authenticated(at, login, client_id, reason, None);
@@ -212,10 +214,16 @@ impl Worker {
         self.shard.count_denied_connect(reason);
         self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
         if has_failed {
-            tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), "a login failed");
+            tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), advice, "a login failed");
         } else {
             tracing::debug!(clientid = client_id, %peer, reason = reason.name(), "a client was refused");
         }
+    }
+
+    /// Returns what a client and the operator can do about a refusal.
+    fn advice(&self, at: u32, reason: Reason) -> Option<&'static str> {
+        let has_failed = matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized);
+        self.sources.advice_for_refusal(&self.conns[at as usize].listener.zone).filter(|_| has_failed)
     }
 
     /// Starts a slow login check on another thread. [`Worker::resume_checked_login`] gets its answer.
@@ -268,7 +276,9 @@ impl Worker {
     fn send_connack_refusal(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
         self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.effective_connect() }, reason);
         let reference = self.shared.service.read().server_reference().filter(|_| reason == Reason::UseAnotherServer);
-        redirect_client(&login.effective_connect(), reason, reference.as_deref(), self.effects.out(ConnId(at)));
+        let property =
+            reference.as_deref().map(Property::ServerReference).or(self.advice(at, reason).map(Property::ReasonString));
+        refuse_connect_with(&login.effective_connect(), reason, property, self.effects.out(ConnId(at)));
         self.close_refused(at, reason, now);
     }
 

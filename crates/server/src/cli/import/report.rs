@@ -58,6 +58,9 @@ pub(super) fn missing_list_notes(settings: &Settings) -> impl Iterator<Item = St
     })
 }
 
+const REPLICATED_SESSIONS: &str = "Persistent sessions are now on the disks of the cluster. From three nodes on, they need a majority of \
+    the nodes. `mqtt.session_durability = memory` keeps them as EMQ X does";
+
 /// Returns advice for the operator if no file or setting says which authentication plugins the old node used.
 pub(super) fn missing_plugins_advice(settings: &Settings, old_data: &Path) -> Option<String> {
     let list = &settings.modules.plugin_file;
@@ -86,8 +89,8 @@ impl ImportReport {
             }
             Err(why) => report.faults.extend(why.lines().map(&shown)),
         }
-        notes.extend(security::examine_files(settings).iter().flat_map(security::Report::warnings));
-        notes.extend(settings.session_risks());
+        notes.extend(security::examine_files(settings).iter().flat_map(security::Report::openings));
+        notes.extend(settings.values.text("mqtt.session_durability").is_none().then(|| REPLICATED_SESSIONS.to_owned()));
         notes.extend(texts::settings_without_effect(settings, |key| !settings.values.is_as_shipped(key)));
         report.notes.extend(notes.iter().map(|note| shown(note)));
         let keys = settings.all_listeners().filter_map(|listener| listener.tls.as_ref());

@@ -145,7 +145,6 @@ pub(super) fn try_start(trial: &Trial, wanted: &WantedSettings, conversion: &Con
     }
     faults.iter().for_each(|why| report.refuse(None, shown(why)));
     notes.extend(security::examine_files(&settings).iter().flat_map(security::Report::warnings));
-    notes.extend(settings.session_risks());
     report.node_notes.extend(notes.iter().map(|note| shown(note)));
     let describe = |it: &config::Listener| format!("{} on {}", it.full_name(), it.address);
     report.listeners = settings.listeners.iter().map(describe).collect();

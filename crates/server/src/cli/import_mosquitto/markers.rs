@@ -26,13 +26,14 @@ pub fn check_start(install: &Installation) -> Result<(), String> {
         return Err(format!("The import from Mosquitto has not finished. Repeat it: {command}"));
     }
     // A container loses the imported settings if only its data directory is a volume.
-    let is_open = |settings: config::Settings| {
-        ["allow_anonymous", "zone.internal.bypass_auth_plugins"].iter().all(|key| settings.values.is_as_shipped(key))
+    let is_shipped = |settings: config::Settings| {
+        settings.values.is_as_shipped("listener.tcp.external.zone")
+            && settings.values.text("uniform_login_refusal").is_none()
     };
     let marker = data_dir.join(FINISHED);
-    if marker.exists() && config::load(&install.root, &install.environment).is_ok_and(is_open) {
+    if marker.exists() && config::load(&install.root, &install.environment).is_ok_and(is_shipped) {
         return Err(format!(
-            "The data of this node was imported from Mosquitto, but {} has the shipped settings, which admit everybody. Restore the \
+            "The data of this node was imported from Mosquitto, but {} has the shipped settings, without its listeners and rules. Restore the \
              directory that the import wrote; in a container it must be a volume. To start without it, delete {}",
             install.root.join("etc").display(),
             marker.display()
