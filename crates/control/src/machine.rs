@@ -66,7 +66,7 @@ impl<D: Driver> Control<D> {
         let (now, discovers) = (driver.now(), setup.discovers);
         let mut fx = Tables::new(driver, shards, FixedState::default().hash_one(setup.seed));
         let node = Machine::new(setup, now, &mut fx)?;
-        let admission = Admission::new(&node, discovers);
+        let admission = Admission::new(discovers);
         let mut control = Control { node, fx, admission, replica_view: None, periodic_at: 0 };
         control.update_admission();
         control.update_replica_view(true);

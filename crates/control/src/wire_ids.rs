@@ -30,18 +30,8 @@ pub const ACCESS: MapId = MapId(2);
 /// Registrations of devices.
 pub const REGISTRATIONS: MapId = MapId(3);
 
-/// The capabilities of this node in a handshake. Release 0.5 has the first five, and still looks for the bits 2 to 4.
-///
-/// | bit | the node |
-/// |---|---|
-/// | 0 | takes part in replicated sessions |
-/// | 1 | answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer |
-/// | 2 | can take part in twelve session groups (ADR 0091) |
-/// | 3 | is of a later release than 0.4 |
-/// | 4 | keeps tenants apart (ADR 0136) |
-/// | 5 | applies the requests of streams and declared queues (ADR 0155) |
-pub const CAPABILITIES: u64 = 0b1_1111 | KNOWS_STREAMS;
-pub const KNOWS_STREAMS: u64 = 1 << 5;
+/// The capabilities of this node in a handshake. Release 0.6 announces these six bits, and expects them of its peers.
+pub const CAPABILITIES: u64 = 0b1_1111 | cluster::bus::handshake::REQUIRED_CAPABILITY;
 
 /// One-way message that carries a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;

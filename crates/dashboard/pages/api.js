@@ -153,7 +153,7 @@ function sentence(word) {
     bad_cookie: t("The cookies differ. Set the same node.cookie on both nodes."),
     already_in_cluster: t("It is a member of this cluster already."),
     name_mismatch: t("Another node answers there, or its name is taken."),
-    incompatible_version: `${t("The versions of the two nodes are not compatible.")} ${t("Upgrade all nodes to 0.5 first, or stop all nodes and start them with this version.")}`,
+    incompatible_version: `${t("The versions of the two nodes are not compatible.")} ${t("Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version.")}`,
     bad_certificate: t("The TLS settings between the nodes do not match."),
     join_in_progress: t("That node is joining a cluster itself. Try again soon."),
     node_not_in_cluster: t("There is no such member, or this node is alone."),

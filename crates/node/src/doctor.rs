@@ -362,7 +362,7 @@ fn explain_probe_error(own: &LocalNode, target: &str, error: &ProbeError) -> (St
         ),
         ProbeError::Version(theirs) if *theirs.end() == 0 => (
             format!("it speaks no version of the protocol that this node, which speaks {ours}, knows"),
-            format!("it may run a release before 0.5. {}", crate::control::UPGRADE_ADVICE),
+            format!("it may run a release before 0.6. {}", crate::control::UPGRADE_ADVICE),
         ),
         ProbeError::Version(theirs) => (
             format!("it speaks versions {} to {} of the protocol, this node {ours}", theirs.start(), theirs.end()),

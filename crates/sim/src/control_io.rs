@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use broker::retained::Retained;
 use broker::routing::routes::Change;
-use cluster::{MapId, NodeId, NodeName, Now, Records, Stamp};
+use cluster::{MapId, NodeId, Now, Records, Stamp};
 use control::wire_ids::RETAINED;
 use control::{Effect, HandoffStatus, RouteVersions};
 
@@ -77,10 +77,6 @@ impl control::Driver for ControlIo {
 
     fn handoff_status(&self) -> HandoffStatus {
         self.life.service.borrow().handoff_status(self.accepts_offer(0))
-    }
-
-    fn is_preceded_by_old_node(&self, _: impl Fn(&NodeName) -> bool) -> bool {
-        false
     }
 
     fn execute(&mut self, effect: Effect<'_>) {

@@ -302,7 +302,7 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
             format!("{node} is the name of another running node, or another node answers there")
         }
         Cause::IncompatibleVersion => format!(
-            "{node} runs a version that this one cannot talk to, such as 0.4. {}",
+            "{node} runs a version that this one cannot talk to, such as 0.5. {}",
             node::control::UPGRADE_ADVICE
         ),
         Cause::BadCertificate => format!("TLS with {node} failed: its certificate or ours was refused"),

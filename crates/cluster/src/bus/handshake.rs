@@ -12,8 +12,7 @@
 //! neither replayed nor reflected. The dialler proves first, so an unverified peer learns nothing that helps to guess the
 //! cookie. Confidentiality is left to TLS; [`Handshake::bind_to_tls_channel`] binds the proofs to its channel.
 //!
-//! Nodes before release 0.5 announce the same protocol version, but are refused (ADR 0078, 0099, 0144). The HELLO of 0.1 and
-//! 0.2 lacks the age of the cluster, and those of 0.3 and 0.4 are known by their capabilities.
+//! Nodes before release 0.6 announce the same protocol version, but lack a capability, and are refused.
 
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
@@ -38,8 +37,8 @@ const MESSAGE_BYTES_MAX: usize = 4_096;
 /// Maximum number of cookies tried.
 pub const COOKIES_MAX: usize = 8;
 
-/// The capabilities that the releases 0.3 and 0.4 announce. A probe before a start announces none in any release.
-const OLD_CAPABILITIES: [u64; 2] = [0b11, 0b111];
+/// The capability that each node has since release 0.6. A probe before a start announces none in any release.
+pub const REQUIRED_CAPABILITY: u64 = 1 << 5;
 
 const HELLO: u8 = 1;
 const PROOF: u8 = 2;
@@ -186,9 +185,8 @@ pub struct Handshake {
     /// The wall clock at the start.
     began_unix: u64,
     binding: Vec<u8>,
-    /// True if the HELLO is that of a release before 0.5.
+    /// True if the HELLO is that of a release before 0.6.
     is_peer_old: bool,
-    required_capabilities: u64,
     refused_old_peer: Option<NodeName>,
 }
 
@@ -247,7 +245,6 @@ impl Handshake {
             began_unix: now.unix,
             binding: Vec::new(),
             is_peer_old: false,
-            required_capabilities: 0,
             refused_old_peer: None,
         }
     }
@@ -304,29 +301,16 @@ impl Handshake {
         (!matches!(self.step, HandshakeStep::Over(_))).then_some(self.give_up_at)
     }
 
-    /// The name of the other node, if the handshake has failed because that node runs a release before 0.5.
+    /// The name of the other node, if the handshake has failed because that node runs a release before 0.6.
     pub fn refused_old_peer(&self) -> Option<&NodeName> {
         self.refused_old_peer.as_ref()
     }
 
-    /// True if the [refused old node](Self::refused_old_peer) has proved the cookie. A dialled node is refused before its proof,
-    /// except in a probe.
-    pub fn is_old_peer_authenticated(&self) -> bool {
-        self.refused_old_peer.is_some() && (self.dialled_name.is_none() || self.purpose == ConnectionPurpose::Probe)
-    }
-
-    /// Refuses a peer that lacks one of these capabilities. A probe announces none, and is accepted.
-    pub fn require(&mut self, capabilities: u64) {
-        self.required_capabilities = capabilities;
-    }
-
     fn refuse_if_old(&mut self, peer: &Peer, out: &mut Vec<u8>) -> Result<(), Cause> {
-        let is_capable =
-            peer.capabilities == 0 || peer.capabilities & self.required_capabilities == self.required_capabilities;
-        if !self.is_peer_old && is_capable {
+        if !self.is_peer_old {
             return Ok(());
         }
-        self.refused_old_peer = self.is_peer_old.then(|| peer.name.clone());
+        self.refused_old_peer = Some(peer.name.clone());
         write_frame(out, REFUSE, |out| put_cause(out, Cause::IncompatibleVersion));
         Err(Cause::IncompatibleVersion)
     }
@@ -433,7 +417,8 @@ impl Handshake {
             return Err(Cause::Myself);
         }
         let purpose = if self.dialled_name.is_some() { Some(self.purpose) } else { purpose };
-        self.is_peer_old = age.is_none() || OLD_CAPABILITIES.contains(&capabilities);
+        let is_starting = capabilities == 0 && self.dialled_name.is_none() && purpose == Some(ConnectionPurpose::Probe);
+        self.is_peer_old = capabilities & REQUIRED_CAPABILITY == 0 && !is_starting;
         standing.birth_shift = age.map_or(0, |age| cluster.creation_time_correction(age, self.began_unix));
         let peer = Peer {
             id,

@@ -289,7 +289,8 @@ impl Harness {
         let Identity { id, name, incarnation, cluster } = host.node.as_ref()?.identity();
         let cookies = vec![host.cookie.as_bytes().to_vec()];
         let standing = host.node.as_ref()?.cluster_rank(self.now(i)).standing;
-        Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities: 0, standing })
+        let capabilities = handshake::REQUIRED_CAPABILITY;
+        Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities, standing })
     }
 
     /// The rank of a node as another one learns it in a handshake.

@@ -1,6 +1,6 @@
 //! The admission of clients while a node changes its cluster, and the steps of that change in the control machine.
 
-use cluster::{DiscoveryMode, Machine, NodeName, WipeReason};
+use cluster::{DiscoveryMode, Machine, WipeReason};
 use mqtt::Now;
 
 use super::driver::Effect;
@@ -14,7 +14,6 @@ pub(super) struct Admission {
     is_closed: bool,
     /// True if an automatic discovery strategy is configured.
     discovers: bool,
-    has_started_alone: bool,
 }
 
 /// Whether the rule engine's rules have arrived after a join. Until they run, acknowledged messages would miss their sinks.
@@ -26,15 +25,14 @@ enum RuleEngineJoinState {
 }
 
 impl Admission {
-    pub fn new(node: &Machine, discovers: bool) -> Admission {
-        let (joined_rules, has_started_alone) = (RuleEngineJoinState::Running, node.members().nth(1).is_none());
-        Admission { waits_for_join: false, joined_rules, is_closed: false, discovers, has_started_alone }
+    pub fn new(discovers: bool) -> Admission {
+        Admission { waits_for_join: false, joined_rules: RuleEngineJoinState::Running, is_closed: false, discovers }
     }
 }
 
 impl<D: Driver> Control<D> {
-    /// True while clients are refused: while this node waits for a join or for old nodes to stop, and after a wipe until the users
-    /// and bans of the new cluster have arrived and its rules are running.
+    /// True while clients are refused: while this node waits for a join, and after a wipe until the users and bans of the new
+    /// cluster have arrived and its rules are running.
     pub fn is_closed(&self) -> bool {
         self.admission.is_closed
     }
@@ -51,11 +49,7 @@ impl<D: Driver> Control<D> {
             own.joined_rules = RuleEngineJoinState::Arrived(Now(driver.now().at));
             driver.execute(Effect::RecordsArrived);
         }
-        // A forgotten old node that keeps probing must not close the members of a working cluster when they restart.
-        let seeks_cluster = own.discovers && own.has_started_alone;
-        let belongs = |name: &NodeName| seeks_cluster || node.members().any(|(it, _)| it.name == *name);
-        let lacks_rules = own.joined_rules != RuleEngineJoinState::Running;
-        let is_closed = own.waits_for_join || lacks_rules || driver.is_preceded_by_old_node(belongs);
+        let is_closed = own.waits_for_join || own.joined_rules != RuleEngineJoinState::Running;
         if std::mem::replace(&mut own.is_closed, is_closed) != is_closed {
             driver.execute(if is_closed { Effect::RefuseClients } else { Effect::AdmitClients { is_alone } });
         }

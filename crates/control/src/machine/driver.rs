@@ -18,8 +18,6 @@ pub trait Driver {
     fn records(&mut self, map: MapId) -> Option<&mut dyn Records>;
     fn route_versions(&mut self) -> RouteVersions;
     fn handoff_status(&self) -> HandoffStatus;
-    /// True if one of these nodes runs a release that cannot share a cluster with this one, and ran before this node.
-    fn is_preceded_by_old_node(&self, is_wanted: impl Fn(&NodeName) -> bool) -> bool;
     fn execute(&mut self, effect: Effect<'_>);
 }
 

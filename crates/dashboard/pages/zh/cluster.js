@@ -492,11 +492,11 @@ export const cluster = {
   "A further failure may stop persistent sessions or lose messages.": "再有故障可能会使持久会话停止或丢失消息。",
   "Sessions are not replicated": "会话未被复制",
   "A member has not answered yet.": "有成员尚未响应。",
-  "A node runs a release before 0.5": "有节点运行 0.5 之前的版本",
-  "It cannot be in a cluster with this version. A node that has started beside it refuses clients.":
-    "它无法与本版本组成集群。在它运行期间启动的节点会拒绝客户端。",
-  "Upgrade all nodes to 0.5 first, or stop all nodes and start them with this version.":
-    "请先把所有节点升级到 0.5，或停止所有节点后再用本版本启动。",
+  "A node runs a release before 0.6": "有节点运行 0.6 之前的版本",
+  "It cannot be in a cluster with this version.":
+    "它无法与本版本组成集群。",
+  "Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version.":
+    "请先把所有节点升级到 0.6，或停止所有节点后再用本版本启动。",
   "A discovered node does not join": "发现的节点没有加入",
   "Its discovery is off or manual, or it cannot reach this node. Its clients get no messages from here.":
     "它的自动发现已关闭或为手动，或者它无法连接本节点。它的客户端收不到这里的消息。",

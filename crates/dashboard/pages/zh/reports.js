@@ -396,11 +396,11 @@ export const reports = {
     "缺少 {nodes}，无法形成多数派。请保留其数据。请启动这些节点或修复网络。若已永久丢失，`emqx_ctl cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
   "This node has no replica of the sessions yet. It waits for {nodes}: start or upgrade these nodes, or remove them":
     "本节点还没有会话副本，正在等待 {nodes}：请启动、升级或移除这些节点",
-  "{node} runs a release before 0.5, which cannot be in a cluster with this version. {+advice}":
-    "{node} 运行 0.5 之前的版本，无法与本版本组成集群。{+advice}",
-  "it may run a release before 0.5. {+advice}": "对方可能运行 0.5 之前的版本。{+advice}",
-  "Upgrade all nodes to 0.5 first, or stop all nodes and start them with this version":
-    "请先把所有节点升级到 0.5，或停止所有节点后再用本版本启动",
+  "{node} runs a release before 0.6, which cannot be in a cluster with this version. {+advice}":
+    "{node} 运行 0.6 之前的版本，无法与本版本组成集群。{+advice}",
+  "it may run a release before 0.6. {+advice}": "对方可能运行 0.6 之前的版本。{+advice}",
+  "Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version":
+    "请先把所有节点升级到 0.6，或停止所有节点后再用本版本启动",
   "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of subscriptions may be lost. This alarm stays until it is cleared: {command}":
     "其他节点在缺少本节点部分消息的情况下继续运行，其中一个是从旧的磁盘副本启动的。本节点将合并队列，消息可能重复或乱序，QoS 2 也不例外。订阅变更可能丢失。此告警须手动解除：{command}",
   "The copies of the sessions on {nodes} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays until it is cleared: {command}":

@@ -117,7 +117,6 @@ pub(super) async fn run_handshake(
     old_nodes: &OldNodes,
 ) -> Result<PeerConnection, Cause> {
     let limit = Duration::from_millis(cluster::bus::handshake::TIME_LIMIT);
-    handshake.require(old_nodes.required_capabilities());
     let running = async {
         let encrypted = wire.is_tls();
         let broken = |e: io::Error| {
@@ -174,7 +173,7 @@ pub(super) async fn run_handshake(
     };
     let result = tokio::time::timeout(limit, running).await.unwrap_or(Err(Cause::TimedOut));
     if let Some(name) = handshake.refused_old_peer() {
-        old_nodes.record(name, handshake.is_old_peer_authenticated());
+        old_nodes.record(name);
     } else if let Ok(connection) = &result {
         old_nodes.forget(&connection.peer.name);
     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use broker::routing::routes::{Change, Interest};
 use cluster::bus::handshake::HandshakeIdentity;
-use cluster::{CommandId, Identity, IncomingRequest, MapId, NodeName, Outcome, RankFactors, Records};
+use cluster::{CommandId, Identity, IncomingRequest, MapId, Outcome, RankFactors, Records};
 use control::wire_ids::CAPABILITIES;
 use control::{Effect, HandoffStatus, RouteVersions};
 use discovery::DiscoveryHandle;
@@ -87,10 +87,6 @@ impl control::Driver for ControlIo {
     fn handoff_status(&self) -> HandoffStatus {
         let has_capacity = self.shared.accepts_offered_session(0);
         self.shared.service.read().handoff_status(has_capacity)
-    }
-
-    fn is_preceded_by_old_node(&self, is_wanted: impl Fn(&NodeName) -> bool) -> bool {
-        self.dialer.bus.old_nodes.any_precedes(self.started, is_wanted)
     }
 
     fn execute(&mut self, effect: Effect<'_>) {

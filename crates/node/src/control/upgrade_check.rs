@@ -1,4 +1,4 @@
-//! Keeps an upgraded node from opening its data while other members still run a release before 0.5 (ADR 0078, 0144).
+//! Keeps an upgraded node from opening its data while other members still run a release before 0.6.
 
 use std::path::Path;
 use std::time::Duration;

@@ -10,10 +10,8 @@ use super::Node;
 use crate::shard::message::ShardCommand;
 
 impl Node {
-    /// Tells the shards the declarations. Each reader has at most one demand in `readers`. While there are declarations, no node of
-    /// release 0.5 is let in.
+    /// Tells the shards the declarations. Each reader has at most one demand in `readers`.
     pub fn set_catalog(&self, catalog: Catalog, readers: &UnboundedSender<Demand>) {
-        self.dialer.bus.old_nodes.refuse_release_0_5(catalog != Catalog::default());
         let catalog = Arc::new(catalog);
         self.shards.iter().for_each(|shard| shard.tell(ShardCommand::SetCatalog(catalog.clone(), readers.clone())));
     }

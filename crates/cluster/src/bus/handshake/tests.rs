@@ -7,7 +7,7 @@ fn local(name: &str, byte: u8, cookies: &[&str]) -> HandshakeIdentity {
         incarnation: u64::from(byte),
         cluster: ClusterId { born_at: 9, id: NodeId([byte; 16]) },
         cookies: cookies.iter().map(|c| c.as_bytes().to_vec()).collect(),
-        capabilities: 0b1_1111,
+        capabilities: 0b11_1111,
         standing: RankFactors::default(),
     }
 }
@@ -64,8 +64,8 @@ fn a_wrong_cookie_is_reported_on_both_sides() {
 }
 
 #[test]
-fn nodes_of_0_3_and_0_4_are_refused_in_both_directions() {
-    for capabilities in [0b11, 0b111] {
+fn nodes_before_0_6_are_refused_in_both_directions() {
+    for capabilities in [0, 0b11, 0b111, 0b1_1111] {
         let (old, new) = (HandshakeIdentity { capabilities, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
         let refused = [(); 2].map(|()| HandshakeProgress::Close(Cause::IncompatibleVersion)).into();
         assert_eq!(run(old.clone(), new.clone(), "b@h", 100), refused);
@@ -74,17 +74,19 @@ fn nodes_of_0_3_and_0_4_are_refused_in_both_directions() {
 }
 
 #[test]
-fn a_node_of_0_5_and_the_probe_before_its_start_are_accepted() {
-    for capabilities in [0b1_1111, 0] {
-        let (old, new) = (HandshakeIdentity { capabilities, ..local("a@h", 1, &["s"]) }, local("b@h", 2, &["s"]));
-        for ends in [run(old.clone(), new.clone(), "b@h", 100), run(new, old, "a@h", 100)] {
-            assert!(matches!(ends, (HandshakeProgress::Done { .. }, HandshakeProgress::Done { .. })), "{ends:?}");
-        }
-    }
+fn the_probe_before_a_start_is_accepted() {
+    let (mut sent, mut answer, now) = (Vec::new(), Vec::new(), Now::default());
+    let starting = HandshakeIdentity { capabilities: 0, ..local("a@h", 1, &["s"]) };
+    let mut dialler = Handshake::dial(starting, name("b@h"), ConnectionPurpose::Probe, [1; 32], now, &mut sent);
+    let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], now);
+    acceptor.receive(&std::mem::take(&mut sent), &mut answer);
+    dialler.receive(&std::mem::take(&mut answer), &mut sent);
+    assert!(matches!(acceptor.receive(&sent, &mut answer), HandshakeProgress::Done { .. }));
+    assert!(matches!(dialler.receive(&answer, &mut sent), HandshakeProgress::Done { .. }));
 }
 
 #[test]
-fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_cookie() {
+fn only_a_dialled_link_names_an_old_node_without_the_cookie() {
     use ConnectionPurpose::{Control, Probe};
     let cases = [
         (true, Control, "s", Cause::IncompatibleVersion),
@@ -96,14 +98,13 @@ fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_coo
         (false, Probe, "other", Cause::BadCookie),
     ];
     for (is_dialler_old, purpose, cookie, cause) in cases {
-        let (mut to_a, mut to_b, now, mut age) = (Vec::new(), Vec::new(), Now::default(), Vec::new());
-        let mut a = Handshake::dial(local("a@h", 1, &["s"]), name("b@h"), purpose, [1; 32], now, &mut Vec::new());
-        let mut b = Handshake::accept(local("b@h", 2, &[cookie]), [2; 32], now);
+        let (mut to_a, mut to_b, now) = (Vec::new(), Vec::new(), Now::default());
+        let (mut a, mut b) = (local("a@h", 1, &["s"]), local("b@h", 2, &[cookie]));
         let old = if is_dialler_old { &mut a } else { &mut b };
-        put_u64(&mut age, 13, old.local.rank().age(now.unix));
-        old.hello = old.hello.strip_suffix(&age[..]).expect("the age is the last field").to_vec();
-        let old_name = old.local.name.clone();
-        a.write_hello(&mut to_b);
+        old.capabilities = 0b1_1111;
+        let old_name = old.name.clone();
+        let mut a = Handshake::dial(a, name("b@h"), purpose, [1; 32], now, &mut to_b);
+        let mut b = Handshake::accept(b, [2; 32], now);
         b.receive(&std::mem::take(&mut to_b), &mut to_a);
         a.receive(&std::mem::take(&mut to_a), &mut to_b);
         let end_of_b = b.receive(&to_b, &mut to_a);
@@ -115,8 +116,6 @@ fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_coo
         assert!(purpose == Probe || end_of_b == HandshakeProgress::Close(cause), "{end_of_b:?}");
         let new = if is_dialler_old { &b } else { &a };
         assert_eq!(new.refused_old_peer(), (cause == Cause::IncompatibleVersion).then_some(&old_name));
-        let has_proof = cause == Cause::IncompatibleVersion && (is_dialler_old || purpose == Probe);
-        assert_eq!(new.is_old_peer_authenticated(), has_proof);
     }
 }
 

@@ -141,9 +141,9 @@ function kinds() {
       more: cluster,
     },
     node_too_old: {
-      title: t("A node runs a release before 0.5"),
-      text: t("It cannot be in a cluster with this version. A node that has started beside it refuses clients."),
-      todo: t("Upgrade all nodes to 0.5 first, or stop all nodes and start them with this version."),
+      title: t("A node runs a release before 0.6"),
+      text: t("It cannot be in a cluster with this version."),
+      todo: t("Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version."),
       more: cluster,
     },
     discovery_needs_join: {
