@@ -353,6 +353,7 @@ fn an_undo_takes_no_secret_to_another_server() {
 fn one_address_cannot_take_all_places_at_a_slow_provider() {
     let (provider, nodes) = start(1, "");
     let node = &nodes[0];
+    node.ctl(&["conf", "set", "node.trusted_proxies", "127.0.0.1"]).ok();
     let (cookie, url) = begin(node);
     let callback = json!({"code": "x", "state": parameter(&url, "state")});
     std::thread::scope(|scope| {

@@ -60,12 +60,14 @@ fn peer(node: &Node, id: &str, headers: &[(&'static str, &str)]) -> String {
 #[test]
 fn the_headers_of_an_http_proxy_set_the_address_of_the_client() {
     let mut node = Node::new();
+    node.set("node.trusted_proxies", "127.0.0.1, 10.0.0.0/24");
     node.start();
-    let cases: [(&[(&str, &str)], &str); 5] = [
+    let cases: [(&[(&str, &str)], &str); 6] = [
         (&[("x-forwarded-for", "10.1.2.3"), ("x-forwarded-port", "4711")], "10.1.2.3:4711"),
         (&[("x-forwarded-for", "fd77::5, 10.0.0.1"), ("x-forwarded-port", "4711, 80")], "fd77::5:4711"),
         (&[("x-forwarded-for", "10.1.2.3")], "10.1.2.3:own"),
-        (&[("x-forwarded-for", "unknown"), ("x-forwarded-port", "99999")], "127.0.0.1:own"),
+        (&[("x-forwarded-for", "unknown"), ("x-forwarded-port", "99999")], "0.0.0.0:own"),
+        (&[("x-forwarded-for", "127.0.0.1, 10.1.2.5")], "10.1.2.5:own"),
         (&[], "127.0.0.1:own"),
     ];
     for (n, (headers, expected)) in cases.iter().enumerate() {
@@ -80,6 +82,31 @@ fn the_headers_of_an_http_proxy_set_the_address_of_the_client() {
     node.start();
     let both = [("x-forwarded-for", "10.1.2.9"), ("x-real-ip", "10.1.2.4"), ("x-forwarded-port", "4711")];
     assert_eq!(peer(&node, "other", &both), "10.1.2.4:own");
+}
+
+#[test]
+fn an_unnamed_proxy_and_a_foreign_page_are_not_local_and_pass_no_ban() {
+    let mut node = Node::new();
+    node.start();
+    let cases: [(&[(&str, &str)], &str); 7] = [
+        (&[("x-forwarded-for", "10.1.2.3"), ("x-forwarded-port", "4711")], "0.0.0.0:own"),
+        (&[("x-forwarded-for", "127.0.0.1")], "0.0.0.0:own"),
+        (&[("forwarded", "for=10.1.2.3")], "0.0.0.0:own"),
+        (&[("x-real-ip", "10.1.2.3")], "0.0.0.0:own"),
+        (&[("origin", "https://shop.example")], "0.0.0.0:own"),
+        (&[("origin", "http://localhost:18083")], "127.0.0.1:own"),
+        (&[], "127.0.0.1:own"),
+    ];
+    for (n, (headers, expected)) in cases.iter().enumerate() {
+        assert_eq!(peer(&node, &format!("c{n}"), headers), *expected, "{headers:?}");
+    }
+    node.ctl(&["banned", "add", "peerhost", "127.0.0.1"]).ok();
+    let mut banned = Wire::on(Web::upgrade_with(connected(&node, 3), cases[0].0).unwrap());
+    banned.send("10 * 'MQTT' 04 02 003c 'banned'").gets("20 02 00 05").ends();
+    node.ctl(&["banned", "del", "peerhost", "127.0.0.1"]).ok();
+    // A line that names the header counts as in EMQ X.
+    node.ctl(&["conf", "set", "listener.ws.external.proxy_address_header", "X-Forwarded-For"]).ok();
+    assert_eq!(peer(&node, "named", cases[0].0), "10.1.2.3:4711");
 }
 
 #[test]

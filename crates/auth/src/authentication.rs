@@ -468,6 +468,7 @@ pub(crate) mod tests {
             username: Some("u"),
             password,
             peer: ([127, 0, 0, 1], 1).into(),
+            is_local: true,
             listener: "mqtt:tcp:external",
             listener_port: 1883,
             cert_pem: None,

@@ -16,6 +16,8 @@ pub struct LoginRequest<'a> {
     pub username: Option<&'a str>,
     pub password: Option<&'a [u8]>,
     pub peer: SocketAddr,
+    /// True for a program or a web page of this host. A client behind a proxy, or a page of another origin, is not local.
+    pub is_local: bool,
     /// The full name of the listener, such as `mqtt:tcp:external`.
     pub listener: &'a str,
     /// Port of the listener.

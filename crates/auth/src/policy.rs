@@ -84,6 +84,7 @@ impl Sources {
             username: stranger.username,
             password: stranger.password.map(str::as_bytes),
             peer: SocketAddr::new(stranger.address, 1),
+            is_local: stranger.address.is_loopback(),
             listener: &listener.full_name(),
             listener_port: listener.address.port(),
             gateway: listener.gateway,

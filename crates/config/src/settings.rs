@@ -17,6 +17,7 @@ pub(crate) mod management;
 pub(crate) mod modules;
 pub(crate) mod monitoring;
 pub(crate) mod node;
+pub(crate) mod proxies;
 pub(crate) mod retainer;
 pub(crate) mod rewriting;
 pub(crate) mod rule_engine;

@@ -173,7 +173,7 @@ impl TcpDriver {
         registry.register(&mut socket, Token(key), Interest::READABLE | Interest::WRITABLE)?;
         self.accepted += 1;
         let machine = Connection::new(SessionId(key as u32), self.settings.clone(), now);
-        let origin = ConnectionOrigin { peer, serial: self.accepted, listener };
+        let origin = ConnectionOrigin { peer, client: peer, serial: self.accepted, listener };
         let handshake_ends_at = now.plus(rules.handshake_timeout.as_millis() as u64);
         self.clients.insert(Client::new(origin, rules.create_stream(socket)?, machine, handshake_ends_at));
         self.serve_client(key, now);

@@ -10,7 +10,7 @@ use crate::proxy::{self, ProxyInfo};
 use crate::socket::Socket;
 use crate::tls::listener::StreamTls;
 use crate::tls::weak::TlsWeaknesses;
-use crate::websocket::{ForwardedAddress, WebSocketRules, WebStream};
+use crate::websocket::{Relay, WebSocketRules, WebStream};
 use crate::wire::Wire;
 
 /// Maximum number of TLS records without data that one [`Stream::read`] handles.
@@ -100,10 +100,10 @@ impl Stream {
         }
     }
 
-    /// Returns the client's address that a proxy has named in the upgrade request. Later calls return `None`.
-    pub fn take_forwarded_address(&mut self) -> Option<ForwardedAddress> {
+    /// Returns the statements of the upgrade request about its client. Later calls return `None`.
+    pub fn take_relay(&mut self) -> Option<Box<Relay>> {
         let Stream::Web(web) = self else { return None };
-        web.take_forwarded_address()
+        web.take_relay()
     }
 
     /// Returns whether the TLS handshake is not done yet.

@@ -5,16 +5,17 @@ mod deflate;
 mod framed;
 #[cfg(test)]
 mod fuzz;
+mod relay;
 mod request;
 mod writer;
 
 use std::io::{self, IoSlice, Write};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::stream::EMPTY_RECORDS_MAX;
 use crate::wire::Wire;
 use framed::OpenWebSocket;
+pub use relay::{PROXY_HEADERS, Relay};
 use request::UpgradeOutcome;
 
 /// Maximum bytes of the upgrade request that one read takes.
@@ -36,6 +37,8 @@ pub struct WebSocketRules {
     /// Headers in which a proxy names the client's address and port. An empty name: the header is ignored.
     pub address_header: String,
     pub port_header: String,
+    /// The hosts from which these headers count.
+    pub proxies: config::TrustedProxies,
     /// Compression for clients that offer it; `None`: off.
     pub compression: Option<config::Deflate>,
     pub content: InnerProtocol,
@@ -66,19 +69,12 @@ pub struct AllowedOrigins {
     pub absence: bool,
 }
 
-/// The address and port of a client, as a proxy has reported them in HTTP headers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ForwardedAddress {
-    pub address: Option<IpAddr>,
-    pub port: Option<u16>,
-}
-
 /// MQTT over WebSocket, as in §6 of MQTT 5.0.
 pub struct WebStream {
     wire: Wire,
     state: WebStreamState,
-    /// The address that a proxy has named in the upgrade request, until it is taken.
-    forwarded: Option<ForwardedAddress>,
+    /// The statements of the upgrade request about its client, until they are taken.
+    relay: Option<Box<Relay>>,
 }
 
 enum WebStreamState {
@@ -95,7 +91,7 @@ enum WebStreamState {
 impl WebStream {
     /// Creates a stream that awaits the upgrade request on `wire`.
     pub fn new(wire: Wire, rules: Arc<WebSocketRules>) -> WebStream {
-        WebStream { wire, state: WebStreamState::Upgrading { rules, head: Vec::new() }, forwarded: None }
+        WebStream { wire, state: WebStreamState::Upgrading { rules, head: Vec::new() }, relay: None }
     }
 
     pub fn mark_authenticated(&mut self) {
@@ -104,9 +100,8 @@ impl WebStream {
         }
     }
 
-    /// Takes the address that a proxy has named in the upgrade request.
-    pub fn take_forwarded_address(&mut self) -> Option<ForwardedAddress> {
-        self.forwarded.take()
+    pub fn take_relay(&mut self) -> Option<Box<Relay>> {
+        self.relay.take()
     }
 
     /// See [`crate::stream::Stream::may_have_buffered_input`].
@@ -144,8 +139,8 @@ impl WebStream {
         };
         match answer {
             UpgradeOutcome::Incomplete => Err(io::ErrorKind::Interrupted.into()),
-            UpgradeOutcome::Upgrade { request, response, forwarded, compression } => {
-                self.forwarded = (forwarded != ForwardedAddress::default()).then_some(forwarded);
+            UpgradeOutcome::Upgrade { request, response, relay, compression } => {
+                self.relay = (relay != Relay::default()).then(|| Box::new(relay));
                 self.state = WebStreamState::Open(OpenWebSocket::new(head.split_off(request), rules, compression));
                 self.respond(&response)?;
                 self.read(buffer)

@@ -1,7 +1,5 @@
 //! Weaknesses of the ports and their sources. An operator may have chosen them, so only a hidden file raises an alarm.
 
-use std::net::Ipv4Addr;
-
 use auth::{AskedSource, SourceStatus, Stranger};
 use config::gateways::{Kind, Options};
 use config::{Listener, SessionOwner, Settings};
@@ -115,23 +113,20 @@ pub(crate) fn login_remedy(settings: &Settings, listener: &Listener) -> String {
     }
 }
 
-fn check_topics(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, port: &Port, all: &mut Merged) {
+fn check_topics(Setup { settings, .. }: Setup<'_>, listener: &Listener, port: &Port, all: &mut Merged) {
     let (zone, key) = (&*listener.zone, |general| deciding_key(settings, listener, general));
-    let from_loopback = Stranger { address: Ipv4Addr::LOCALHOST.into(), ..Stranger::NAMED };
-    let trusts_header = listener.proxy_protocol.is_none()
-        && listener
-            .websocket
-            .as_ref()
-            .is_some_and(|it| it.proxy_address_header.eq_ignore_ascii_case("x-forwarded-for"));
     if !zone.enable_acl {
         all.add("no_acl", &port.name, "no ACL is checked", format!("set {} = on", key("enable_acl")));
     } else if let Some(rule) = port.acl.as_ref().and_then(|acl| acl.opened_by.as_ref()) {
         let text = format!("the ACL is open, so a client can use all topics that no rule denies ({rule})");
         let remedy = format!("allow only the topics that each client needs, and set {} = deny", key("acl_nomatch"));
         all.add("open_acl", &port.name, text, remedy);
-    } else if trusts_header && let Some(rule) = sources.rule_that_opens(from_loopback, zone) {
-        let text = format!("a client can claim the address 127.0.0.1 by X-Forwarded-For, and use all topics ({rule})");
-        all.add("forged_address", &port.name, text, "remove that rule, or change proxy_address_header");
+    }
+    let header = listener.websocket.as_ref().filter(|web| web.proxies.contains(Stranger::NAMED.address));
+    let is_reached_directly = listener.proxy_protocol.is_none() && listener.access.iter().all(|it| it.allow);
+    if is_reached_directly && header.is_some_and(|web| web.proxy_address_header.as_deref() != Some("(none)")) {
+        let text = "each client can choose its address by a header, and so pass bans and ACL rules";
+        all.add("forged_address", &port.name, text, "name your proxies in node.trusted_proxies");
     }
     if !zone.enable_ban {
         all.add("no_bans", &port.name, "banned clients can log in", format!("set {} = on", key("enable_ban")));

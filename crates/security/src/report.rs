@@ -32,7 +32,7 @@ impl Report {
     pub fn correct_by(&mut self, running: Report) {
         let depends_on_records = |finding: &Finding| match finding.id.as_str() {
             "default_password" | "hidden_file" | "hidden_password" | "shared_login" | "unproved_username" => true,
-            "open_acl" | "forged_address" | "unused_source" => running.has_edited_acl,
+            "open_acl" | "unused_source" => running.has_edited_acl,
             _ => false,
         };
         self.findings.retain(|finding| !depends_on_records(finding));

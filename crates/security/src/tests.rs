@@ -55,7 +55,7 @@ fn each_remedy_ends_its_finding() {
         ("no_bans", "ENABLE_BAN=off", "ENABLE_BAN=on"),
         ("open_acl", "ACL_NOMATCH=deny", &closed),
         ("open_acl", &acl("{allow,all,subscribe,[\"#\"]}.\n{deny,all}."), &closed),
-        ("forged_address", &acl("{allow,{ipaddr,\"127.0.0.1\"}}.\n{deny,all}."), &closed),
+        ("forged_address", "LISTENER__WS__EXTERNAL__PROXY_ADDRESS_HEADER=X-Real-IP", "NODE__TRUSTED_PROXIES=10.0.0.1"),
         ("unused_source", &format!("{closed} ACL__SOURCE__B__TYPE=built_in"), "ACL__SOURCE__B__POSITION=1"),
         (
             "unproved_username",

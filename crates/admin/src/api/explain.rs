@@ -244,6 +244,7 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         username,
         password: None,
         peer: address(attempt),
+        is_local: address(attempt).ip().to_canonical().is_loopback(),
         listener_port: 0,
         gateway: None,
         common_name: None,

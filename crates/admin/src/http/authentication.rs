@@ -125,7 +125,7 @@ impl Authenticator {
         peer: Peer,
         headers: &HeaderMap,
     ) -> Result<Principal, AuthFailure> {
-        let (is_local, peer) = (is_local(peer, headers), peer.address.ip());
+        let (is_local, peer) = (is_local(peer, headers), client_address(&self.admin, peer, headers));
         let account = self.admin.accounts.find_admitted(kind, name);
         let hash = account.as_ref().map(|account| account.hash.clone()).unwrap_or_default();
         let attempt = LoginAttempt::new(&self.secret, peer, name, password, &hash);
@@ -261,7 +261,7 @@ pub(super) async fn authorize_request(
     }
     let is_protected = METRICS.contains(&path.as_str()) && tenancy::metrics_need_login(&authenticator.admin.node);
     if (OPEN.contains(&path.as_str()) && !is_protected) || is_page(&path) {
-        if !authenticator.check_rate_limit(&path, peer.address.ip()) {
+        if !authenticator.check_rate_limit(&path, client_address(&authenticator.admin, peer, request.headers())) {
             return with_security_headers(too_many_requests("Too many requests from this address.", 1));
         }
         return with_security_headers(next.run(request).await);
@@ -292,7 +292,7 @@ async fn answer_account(
     next: Next,
 ) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let from = client_address_text(peer, request.headers());
+    let from = client_address_text(&authenticator.admin, peer, request.headers());
     let tenant = tenancy::audited_tenant(principal.tenant.as_deref(), request.uri());
     let is_api_key = principal.kind != authenticator.kind;
     let response = if principal.role < needed_role(&method, &path, &principal.name) {
@@ -317,11 +317,18 @@ async fn answer_account(
     audit::write_audit_entry(&authenticator.admin, author, &method, &path, response).await
 }
 
-/// Returns the client's address for the audit log, followed by `X-Forwarded-For` if a proxy has set it.
-pub(crate) fn client_address_text(peer: Peer, headers: &HeaderMap) -> String {
-    match headers.get("x-forwarded-for").and_then(|addresses| addresses.to_str().ok()) {
-        Some(addresses) => format!("{} for {addresses}", peer.address),
-        None => peer.address.to_string(),
+/// Returns the address for which a request counts: that of the socket, or the one that a trusted proxy names.
+pub(crate) fn client_address(admin: &Admin, peer: Peer, headers: &HeaderMap) -> IpAddr {
+    let lines = headers.get_all("x-forwarded-for").into_iter().map(|line| line.to_str().unwrap_or_default());
+    let hops: Vec<_> = lines.flat_map(|line| line.split(',')).map(|hop| hop.trim().parse().ok()).collect();
+    admin.node.settings().management.proxies.client_of(peer.address.ip(), &hops).unwrap_or(peer.address.ip())
+}
+
+/// Returns the address of the socket for the audit log, followed by that of the client behind a trusted proxy.
+pub(crate) fn client_address_text(admin: &Admin, peer: Peer, headers: &HeaderMap) -> String {
+    match client_address(admin, peer, headers) {
+        client if client == peer.address.ip() => peer.address.to_string(),
+        client => format!("{} for {client}", peer.address),
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn is_from_private_network(peer: Peer, headers: &HeaderMap) -> bool {
     is_private(peer.address.ip()) && !is_forwarded(headers) && cross_site::origin(headers).is_none_or(is_own_page)
 }
 
-pub(super) fn is_private(address: IpAddr) -> bool {
+fn is_private(address: IpAddr) -> bool {
     match address.to_canonical() {
         // 100.64.0.0/10 (RFC 6598) is common for pods.
         IpAddr::V4(v4) => {
@@ -37,7 +37,7 @@ pub(super) fn is_private(address: IpAddr) -> bool {
 }
 
 fn is_forwarded(headers: &HeaderMap) -> bool {
-    ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name))
+    net::websocket::PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
 }
 
 fn host(headers: &HeaderMap) -> &str {

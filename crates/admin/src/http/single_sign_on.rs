@@ -16,8 +16,8 @@ use config::SingleSignOn;
 use serde_json::json;
 use sso::{Attempt, Callback, Claims, Failure, ProviderCache, Purpose, person_name};
 
-use self::limits::{Limits, counted_address};
-use super::authentication::{Principal, client_address_text};
+use self::limits::Limits;
+use super::authentication::{Principal, client_address, client_address_text};
 use super::connections::Peer;
 use super::cookie;
 use super::paths::{SSO_CALLBACK, SSO_LOGIN};
@@ -86,7 +86,7 @@ async fn offer(State(logins): State<Arc<Logins>>) -> Response {
 /// Gives the browser the secret of an attempt, and the address of the provider.
 async fn begin(State(logins): State<Arc<Logins>>, Extension(peer): Extension<Peer>, headers: HeaderMap) -> Response {
     let Some(settings) = logins.settings() else { return refusal(OFF) };
-    let Some(_permit) = logins.limits.try_wait(counted_address(peer.address.ip(), &headers)) else {
+    let Some(_permit) = logins.limits.try_wait(client_address(&logins.admin, peer, &headers)) else {
         return refusal(BUSY);
     };
     let provider = match logins.cache.provider(&settings).await {
@@ -114,11 +114,12 @@ async fn finish(
     if let Err(failure) = attempt.check(&callback) {
         return refusal(failure.word());
     }
-    let (limits, address) = (&logins.limits, counted_address(peer.address.ip(), &headers));
+    let (limits, address) = (&logins.limits, client_address(&logins.admin, peer, &headers));
     let Some(_permit) = limits.try_wait(address).filter(|_| limits.admits_code(address, Instant::now())) else {
         return refusal(BUSY);
     };
-    let (from, end_of_attempt) = (client_address_text(peer, &headers), (SET_COOKIE, attempt_cookie(&settings, "")));
+    let (from, end_of_attempt) =
+        (client_address_text(&logins.admin, peer, &headers), (SET_COOKIE, attempt_cookie(&settings, "")));
     let claims = match logins.redeem(&attempt, &callback, &from).await {
         Ok(claims) => claims,
         Err(failure) => return ([end_of_attempt], refusal(failure.word())).into_response(),

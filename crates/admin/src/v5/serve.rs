@@ -22,7 +22,9 @@ use super::routes::{Found, find_route};
 use crate::api::audit::{self, Author, ChangeMade};
 use crate::api::security::warning_if_unused;
 use crate::audit::change::Details;
-use crate::http::authentication::{Authenticator, Principal, client_address_text, with_security_headers};
+use crate::http::authentication::{
+    Authenticator, Principal, client_address, client_address_text, with_security_headers,
+};
 use crate::http::connections::Peer;
 use crate::http::cross_site;
 use crate::http::pages::is_page;
@@ -88,7 +90,7 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
     }
     let has_open_metrics = !tenancy::metrics_need_login(&admin.node);
     if route.access == Access::Open || (route.access == Access::Metrics && has_open_metrics) {
-        if !authenticator.check_rate_limit(&path, peer.address.ip()) {
+        if !authenticator.check_rate_limit(&path, client_address(&admin, peer, http.headers())) {
             return too_many_requests("Too many requests from this address.", 1).into_response();
         }
         let nobody =
@@ -104,7 +106,7 @@ async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http
         }
         Err(error) => return error.into_response(),
     };
-    let (own, from) = (caller.tenant.clone(), client_address_text(peer, http.headers()));
+    let (own, from) = (caller.tenant.clone(), client_address_text(&admin, peer, http.headers()));
     let tenant = tenancy::audited_tenant(own.as_deref(), http.uri());
     let author = Author { account: caller.name.clone(), tenant, is_tenant_account: own.is_some(), from };
     let answer = admin.tenant_rates.run(own.as_deref(), async {

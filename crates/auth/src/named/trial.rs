@@ -141,6 +141,7 @@ async fn ask_users(
         username: client.username.as_deref(),
         password,
         peer: client.peer,
+        is_local: false,
         listener: "",
         listener_port: 0,
         gateway: None,

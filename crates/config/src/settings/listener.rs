@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::deflate::{Deflate, read_deflate_options};
 use super::gateways::kind::Kind;
+use super::proxies::TrustedProxies;
 use super::tls::{CertPart, ListenerTls, Psk, RevocationPace};
 use super::zone::{AnonymousPolicy, Zone, Zones};
 use crate::reader::{
@@ -115,9 +116,15 @@ settings! {
         /// Accepted subprotocols, separated by commas.
         subprotocols: Vec<String> = list,
             ["listener.{ws,wss}.$name.supported_subprotocols": Text = "mqtt, mqtt-v3, mqtt-v3.1.1, mqtt-v5, mqttv3.1"];
-        /// HTTP header with the client's address from a proxy; the first address counts. Clients can forge it: let them connect
-        /// through the proxy only, or choose a name that they do not know. Ignored if `proxy_protocol` is on.
-        proxy_address_header: String = string, ["listener.{ws,wss}.$name.proxy_address_header": Text = "X-Forwarded-For"];
+        /// HTTP header in which one of `node.trusted_proxies` names the client's address. If this line is set and that one is not,
+        /// the header counts from every host, and clients can forge it. Ignored if `proxy_protocol` is on.
+        proxy_address_header: Option<String> = |it| it.written.map(str::to_owned),
+            ["listener.{ws,wss}.$name.proxy_address_header": Text = "X-Forwarded-For"];
+        /// The hosts whose headers count.
+        proxies: TrustedProxies = match TrustedProxies::read(reader) {
+            named if named.networks.is_empty() && proxy_address_header.is_some() => TrustedProxies::all(),
+            named => named,
+        };
         /// HTTP header with the client's port from a proxy, under the same conditions.
         proxy_port_header: String = string, ["listener.{ws,wss}.$name.proxy_port_header": Text = "X-Forwarded-Port"];
         /// Maximum time that a connection may be silent before its CONNECT.
@@ -157,8 +164,16 @@ settings! {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    [Listener::rows(), ListenerTls::rows(), Psk::rows(), WebSocket::rows(), RevocationPace::rows(), IGNORED.to_vec()]
-        .concat()
+    [
+        Listener::rows(),
+        ListenerTls::rows(),
+        Psk::rows(),
+        WebSocket::rows(),
+        RevocationPace::rows(),
+        TrustedProxies::rows(),
+        IGNORED.to_vec(),
+    ]
+    .concat()
 }
 
 /// Reads the listeners that have an address. As in EMQ X, options without an address are ignored.
@@ -301,7 +316,7 @@ fn access_rules(setting: &Setting) -> Vec<AccessRule> {
 }
 
 /// Parses `allow` or `deny` with `all`, an address or a network.
-fn parse_access_rule(text: &str) -> Option<AccessRule> {
+pub(super) fn parse_access_rule(text: &str) -> Option<AccessRule> {
     let (verb, network) = text.split_once([' ', '\t'])?;
     let allow = match verb {
         "allow" => true,

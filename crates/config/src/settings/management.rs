@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::proxies::TrustedProxies;
 use super::single_sign_on::SingleSignOn;
 use crate::reader::{Reader, Setting, duration, flag, list, number, optional, path, positive_number, secret, string};
 use crate::switches::EnabledList;
@@ -46,6 +47,7 @@ settings! {
         token_lifetime: Duration = duration, ["dashboard.token_expired_time": Duration = "60m"];
         /// Demands a login for the metrics for Prometheus, on all HTTP ports.
         metrics_login: bool = flag, ["dashboard.metrics_login": Flag = "off"];
+        proxies: TrustedProxies = TrustedProxies::read(reader);
         sso: SingleSignOn = SingleSignOn::read(reader);
     }
 

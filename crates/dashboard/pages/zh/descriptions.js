@@ -308,8 +308,10 @@ export const descriptions = {
   "Path in the URL of the WebSocket.": "WebSocket URL 中的路径。",
   "Refuses clients that name no subprotocol.": "拒绝未指定子协议的客户端。",
   "Accepted subprotocols, separated by commas.": "接受的子协议，以逗号分隔。",
-  "HTTP header with the client's address from a proxy; the first address counts. Clients can forge it: let them connect through the proxy only, or choose a name that they do not know. Ignored if `proxy_protocol` is on.":
-    "代理传递客户端地址的 HTTP 头；取第一个地址。客户端可以伪造它：请只允许经代理连接，或选用客户端不知道的名称。开启 `proxy_protocol` 时忽略。",
+  "HTTP header in which one of `node.trusted_proxies` names the client's address. If this line is set and that one is not, the header counts from every host, and clients can forge it. Ignored if `proxy_protocol` is on.":
+    "`node.trusted_proxies` 中的代理用来给出客户端地址的 HTTP 头。如果设置了本行而未设置该项，则来自任何主机的该头都有效，客户端可以伪造。开启 `proxy_protocol` 时忽略。",
+  "Addresses or networks of HTTP proxies, separated by commas. Only their `X-Forwarded-For` counts, on WebSocket listeners and HTTP ports.":
+    "HTTP 代理的地址或网段，以逗号分隔。在 WebSocket 监听器和 HTTP 端口上，只有它们的 `X-Forwarded-For` 有效。",
   "HTTP header with the client's port from a proxy, under the same conditions.":
     "代理传递客户端端口的 HTTP 头，条件与地址头相同。",
   "Maximum time that a connection may be silent before its CONNECT.": "连接在 CONNECT 之前可静默的最长时间。",

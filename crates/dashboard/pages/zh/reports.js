@@ -718,9 +718,9 @@ export const reports = {
   "the ACL is open, so a client can use all topics that no rule denies ({+rule})":
     "ACL 是开放的，客户端可以使用未被规则拒绝的所有主题（{+rule}）",
   "allow only the topics that each client needs, and set {key} = deny": "请只允许各客户端需要的主题，并设置 {key} = deny",
-  "a client can claim the address 127.0.0.1 by X-Forwarded-For, and use all topics ({+rule})":
-    "客户端可以通过 X-Forwarded-For 冒充地址 127.0.0.1 并使用所有主题（{+rule}）",
-  "remove that rule, or change proxy_address_header": "请删除该规则，或修改 proxy_address_header",
+  "each client can choose its address by a header, and so pass bans and ACL rules":
+    "任何客户端都可以通过请求头自选地址，从而绕过黑名单和 ACL 规则",
+  "name your proxies in node.trusted_proxies": "请在 node.trusted_proxies 中列出您的代理",
   "the traffic is not encrypted": "流量未加密",
   "use a listener with TLS, and remove this one or bind it to 127.0.0.1":
     "请使用 TLS 监听器，并删除此监听器或将其绑定到 127.0.0.1",

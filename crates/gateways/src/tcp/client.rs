@@ -38,6 +38,8 @@ pub struct Client {
 
 pub struct ConnectionOrigin {
     pub peer: SocketAddr,
+    /// The address for the login. It differs from `peer` if a proxy or a web page has connected for the client.
+    pub client: SocketAddr,
     /// The serial number of the connection. Unlike a slab key, it is never reused.
     pub serial: u64,
     pub listener: Arc<GatewayListener>,
@@ -137,6 +139,11 @@ impl Client {
                 if self.input == ReadState::Readable && count < buffer.len() && !stream.may_have_buffered_input() {
                     self.input = ReadState::Drained;
                 }
+                if let Some(relay) = stream.take_relay()
+                    && let Some(rules) = &self.origin.listener.current_rules().web
+                {
+                    self.origin.client = relay.client_address(self.origin.peer, &rules.proxies);
+                }
                 self.machine.receive(&buffer[..count], now, &mut TcpEffects { pipes, origin: &self.origin, stream });
                 return count;
             }
@@ -225,11 +232,11 @@ impl Effects for TcpEffects<'_> {
     }
 
     fn open(&mut self, session: SessionId, login: &Login<'_>) -> Result<(), Reason> {
-        let ConnectionOrigin { peer, listener, .. } = self.origin;
+        let ConnectionOrigin { client, listener, .. } = self.origin;
         self.pipes.open(
             session,
             &listener.current_rules(),
-            *peer,
+            *client,
             self.stream.peer_certificate().map(Credential::Certificate).as_ref(),
             login,
         )?;

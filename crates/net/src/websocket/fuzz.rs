@@ -11,7 +11,7 @@ use zlib_rs::DeflateFlush;
 use super::deflate::Compression;
 use super::request::tests::{UPGRADE, rules};
 use super::tests::frame;
-use super::{AllowedOrigins, ForwardedAddress, WebSocketRules, WebStream};
+use super::{AllowedOrigins, Relay, WebSocketRules, WebStream};
 use crate::harness::{Random, fuzz};
 use crate::readers::{Cuts, heap_peak};
 use crate::wire::Wire;
@@ -242,11 +242,11 @@ fn a_request_has_one_answer_however_it_is_cut() {
         let (from, to) = (from.min(to), from.max(to));
         let middle = random.bytes(&[sample[from..to].into()], b"\r\n:;,=\" /%.");
         let request = [&sample[..from], &middle, &sample[to..], b"\r\n", &frame(0x82, b"data"), b"\n\n"].concat();
-        let answer = |cuts, buffer_bytes| -> (Outcome, Option<ForwardedAddress>) {
+        let answer = |cuts, buffer_bytes| -> (Outcome, Option<Box<Relay>>) {
             let mut connection = Connection::new(rules.clone(), buffer_bytes);
             let ((), peak) = heap_peak(|| connection.send(&request, cuts));
             assert!(peak <= HEAP_BYTES + 64 * request.len(), "{peak} bytes of memory");
-            (connection.outcome, connection.server.take_forwarded_address())
+            (connection.outcome, connection.server.take_relay())
         };
         let (mut whole, mut cut) = (answer(Cuts::NONE, 4096), answer(reading.cuts, reading.buffer_bytes));
         // A compressed message is passed on while it is decompressed, so more or less of its start may precede its fault.

@@ -1,13 +1,12 @@
 //! The first HTTP request on a WebSocket port: an upgrade (RFC 6455 §4.2), or a plain request of a browser or health check, which
 //! gets a proper status. Paths are compared as in Cowboy, the web server of EMQ X 4.4.
 
-use std::str::FromStr;
-
 use config::Deflate;
 use httparse::{Header, Status};
 use tungstenite::handshake::derive_accept_key;
 
-use super::{AllowedOrigins, ForwardedAddress, InnerProtocol, WebSocketRules, deflate};
+use super::relay::{PROXY_HEADERS, Relay, is_loopback_origin};
+use super::{AllowedOrigins, InnerProtocol, WebSocketRules, deflate};
 
 /// Maximum length of a request's headers, and their maximum number.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -21,7 +20,7 @@ pub(super) enum UpgradeOutcome {
     /// The request is incomplete.
     Incomplete,
     /// The connection becomes a WebSocket after this response. `request` is the length of the request.
-    Upgrade { request: usize, response: Vec<u8>, forwarded: ForwardedAddress, compression: Option<Deflate> },
+    Upgrade { request: usize, response: Vec<u8>, relay: Relay, compression: Option<Deflate> },
     /// The connection is closed after this response.
     Refusal { status: u16, response: Vec<u8> },
 }
@@ -54,11 +53,7 @@ pub(super) fn answer_request(bytes: &[u8], rules: &WebSocketRules) -> UpgradeOut
     };
     match outcome {
         Ok((length, (response, compression))) => {
-            let forwarded = ForwardedAddress {
-                address: first_list_item(&request, &rules.address_header),
-                port: first_list_item(&request, &rules.port_header),
-            };
-            UpgradeOutcome::Upgrade { request: length, response, forwarded, compression }
+            UpgradeOutcome::Upgrade { request: length, response, relay: read_relay(&request, rules), compression }
         }
         Err(refusal) => {
             let response = refusal.response(rules.content, request.method == Some("HEAD"));
@@ -192,9 +187,17 @@ fn header_list_items<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) 
     lines.flat_map(|line| line.split(',')).map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// Returns the first element of a list header. Each proxy appends an element, so the first one names the client.
-fn first_list_item<T: FromStr>(request: &httparse::Request<'_, '_>, name: &str) -> Option<T> {
-    header(request, name)?.split([',', ' ']).find(|word| !word.is_empty())?.parse().ok()
+fn read_relay(request: &httparse::Request<'_, '_>, rules: &WebSocketRules) -> Relay {
+    let has = |name| header_values(request, name).next().is_some();
+    let is_local = |origin| std::str::from_utf8(origin).is_ok_and(is_loopback_origin);
+    // A line that is not UTF-8 stays in the list as an unknown hop. Otherwise the line before it would count in its place.
+    let lines = header_values(request, &rules.address_header).map(|line| std::str::from_utf8(line).unwrap_or_default());
+    Relay {
+        is_proxied: PROXY_HEADERS.into_iter().any(has) || has(&rules.address_header),
+        hops: lines.flat_map(|line| line.split(',')).map(|hop| hop.trim().parse().ok()).collect(),
+        port: header_list_items(request, &rules.port_header).next().and_then(|port| port.parse().ok()),
+        is_foreign_page: !header_values(request, "origin").all(is_local),
+    }
 }
 
 #[cfg(test)]
@@ -212,6 +215,7 @@ pub(super) mod tests {
             origins: None,
             address_header: "X-Forwarded-For".into(),
             port_header: "X-Forwarded-Port".into(),
+            proxies: config::TrustedProxies::default(),
             compression: None,
             content: InnerProtocol::Mqtt,
         }
@@ -252,7 +256,7 @@ pub(super) mod tests {
     #[test]
     fn the_example_of_the_rfc_is_accepted() {
         let request = format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}X-forwarded-FOR: 10.1.2.3, 10.0.0.1\r\n\r\n\x01\0");
-        let UpgradeOutcome::Upgrade { request: length, response, forwarded, .. } =
+        let UpgradeOutcome::Upgrade { request: length, response, relay, .. } =
             answer_request(request.as_bytes(), &rules())
         else {
             panic!("refused");
@@ -260,7 +264,7 @@ pub(super) mod tests {
         let response = String::from_utf8(response).unwrap();
         assert!(response.contains("sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"), "{response}");
         assert!(response.contains("sec-websocket-protocol: mqtt\r\n"));
-        assert_eq!((length, forwarded.address), (request.len() - 2, "10.1.2.3".parse().ok()));
+        assert_eq!((length, relay.hops), (request.len() - 2, vec!["10.1.2.3".parse().ok(), "10.0.0.1".parse().ok()]));
     }
 
     #[test]

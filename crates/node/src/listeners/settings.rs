@@ -35,8 +35,12 @@ pub(super) fn build_listener(
                 .as_ref()
                 .map(|origins| AllowedOrigins { allowed: origins.allowed.clone(), absence: origins.allow_absence }),
             // The forwarded address and port headers are ignored if the load balancer sends a PROXY protocol header.
-            address_header: forwarded_header_name(&web.proxy_address_header, from),
+            address_header: forwarded_header_name(
+                web.proxy_address_header.as_deref().unwrap_or("X-Forwarded-For"),
+                from,
+            ),
             port_header: forwarded_header_name(&web.proxy_port_header, from),
+            proxies: web.proxies.clone(),
             compression: web.compression,
             content: InnerProtocol::from_gateway(from.gateway),
         })

@@ -1,7 +1,6 @@
 //! A client's connection in a shard: its stream, the bytes of an incomplete packet, and its phase from accept to close.
 
 use std::io::{self, IoSlice};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use mio::Interest;
@@ -151,13 +150,10 @@ impl Conn {
                 pending.names = certificate.map(|der| Arc::new(self.listener.identity.names_from_certificate(&der)));
             }
         }
-        if let Some(forwarded) = self.stream.take_forwarded_address() {
-            // A remote client must not claim a loopback address in a header, as access rules may trust local clients.
-            let is_here = |ip: &IpAddr| ip.to_canonical().is_loopback();
-            let peer = pending.peer.ip();
-            let said = forwarded.address.filter(|ip| is_here(&peer) || !is_here(ip));
-            pending.peer.set_ip(said.unwrap_or(peer));
-            pending.peer.set_port(forwarded.port.unwrap_or(pending.peer.port()));
+        if let Some((relay, rules)) = self.stream.take_relay().zip(self.listener.web.as_ref()) {
+            let client = relay.client_address(pending.peer, &rules.proxies);
+            pending.hidden_peer = client.ip().is_unspecified().then_some(pending.peer);
+            pending.peer = client;
         }
         has_tls_begun
     }

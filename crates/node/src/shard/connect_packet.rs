@@ -117,6 +117,7 @@ pub fn admit_client(
         username: connect.username,
         password: connect.password,
         peer,
+        is_local: peer.ip().to_canonical().is_loopback(),
         listener_port: listener.address.port(),
         gateway: listener.endpoint.gateway.map(|gateway| gateway.kind),
         common_name: names.and_then(|names| names.common_name.as_deref()),
@@ -136,6 +137,10 @@ pub fn admit_client(
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
         tenant_field: None,
     };
+    let is_banned = |peer| sources.is_banned(&broker::ClientIdentity { client_id: "", username: None, peer });
+    if listener.zone.enable_ban && pending.hidden_peer.is_some_and(is_banned) {
+        return Err(Reason::Banned);
+    }
     let mut grant = match sources.decide(&request, &listener.zone, earlier) {
         Decision::Allow(grant) => grant,
         Decision::Later(check) => return Ok(Admitted::Later(check)),

@@ -329,6 +329,7 @@ pub struct TransferredConnection {
     pub stream: Stream,
     pub listener: Arc<Listener>,
     pub peer: SocketAddr,
+    pub hidden_peer: Option<SocketAddr>,
     /// Client id and user name from the client's certificate.
     pub names: Option<Arc<CertNames>>,
     pub gateway: Option<GatewayLogin>,
@@ -404,8 +405,15 @@ impl ShardHandle {
         gateway: Option<GatewayLogin>,
     ) -> ClientEnd {
         let (client, server) = pipe();
-        let adopted =
-            TransferredConnection { stream: Stream::Pipe(server), listener, peer, names, gateway, bytes: Vec::new() };
+        let adopted = TransferredConnection {
+            stream: Stream::Pipe(server),
+            listener,
+            peer,
+            hidden_peer: None,
+            names,
+            gateway,
+            bytes: Vec::new(),
+        };
         self.sender.send(ShardMessage::Adopt(Box::new(adopted)));
         client
     }

@@ -18,6 +18,8 @@ pub struct PendingConnection {
     pub deadline: Now,
     /// Address of the client, from the socket, the PROXY header or the upgrade request of a WebSocket.
     pub peer: SocketAddr,
+    /// The loopback address of the socket, if the client is from elsewhere and `peer` is unknown. A ban on it still counts.
+    pub hidden_peer: Option<SocketAddr>,
     /// Client id and user name from the client's certificate.
     pub names: Option<Arc<CertNames>>,
     pub gateway: Option<GatewayLogin>,

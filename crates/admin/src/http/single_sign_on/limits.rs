@@ -4,11 +4,9 @@ use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
-use axum::http::HeaderMap;
 use parking_lot::Mutex;
 
 use crate::http::guard::client_network;
-use crate::http::public_password::is_private;
 use crate::http::rate::RateLimiter;
 
 /// Maximum number of codes that a port sends to the provider in a second: for one address, and in all.
@@ -75,12 +73,6 @@ impl Drop for Permit<'_> {
     }
 }
 
-/// Returns the address for which a request counts. A proxy in a private network may name its client.
-pub fn counted_address(peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-    let last = headers.get_all("x-forwarded-for").into_iter().next_back().filter(|_| is_private(peer));
-    last.and_then(|list| list.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()).unwrap_or(peer)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,12 +105,5 @@ mod tests {
         assert_eq!(["ann"; 2].map(|id| limits.audits_refusal(id, now)), [true, false]);
         assert_eq!((0..99).filter(|id| limits.audits_refusal(&id.to_string(), now)).count(), REFUSED_MAX - 1);
         assert!(limits.audits_refusal("ann", now + REFUSED_PERIOD));
-    }
-
-    #[test]
-    fn a_public_host_cannot_choose_its_address() {
-        let (mut headers, public) = (HeaderMap::new(), IpAddr::from([203, 0, 113, 1]));
-        headers.append("x-forwarded-for", "10.0.0.1, 10.0.0.2".parse().expect("a header"));
-        assert_eq!([address(9), public].map(|peer| counted_address(peer, &headers)), [address(2), public]);
     }
 }

@@ -232,9 +232,9 @@ fn read_websocket(reader: &Reader) -> WebSocket {
         path,
         fail_if_no_subprotocol: false,
         subprotocols: ["v12.stomp", "v11.stomp", "v10.stomp", "stomp"].map(String::from).into(),
-        // A client could forge these headers, and so evade bans and the ACL.
-        proxy_address_header: String::new(),
-        proxy_port_header: String::new(),
+        proxy_address_header: None,
+        proxies: crate::TrustedProxies::read(reader),
+        proxy_port_header: "X-Forwarded-Port".to_owned(),
         idle_timeout: None,
         max_frame_size: None,
         origins: (!origins.is_empty()).then_some(OriginCheck { allow_absence: true, allowed: origins }),

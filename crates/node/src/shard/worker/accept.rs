@@ -64,15 +64,29 @@ impl Worker {
             }
         };
         self.insert_connection(
-            TransferredConnection { stream, listener, peer, names: None, gateway: None, bytes: Vec::new() },
+            TransferredConnection {
+                stream,
+                listener,
+                peer,
+                hidden_peer: None,
+                names: None,
+                gateway: None,
+                bytes: Vec::new(),
+            },
             now,
         );
     }
 
     pub(super) fn insert_connection(&mut self, adopted: TransferredConnection, now: Now) -> u32 {
-        let TransferredConnection { mut stream, listener, peer, names, gateway, bytes } = adopted;
-        let mut pending =
-            Box::new(PendingConnection { step: PendingStep::Connect, deadline: now, peer, names, gateway });
+        let TransferredConnection { mut stream, listener, peer, hidden_peer, names, gateway, bytes } = adopted;
+        let mut pending = Box::new(PendingConnection {
+            step: PendingStep::Connect,
+            deadline: now,
+            peer,
+            hidden_peer,
+            names,
+            gateway,
+        });
         pending.begin_next_step(&mut stream, &listener, now);
         let at = self.conns.insert(Conn {
             stream,
@@ -130,7 +144,10 @@ impl Worker {
         match conn.stream.read_proxy_header() {
             Ok(header) => {
                 let header = header.unwrap_or_default();
-                pending.peer = header.peer.unwrap_or(pending.peer);
+                // The loopback address of another host is not that of this one.
+                let is_here = |peer: &std::net::SocketAddr| peer.ip().to_canonical().is_loopback();
+                pending.peer =
+                    header.peer.filter(|peer| is_here(&pending.peer) || !is_here(peer)).unwrap_or(pending.peer);
                 if let Some(name) = header.common_name {
                     pending.names = Some(Arc::new(conn.listener.identity.names_from_common_name(&name)));
                 }

@@ -58,11 +58,12 @@ impl Worker {
             && (watched.is_none()
                 || stream.socket().is_none_or(|socket| self.poll.registry().deregister(socket).is_ok()))
         {
-            let PendingConnection { peer, names, gateway, .. } = *pending;
+            let PendingConnection { peer, hidden_peer, names, gateway, .. } = *pending;
             return Some(Box::new(TransferredConnection {
                 stream,
                 listener,
                 peer,
+                hidden_peer,
                 names,
                 gateway,
                 bytes: partial.take().1,
