@@ -69,6 +69,9 @@ impl AccessControl {
             source: source.map(Arc::from),
         };
         let mut failure = None;
+        // A back end would find the rules of the user whose name the client claims.
+        let nameless = client.has_unproved_username.then(|| ClientProfile { username: None, ..client.clone() });
+        let client = nameless.as_ref().unwrap_or(client);
         if let Some(verdict) = login_grant_verdict(who, operation, topic) {
             trail.record_step(DecisionSource::Login, Some(verdict), || explain::describe_grant(who));
             return decided(verdict, failure, None);

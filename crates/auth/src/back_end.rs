@@ -34,6 +34,8 @@ pub struct ClientProfile {
     /// During a login, the plain claim or field that may name the tenant.
     pub tenant_field: Option<Box<str>>,
     pub username: Option<String>,
+    /// See [`Grant::has_unproved_username`].
+    pub has_unproved_username: bool,
     pub peer: SocketAddr,
     /// Port of the listener.
     pub listener_port: u16,
@@ -62,6 +64,7 @@ impl ClientProfile {
             client_id: mqtt::tenant::split(&client_id).map(|(_, id)| id.to_owned()).unwrap_or(client_id),
             tenant_field: None,
             username,
+            has_unproved_username: false,
             peer,
             listener_port: 0,
             gateway: None,
@@ -80,6 +83,7 @@ impl ClientProfile {
     pub fn as_subject(&self) -> AclSubject<'_> {
         AclSubject {
             tenant: self.tenant.as_deref(),
+            has_unproved_username: self.has_unproved_username,
             zone: &self.zone,
             attributes: &self.attributes,
             common_name: self.common_name.as_deref(),

@@ -20,6 +20,7 @@ mod methods;
 mod named;
 pub mod passwords;
 mod policy;
+mod proof;
 mod restriction;
 mod scram;
 mod scram_users;

@@ -193,13 +193,24 @@ impl Lists {
                     None => filter_covers(&entry.topic, topic, who, entry.verdict()),
                 }
         };
-        find_in_holders(who, |kind, name| Some((kind, self.acl_entries_of_name(kind, name).find(fits)?)))
+        find_in_holders(who, |kind, name| Some((kind, self.acl_entries_for(who, kind, name).find(fits)?)))
+    }
+
+    /// Returns the entries of one of a client's names. Of an unproved user name, only the denials count.
+    fn acl_entries_for(
+        &self,
+        who: &AclSubject<'_>,
+        kind: Kind,
+        name: &str,
+    ) -> impl Iterator<Item = &AclEntry> + use<'_> {
+        let is_proved = kind != Kind::Username || !who.has_unproved_username;
+        self.acl_entries_of_name(kind, name).filter(move |entry| is_proved || !entry.allow)
     }
 
     /// Adds the entries that decide about the deliveries to a client. Returns `None` if there are too many.
     pub(crate) fn add_read_rules(&self, who: &AclSubject<'_>, rules: &mut ReadRules) -> Option<()> {
         let overflow = find_in_holders(who, |kind, name| {
-            let entries = self.acl_entries_of_name(kind, name);
+            let entries = self.acl_entries_for(who, kind, name);
             let mut for_reading = entries.filter(|entry| Operations::from(entry.action).applies_to(Operation::RECEIVE));
             for_reading
                 .find(|it| rules.add(who, it.verdict(), it.only.conditions(), &Topics::parse(&it.topic)).is_none())

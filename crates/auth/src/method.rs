@@ -60,6 +60,7 @@ impl LoginRequest<'_> {
             tenant: who.tenant.map(Arc::from),
             tenant_field: self.tenant_field.map(Box::from),
             username: self.username.map(str::to_owned),
+            has_unproved_username: false,
             peer: self.peer,
             listener_port: self.listener_port,
             gateway: self.gateway,

@@ -97,7 +97,9 @@ impl OpenSource {
     pub fn method(&self) -> Option<Arc<dyn Method>> {
         let method: Arc<dyn Method> = match &self.engine {
             Engine::Users(users) => users.clone(),
-            Engine::BackEnd(open) if self.config.purpose == SourcePurpose::Login => open.clone(),
+            Engine::BackEnd(open) if self.config.purpose == SourcePurpose::Login => {
+                crate::proof::of_named(open.clone(), &self.config)
+            }
             _ => return None,
         };
         Some(Arc::new(NamedMethod { name: self.name, config: self.config.clone(), method }))

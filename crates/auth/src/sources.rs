@@ -116,7 +116,7 @@ impl Sources {
             acl_sources.push(("mnesia", AclSource::BuiltIn));
         }
         for (number, open) in back_ends.iter().enumerate() {
-            methods.push(open.clone());
+            methods.push(crate::proof::of_plugin(open.clone(), settings));
             if open.has_acl() {
                 acl_sources.push((open.name(), AclSource::BackEnd(number)));
             }

@@ -389,6 +389,7 @@ async fn acl_request(
         };
     }
     (client.zone, client.placeholders) = (zone.name.clone(), zone.placeholders);
+    client.has_unproved_username = grant.as_ref().is_some_and(|grant| grant.has_unproved_username);
     client.attributes = match &grant {
         Some(grant) => grant.attributes.clone(),
         None => derived_attributes(&client, zone),

@@ -54,14 +54,21 @@ impl Method for BuiltInUsers {
         if users.iter().all(Option::is_none) {
             return CheckOutcome::Done(Answer::Unknown);
         }
+        // A client id that is sent as the user name too proves that name, unless a user has it.
+        let has_other_name = request
+            .username
+            .is_some_and(|name| name != request.client_id || lists.user_in(group, Kind::Username, name).is_some());
+        let allow = |kind, user: &User| allow(kind, user, has_other_name);
+        // A password that fits both names proves the user name.
+        users.reverse();
         let Some(password) = request.password else { return CheckOutcome::Done(WRONG_PASSWORD) };
         let is_for_client = |user: &User| user.client_id.as_ref().is_none_or(|bound| bound == request.client_id);
         // A digest costs less than a hand-over to a worker, and the workers' queue would refuse a part of a large fleet.
         for found in &mut users {
-            if let Some((.., user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
+            if let Some((kind, _, user)) = found.take_if(|(.., user)| is_for_client(user) && is_fast(&user.hash))
                 && verify(&user.hash, password)
             {
-                return CheckOutcome::Done(allow(&user));
+                return CheckOutcome::Done(allow(kind, &user));
             }
         }
         if self.only.is_some() && users.iter().all(Option::is_none) {
@@ -73,10 +80,10 @@ impl Method for BuiltInUsers {
             let record = User::digest_key(group, kind, name);
             match self.verified.look_up(&lists, &record, &user.hash, password) {
                 Some(true) if delayed.is_some() => {}
-                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(allow(&user)),
-                Some(true) => return CheckOutcome::Done(allow(&user)),
+                Some(true) if self.verified.may_be_guess(address, &record) => delayed = Some(allow(kind, &user)),
+                Some(true) => return CheckOutcome::Done(allow(kind, &user)),
                 Some(false) => self.verified.record_failure(address, &record),
-                None => undecided.push((record, user.hash.clone(), allow(&user))),
+                None => undecided.push((record, user.hash.clone(), allow(kind, &user))),
             }
         }
         let mut comparison = match undecided.last() {
@@ -100,8 +107,14 @@ pub(crate) fn refusal() -> CheckWork {
 }
 
 /// Returns the answer for the user whose password has matched. The other name of the client grants nothing.
-fn allow(user: &User) -> Answer {
-    let mut grant = user.is_superuser.then(|| Arc::new(Grant { is_superuser: true, ..Grant::default() }));
+fn allow(kind: Kind, user: &User, has_other_name: bool) -> Answer {
+    let grant = Grant {
+        is_superuser: user.is_superuser,
+        has_unproved_username: kind == Kind::ClientId && has_other_name,
+        has_proved_client_id: kind == Kind::ClientId || user.client_id.is_some(),
+        ..Grant::default()
+    };
+    let mut grant = (grant != Grant::default()).then(|| Arc::new(grant));
     user.membership().add_to(&mut grant);
     Answer::Allow(grant)
 }
@@ -134,7 +147,8 @@ mod tests {
         };
         let superuser = Answer::Allow(Some(Arc::new(Grant { is_superuser: true, ..Grant::default() })));
         assert_eq!(answer("", None, "of-user"), Some(superuser));
-        assert_eq!(answer("", None, "of-client"), Some(Answer::Allow(None)), "the user name is not proved");
+        let by_client_id = Grant { has_unproved_username: true, has_proved_client_id: true, ..Grant::default() };
+        assert_eq!(answer("", None, "of-client"), Some(Answer::Allow(Some(Arc::new(by_client_id)))));
         assert_eq!(answer("", None, "of-other"), None, "the refusal is delayed");
         assert_eq!(answer("", Some(Kind::Username), "of-client"), Some(WRONG_PASSWORD));
         assert_eq!(answer("other", Some(Kind::Username), "of-other"), Some(Answer::Allow(None)));
@@ -158,7 +172,8 @@ mod tests {
             }
             answers.recv().expect("an answer")
         };
-        assert_eq!(answer("plant", "c"), Answer::Allow(None));
+        let bound = Grant { has_proved_client_id: true, ..Grant::default() };
+        assert_eq!(answer("plant", "c"), Answer::Allow(Some(Arc::new(bound))));
         assert_eq!(answer("plant", "other"), WRONG_PASSWORD);
         assert_eq!(answer("", "c"), Answer::Unknown);
     }
@@ -186,7 +201,7 @@ mod tests {
             }
             CheckOutcome::Asked(_) => panic!("there is no back end"),
         };
-        let mut steps = format!("{} {way}", if answer == Answer::Allow(None) { "allowed" } else { "refused" });
+        let mut steps = format!("{} {way}", if matches!(answer, Answer::Allow(_)) { "allowed" } else { "refused" });
         for (record, value) in node.verified.take_learned() {
             node.lists.write().apply(&record, Some(&value));
             steps += ", written";

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, tenant_fields};
 use crate::method::Denial;
+use crate::proof::{self, ComparedNames};
 use key_set::{KeyLookup, KeySet};
 use keys::Key;
 
@@ -90,10 +91,14 @@ impl JwtVerifier {
                     falls_through: false,
                 });
                 let member = |name: &str| claims.get(name).cloned();
-                LoginAnswer::Allow(Grant {
-                    acl,
-                    ..tenant_fields::with_plain(tenant_fields::from_object(member), client, member)
-                })
+                let grant =
+                    Grant { acl, ..tenant_fields::with_plain(tenant_fields::from_object(member), client, member) };
+                let compares = |placeholder| self.settings.claims.iter().any(|(_, wanted)| wanted == placeholder);
+                let compared = ComparedNames {
+                    username: self.settings.from_username || compares("%u"),
+                    client_id: compares("%c"),
+                };
+                LoginAnswer::Allow(proof::of_token(grant, &claims, client, compared))
             }
             None => LoginAnswer::Deny(Denial::NotAuthorized),
         }

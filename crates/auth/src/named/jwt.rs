@@ -17,6 +17,7 @@ use crate::back_end::{BackEndFuture, LoginAnswer};
 use crate::methods::jwt::key_set::{Download, KeySet};
 use crate::methods::jwt::keys::{self, Key};
 use crate::methods::jwt::{QUICK_TOKEN_BYTES, Token, claim_unix_seconds, decode_base64};
+use crate::proof::{self, ComparedNames};
 
 pub(super) struct Verifier {
     settings: JwtSource,
@@ -86,6 +87,10 @@ impl Verifier {
         }
         let expires_at = end.filter(|_| self.settings.disconnects).map(|end| (end * 1_000.0) as u64);
         let grant = Grant { expires_at, ..read_grant(claims, claims.get(&self.settings.acl_claim_name), end)? };
+        let compares = |placeholder| self.settings.claims.as_deref().is_some_and(|text| text.contains(placeholder));
+        let username = self.settings.from_username || compares("${username}");
+        let compared = ComparedNames { username, client_id: compares("${clientid}") };
+        let grant = proof::of_token(grant, claims, values.client, compared);
         Ok(tenant_fields::with_plain(grant, values.client, |name| claims.get(name).cloned()))
     }
 }

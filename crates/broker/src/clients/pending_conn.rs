@@ -68,13 +68,20 @@ pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Re
     if own_id.is_empty() || own_id.chars().count() > zone.max_clientid_len {
         return Err(Reason::ClientIdNotValid);
     }
-    // A client id or user name in a mountpoint must not add a wildcard, or characters that subscribers refuse.
+    // A client id or user name in a mountpoint must not add a wildcard, a level, a `$` topic, or characters that subscribers refuse.
     if let Some(mount) = zone.mountpoint.as_deref().filter(|_| zone.placeholders.has_percent_forms) {
-        let is_unfit = |name: &str| has_wildcard(name) || mqtt::topic::has_discouraged_characters(name);
-        if mount.contains("%c") && is_unfit(&info.client_id) {
+        let is_unfit = |placeholder, name: &str| {
+            mount.contains(placeholder)
+                && (has_wildcard(name)
+                    || mqtt::topic::has_discouraged_characters(name)
+                    || (name.contains('/') && !zone.placeholders.allows_slashes)
+                    || (name.starts_with('$') && mount.starts_with(placeholder)))
+        };
+        let acts_as = info.grant.as_ref().and_then(|grant| grant.acts_as.as_deref());
+        if is_unfit("%c", acts_as.map_or(own_id, mqtt::tenant::device_name)) {
             return Err(Reason::ClientIdNotValid);
         }
-        if mount.contains("%u") && connect.username.is_some_and(is_unfit) {
+        if connect.username.is_some_and(|name| is_unfit("%u", name)) {
             return Err(Reason::BadUserNameOrPassword);
         }
     }

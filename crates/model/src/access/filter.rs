@@ -113,7 +113,9 @@ fn substitute<'a>(filter: &'a str, at: usize, client: &AclSubject<'a>, verdict: 
         }
         _ => return Substitution::Character,
     };
-    let is_usable = |value: &&str| verdict == Verdict::Deny || client.is_safe_in_topic(name, value, before);
+    let is_proved = name != Placeholder::Username || !client.has_unproved_username;
+    let is_usable =
+        |value: &&str| verdict == Verdict::Deny || (is_proved && client.is_safe_in_topic(name, value, before));
     client.value_of(name).filter(is_usable).map_or(Substitution::NoValue, |value| Substitution::Text(value, length))
 }
 

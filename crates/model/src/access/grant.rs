@@ -25,6 +25,11 @@ pub struct Grant {
     /// True if an authentication source accepted the client, and not `allow_anonymous`. It is only set while a hook or
     /// `mqtt.session_owner` needs it.
     pub is_verified: bool,
+    /// True if the client has sent a user name that its login has not checked. No ACL rule allows anything by that name.
+    /// A client that `allow_anonymous` admits has no login, so its name counts.
+    pub has_unproved_username: bool,
+    /// True if a password, a claim or a certificate belongs to this very client id.
+    pub has_proved_client_id: bool,
     /// True if a gateway's client has sent its own password, and an authentication source has accepted that password.
     pub has_own_password: bool,
     /// True if a gateway's client has shown a pre-shared key or a certificate.
@@ -47,6 +52,7 @@ impl Grant {
     pub fn has_only_names(&self) -> bool {
         !self.is_superuser
             && !self.is_platform
+            && !self.has_unproved_username
             && self.acl.is_none()
             && self.acts_as.is_none()
             && self.attributes.is_empty()

@@ -71,6 +71,8 @@ pub struct AclSubject<'a> {
     pub client_id: &'a str,
     pub tenant: Option<&'a str>,
     pub username: Option<&'a str>,
+    /// See [`Grant::has_unproved_username`].
+    pub has_unproved_username: bool,
     pub peer: std::net::SocketAddr,
     /// The verdict if no rule matches (`acl_nomatch` of the zone).
     pub no_match: Verdict,
@@ -97,6 +99,7 @@ impl<'a> AclSubject<'a> {
             client_id,
             tenant,
             username,
+            has_unproved_username: false,
             peer,
             no_match: Verdict::Deny,
             sources: &[],
@@ -115,12 +118,19 @@ impl<'a> AclSubject<'a> {
             no_match: zone.acl_nomatch,
             sources: &zone.acl_sources,
             grant,
+            has_unproved_username: grant.is_some_and(|grant| grant.has_unproved_username),
             zone: &zone.name,
             attributes: grant.map_or(Attributes::NONE, |grant| &grant.attributes),
             common_name: grant.and_then(Grant::common_name),
             placeholders: zone.placeholders,
             ..self
         }
+    }
+
+    /// The user name for a rule with this verdict. An unproved name gains no permission, and escapes no denial.
+    #[inline]
+    pub fn username_for(&self, verdict: Verdict) -> Option<&'a str> {
+        self.username.filter(|_| verdict == Verdict::Deny || !self.has_unproved_username)
     }
 
     /// The value of a placeholder in a topic or mountpoint.

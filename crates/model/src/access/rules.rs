@@ -134,7 +134,7 @@ impl Rule {
 
     /// True if the rule applies to the client and the operation for some topic, QoS and retain flag.
     pub(super) fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
-        self.operations.applies_to(operation) && self.clients.matches(client)
+        self.operations.applies_to(operation) && self.clients.matches(client, self.verdict)
     }
 }
 
@@ -186,28 +186,32 @@ impl ClientMatcher {
         Some(ClientMatcher::Network(address, bits))
     }
 
-    fn matches(&self, client: &AclSubject<'_>) -> bool {
+    /// True if a rule with this verdict applies to the client.
+    fn matches(&self, client: &AclSubject<'_>, verdict: Verdict) -> bool {
+        let opposite = || if verdict == Verdict::Allow { Verdict::Deny } else { Verdict::Allow };
         match self {
             ClientMatcher::All => true,
-            ClientMatcher::Anonymous => client.username.is_none_or(str::is_empty),
+            ClientMatcher::Anonymous => client.username_for(opposite()).is_none_or(str::is_empty),
             ClientMatcher::Zone(name) => name == client.zone,
             ClientMatcher::Client(id) => id == client.client_id,
-            ClientMatcher::User(name) => client.username == Some(name),
+            ClientMatcher::User(name) => client.username_for(verdict) == Some(name),
             ClientMatcher::Attribute(name, value) => client.attributes.get(name) == Some(value),
-            ClientMatcher::Pattern(field, pattern) => field.value(client).is_some_and(|value| pattern.is_match(value)),
+            ClientMatcher::Pattern(field, pattern) => {
+                field.value(client, verdict).is_some_and(|value| pattern.is_match(value))
+            }
             ClientMatcher::Network(address, bits) => is_in_network(client.peer.ip(), *address, *bits),
-            ClientMatcher::And(all) => all.iter().all(|matcher| matcher.matches(client)),
-            ClientMatcher::Or(some) => some.iter().any(|matcher| matcher.matches(client)),
-            ClientMatcher::Not(others) => !others.matches(client),
+            ClientMatcher::And(all) => all.iter().all(|matcher| matcher.matches(client, verdict)),
+            ClientMatcher::Or(some) => some.iter().any(|matcher| matcher.matches(client, verdict)),
+            ClientMatcher::Not(others) => !others.matches(client, opposite()),
         }
     }
 }
 
 impl Field {
-    fn value<'a>(&self, client: &AclSubject<'a>) -> Option<&'a str> {
+    fn value<'a>(&self, client: &AclSubject<'a>, verdict: Verdict) -> Option<&'a str> {
         match self {
             Field::ClientId => Some(client.client_id),
-            Field::Username => client.username,
+            Field::Username => client.username_for(verdict),
             Field::Attribute(name) => client.attributes.get(name),
         }
     }
@@ -321,6 +325,26 @@ mod tests {
         ] {
             assert_eq!(rules.check_permission(&client, operation, "a"), verdict, "{operation:?}");
             assert_eq!(rules.verdict_for_all_topics(&client, operation), None);
+        }
+    }
+
+    #[test]
+    fn an_unproved_name_gains_no_permission_and_escapes_no_denial() {
+        let proved = AclSubject::new("x", Some("boss"), "127.0.0.1:1".parse().unwrap());
+        let claimed = AclSubject { has_unproved_username: true, ..proved };
+        let boss = || ClientMatcher::User("boss".into());
+        for (clients, of_proved) in [
+            (boss(), true),
+            (ClientMatcher::Pattern(Field::Username, Pattern::new("^b").unwrap()), true),
+            (ClientMatcher::Not(boss().into()), false),
+            (ClientMatcher::Anonymous, false),
+        ] {
+            let matches = |client| [Verdict::Allow, Verdict::Deny].map(|verdict| clients.matches(client, verdict));
+            assert_eq!([matches(&proved), matches(&claimed)], [[of_proved; 2], [false, true]], "{clients:?}");
+        }
+        for filter in ["%u/#", "${username}/#"] {
+            let covers = [Verdict::Allow, Verdict::Deny].map(|it| filter_covers(filter, "boss/a", &claimed, it));
+            assert_eq!(covers, [false, true]);
         }
     }
 

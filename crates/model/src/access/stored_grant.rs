@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use super::{Attributes, Grant, TokenAcl, Verdict};
 
-/// Follows the grant of a platform client.
+/// Marks that may follow a grant, in this order. A reader skips those that it does not know.
 const PLATFORM_MARK: u8 = 1;
+const UNPROVED_USERNAME_MARK: u8 = 2;
 
 #[derive(Serialize, Deserialize)]
 struct StoredGrant {
@@ -62,6 +63,7 @@ impl Grant {
             &StoredGrant { is_superuser, is_verified, certificate, cert_pem, acts_as, attributes, acl },
         );
         bytes.extend(self.is_platform.then_some(PLATFORM_MARK));
+        bytes.extend(self.has_unproved_username.then_some(UNPROVED_USERNAME_MARK));
         bytes
     }
 
@@ -78,10 +80,10 @@ impl Grant {
             falls_through,
         });
         let acts_as = acts_as.map(Into::into);
-        let is_platform = bytes.first() == Some(&PLATFORM_MARK);
         Some(Grant {
             is_superuser,
-            is_platform,
+            is_platform: bytes.contains(&PLATFORM_MARK),
+            has_unproved_username: bytes.contains(&UNPROVED_USERNAME_MARK),
             is_verified,
             certificate,
             cert_pem,

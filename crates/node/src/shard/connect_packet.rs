@@ -166,6 +166,7 @@ pub fn admit_client(
         let is_verified = grant.as_ref().is_some_and(|grant| grant.is_verified);
         Arc::new(ClientProfile {
             is_verified,
+            has_unproved_username: grant.as_ref().is_some_and(|grant| grant.has_unproved_username),
             tenant: grant.as_ref().and_then(|grant| grant.tenant.clone()),
             mountpoint: granted.or(profile.mountpoint),
             attributes: grant.as_ref().map(|grant| grant.attributes.clone()).unwrap_or_default(),

@@ -63,9 +63,15 @@ pub fn complete_grant(
         attributes.fill_from(derived).map_err(|_| Reason::NotAuthorized)?;
     }
     // Keep the names even if no rule needs them now: a rule that denies by them may come while the client is connected.
-    if let Some(CertNames { common_name, subject, .. }) = names {
-        let both = [common_name, subject].map(|name| name.clone().unwrap_or_default());
-        Arc::make_mut(grant.get_or_insert_default()).certificate = Some(both.into());
+    if let Some(names) = names {
+        let grant = Arc::make_mut(grant.get_or_insert_default());
+        let both = [&names.common_name, &names.subject].map(|name| name.clone().unwrap_or_default());
+        grant.certificate = Some(both.into());
+        let is_certified = |name| [&names.username, &names.client_id].iter().any(|it| it.as_deref() == Some(name));
+        grant.has_proved_client_id |= is_certified(client.client_id);
+        // No source checks the user name of a client whose pre-shared key is its login.
+        grant.has_unproved_username = (grant.has_unproved_username || names.is_psk_login)
+            && client.username.is_some_and(|name| !is_certified(name));
     }
     let has_tenant = grant.as_ref().is_some_and(|grant| grant.tenant.is_some());
     // As part of the grant, the mountpoint also keeps apart the sessions of tenants that share a user name.

@@ -34,15 +34,21 @@ fn allowed() -> LoginAnswer {
     LoginAnswer::Allow(Grant::default())
 }
 
+/// Leaves out the names that the token proves.
+fn plain(answer: LoginAnswer) -> LoginAnswer {
+    let LoginAnswer::Allow(grant) = answer else { return answer };
+    LoginAnswer::Allow(Grant { has_unproved_username: false, has_proved_client_id: false, ..grant })
+}
+
 /// An answer that a shard gets at once must be the same.
 async fn login(back_end: &dyn BackEnd, token: &str) -> LoginAnswer {
-    let answer = back_end.login(&client(Some("joe")), Some(token.as_bytes())).await.unwrap();
+    let answer = plain(back_end.login(&client(Some("joe")), Some(token.as_bytes())).await.unwrap());
     assert!(at_once(back_end, token).is_none_or(|quick| quick == answer), "{token}");
     answer
 }
 
 fn at_once(back_end: &dyn BackEnd, token: &str) -> Option<LoginAnswer> {
-    back_end.try_login_inline(&client(Some("joe")), Some(token.as_bytes()))
+    back_end.try_login_inline(&client(Some("joe")), Some(token.as_bytes())).map(plain)
 }
 
 #[test]

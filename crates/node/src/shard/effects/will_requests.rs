@@ -17,6 +17,7 @@ pub(super) fn request_for(client: Profile<'_>, wanted: Vec<(Operation, String)>)
         subject: certificate.and_then(|[_, subject]| nonempty(subject)),
         mountpoint: nonempty(mqtt::tenant::device_name(client.mountpoint())),
         is_verified: grant.is_some_and(|grant| grant.is_verified),
+        has_unproved_username: grant.is_some_and(|grant| grant.has_unproved_username),
         cert_pem: grant.and_then(|grant| grant.cert_pem.as_deref()).map(str::to_owned),
         zone: zone.name.clone(),
         placeholders: zone.placeholders,

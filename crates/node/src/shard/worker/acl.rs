@@ -154,6 +154,7 @@ impl Worker {
                 zone: zone.name.clone(),
                 placeholders: zone.placeholders,
                 attributes: client.attributes().clone(),
+                has_unproved_username: client.grant.as_ref().is_some_and(|grant| grant.has_unproved_username),
                 mountpoint: Some(mqtt::tenant::device_name(&client.mountpoint).to_owned())
                     .filter(|mount| !mount.is_empty()),
                 ..ClientProfile::new(id, client.username, client.peer)
