@@ -3,30 +3,21 @@
 #
 # Usage: tools/released.sh [RELEASE|COMMIT]     the last release by default
 #        tools/released.sh --optimised [RELEASE|COMMIT]     for measurements: without LTO and the drivers of Kafka, MongoDB and RabbitMQ
-#        tools/released.sh --name [RELEASE|COMMIT]     prints only the number of the release, such as 0.2
+#        tools/released.sh --name [RELEASE|COMMIT]     prints only the number of the release, such as 0.6
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
 
-# A new release needs a row here, and its stored data: tests/stored/make.sh.
-releases='0.1 66cae53
-0.2 9598d99
-0.3 173448d6
-0.4 a1e04192
-0.5 9fbc0aaf'
+# The last release, and the one that the handshake refuses. A new release needs a row, and its stored data: tests/stored/make.sh.
+releases='0.5 9fbc0aaf
+0.6 ae205be7'
 
 # compile_quick SOURCE TARGET : compiles as for the tests, and sets `program`.
 compile_quick() {
-	local here features=()
+	local here
 	here=$(target_dir)
 	# With the libraries and the profile of today, the libraries that the tests have compiled can be used again.
-	if grep -q '^name = "bindgen"' "$1/Cargo.lock"; then
-		# This release has AWS-LC's libssl, which rules out today's rustls and needs CMake and libclang.
-		unset CMAKE LIBCLANG_PATH
-		tools/setup.sh released
-	else
-		cp Cargo.lock "$1/"
-	fi
+	cp Cargo.lock "$1/"
 	sed -i '/^\[profile/,$d' "$1/Cargo.toml"
 	sed -n '/^\[profile\.dev/,$p' Cargo.toml >>"$1/Cargo.toml"
 	mkdir -p "$2/debug"
@@ -35,10 +26,8 @@ compile_quick() {
 		# Cargo writes over these files, so they must not be links.
 		cp -a "$here/debug/.fingerprint" "$2/debug/"
 	fi
-	# Releases since 0.5 can link the OpenSSL of the system, as `make test` does.
-	! grep -q '^vendored-openssl' "$1/Cargo.toml" || features=($(lean_features) --features=kafka,mongo,rabbit)
 	# Naming a test selects the features that the libraries have in the tests.
-	(cd "$1" && $CARGO build -q --workspace --bin emqx --test allocations "${features[@]}" --target-dir "$2")
+	(cd "$1" && $CARGO build -q --workspace --bin emqx --test allocations $(lean_features) --features=kafka,mongo,rabbit --target-dir "$2")
 	program=$2/debug/emqx
 }
 

@@ -10,6 +10,7 @@ if (($#)); then
 fi
 . "$(dirname "$0")/../lab/lib.sh"
 lab 2
+export EMQX_DASHBOARD__DEFAULT_USER__PASSWORD=secret-of-the-lab
 
 # ask SUITE
 ask() {
@@ -19,7 +20,7 @@ ask() {
 }
 
 for h in s1 s2; do
-	node $h emqx@$h.emqx.io acl_cache_ttl=1h
+	node $h emqx@$h.emqx.io acl_cache_ttl=1h allow_anonymous=true acl_nomatch=allow listener.tcp.internal=127.0.0.1:11883
 	echo '{emqx_mod_acl_internal, true}. {emqx_mod_delayed, true}.' >"$DIR/$h/data/loaded_modules"
 done
 plugins=$DIR/s1/etc/plugins
@@ -30,7 +31,6 @@ printf 'user_id,password\nimported,secret\n' >"$DIR/s1/users.csv"
 printf 'user_id\nnamed\n' >"$DIR/s1/names.csv"
 $NET spawn s1 provider python3 tests/stored/provider.py
 ask answers
-[[ ${release:-} != 0.[123] ]] || exit 0
 
 for h in s1 s2; do
 	kill9 $h
@@ -38,11 +38,12 @@ for h in s1 s2; do
 	node $h emqx@$h.emqx.io
 	cat >"$DIR/$h/etc/emqx.conf" <<-T
 		node { name = "emqx@$h.emqx.io", cookie = cookie-of-the-lab, data_dir = data }
-		dashboard.listeners.http.bind = 18083
+		dashboard { listeners.http.bind = 18083, default_password = secret-of-the-lab }
 		authorization.cache.ttl = 1h
 		gateway.stomp { listeners.tcp.default.bind = 61613, authentication { mechanism = password_based, backend = built_in_database } }
 		flockmq.cluster.join_wait = 1ms
 	T
 done
 echo 'mqtt.max_inflight = 64' >"$DIR/s1/more.hocon"
+unset EMQX_DASHBOARD__DEFAULT_USER__PASSWORD
 EMQX_COMPAT=5 ask answers-v5

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lets the real program of a release write the archives in tests/stored/RELEASE. Run it once for each release, and commit them.
 #
-# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.5
+# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.6
 #        tests/stored/make.sh --next RELEASE     today's program writes the format that is new in this coming release
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
@@ -19,13 +19,29 @@ new_nodes() {
 	for h in $1; do
 		rm -rf "${DIR:?}/$h"
 		node "$h" "emqx@$h.emqx.io" node.shards=2 "${@:2}"
-		is_before 0.3 || printf '{emqx_mod_%s, true}.\n' acl_internal delayed topic_metrics >"$DIR/$h/data/loaded_modules"
+		printf '{emqx_mod_%s, true}.\n' acl_internal delayed topic_metrics >"$DIR/$h/data/loaded_modules"
 	done
 	[[ -z ${has_login_key:-} ]] || give_login_key $1
 	start_all $1
 }
 
-is_before 0.5 || for name in tenants tenants-divided; do
+for name in declared declared-divided; do
+	echo "-- $name: three nodes with a stream, a queue, a schema and a set, which are killed"
+	new_nodes "s1 s2 s3"
+	for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
+	all_vote
+	write_retained
+	write_declared
+	write_export
+	if [[ $name == declared ]]; then write_checkpoint s1 s2 s3; else write_division; fi
+	# These changes are only in the log after the checkpoint, or in those of the groups.
+	readings 3 4
+	for h in s2 s3; do comes_to_say by-hand ctl $h users list; done
+	crash_all s1 s2 s3
+	pack $name s1 s2 s3
+done
+
+for name in tenants tenants-divided; do
 	echo "-- $name: three nodes with a login key and single sign-on; one is killed, and later the others"
 	has_login_key=1 new_nodes "s1 s2 s3"
 	for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
@@ -48,23 +64,21 @@ is_before 0.5 || for name in tenants tenants-divided; do
 	pack $name s1 s2 s3
 done
 
-if ! is_before 0.4; then
-	echo "-- divided: three nodes that are divided with queued messages, get more, and are killed"
-	new_nodes "s1 s2 s3"
-	for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
-	all_vote
-	write_retained
-	write_delayed
-	write_sessions
-	write_division
-	write_acl_lists
-	write_registration
-	write_clickhouse_record
-	for h in s1 s2 s3; do check_acl_lists $h; done
-	numbers 3 4
-	crash_all s1 s2 s3
-	pack divided s1 s2 s3
-fi
+echo "-- divided: three nodes that are divided with queued messages, get more, and are killed"
+new_nodes "s1 s2 s3"
+for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
+all_vote
+write_retained
+write_delayed
+write_sessions
+write_division
+write_acl_lists
+write_registration
+write_clickhouse_record
+for h in s1 s2 s3; do check_acl_lists $h; done
+numbers 3 4
+crash_all s1 s2 s3
+pack divided s1 s2 s3
 [[ $1 != --next ]] || exit 0
 
 echo "-- cluster: three nodes with the shipped settings, which are killed"
@@ -74,25 +88,22 @@ check_members s1 s2 s3
 write_access
 write_retained
 for h in s1 s2 s3; do has_access $h; comes_to two retained $h kept/second; done
-if ! is_before 0.3; then
-	all_vote
-	write_delayed
-	write_sessions
-	write_settings
-	write_rules
-	write_checkpoint s1 s2 s3
-	# These changes are only in the log after the checkpoint.
-	numbers 3 4
-	write_topic_ids
-	with_will connected
-	write_export
-	write_evacuation
-	write_history
-fi
+all_vote
+write_delayed
+write_sessions
+write_settings
+write_rules
+write_checkpoint s1 s2 s3
+# These changes are only in the log after the checkpoint.
+numbers 3 4
+write_topic_ids
+with_will connected
+write_export
+write_evacuation
+write_history
 crash_all s1 s2 s3
 $NET stop cli connected KILL
 pack cluster s1 s2 s3
-! is_before 0.3 || exit 0
 
 echo "-- local: one node, which is killed"
 new_nodes s1 mqtt.session_durability=local
@@ -111,7 +122,6 @@ write_delayed
 write_sessions
 stop s1
 pack memory s1
-! is_before 0.4 || exit 0
 
 echo "-- mosquitto-unstarted, mosquitto: one node after the import, and after its first start and a kill"
 rm -r "$DIR/s1"

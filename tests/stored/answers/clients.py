@@ -1,6 +1,7 @@
 """The clients and the web server that give the lists of a node their items."""
 
 import socket
+import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -80,6 +81,12 @@ class Clients:
         self.main.subscribe("unanswered")
         for topic in ("queued", "unanswered"):
             self.main.publish(topic)
+
+    def declared(self) -> None:
+        self.main = Client("c1", is_clean=False)
+        self.main.publish("dev/1")
+        # A client of MQTT 5.0 sends a job that expires after a second, and so becomes a dead letter.
+        subprocess.run("mosquitto_pub -V 5 -u joe -P secret -q 1 -t jobs/1 -m x -D publish message-expiry-interval 1".split(), check=True)
 
     def traffic(self) -> None:
         # An election on a slow machine may have ended the connection.

@@ -6,6 +6,7 @@ A recorded list has a line for each shape of answers, and below it the requests 
 object its fields, each with a letter for its type: string, number, boolean, object, array, or ? for null. New fields are no fault.
 """
 
+import base64
 import http.client
 import json
 import lzma
@@ -26,6 +27,7 @@ import clients
 HERE = Path(__file__).parent
 BACKUP = HERE / "../../it/emqx5/installations/backup.tar.gz"
 NODES = {"SELF": "emqx@s1.emqx.io", "OTHER": "emqx@s2.emqx.io"}
+LOGIN = base64.b64encode(b"admin:secret-of-the-lab").decode()
 LETTERS = {str: "s", int: "n", float: "n", bool: "b", dict: "o", list: "a", type(None): "?"}
 # Objects and lists whose content depends on the moment, or that other tests compare.
 OPAQUE = re.compile(r"\.(details|digests|problems|clock_skew_ms|log_size|largest_queues|series\.\w+|paths|components)$")
@@ -92,7 +94,7 @@ def request(line: str, is_on_port: bool) -> tuple[bool, Any]:
         if not is_on_port:
             connection.sock = socket.socket(socket.AF_UNIX)
             connection.sock.connect("data/ctl.sock")
-        headers = {"Authorization": "Basic YWRtaW46cHVibGlj", "Content-Type": "application/json"}
+        headers = {"Authorization": f"Basic {LOGIN}", "Content-Type": "application/json"}
         connection.request(method, path if path.startswith("/") else f"/api/v4/{path}", body, headers)
         response = connection.getresponse()
         text = response.read()
@@ -204,11 +206,11 @@ def record(suite: str, release: str) -> None:
             is_done, answer = send()
             outcomes.append((is_done, answer))
             data = answer
-            for wrapper in ("200", "data", "topics"):
+            for wrapper in ("200", "data", "topics", "dead_letters"):
                 data = data.get(wrapper, data) if isinstance(data, dict) else data
             return not reads or answer == "there is no such path" or (is_done and data != [])
 
-        repeat(has_items, RECORDING_PATIENCE if "monitor" in name else 1)
+        repeat(has_items, RECORDING_PATIENCE if re.search("monitor|print.dead_letters|dead-letters print", name) else 1)
         is_done, answer = outcomes[-1]
         if is_done:
             shapes[name] = shape_of(answer)
