@@ -248,3 +248,74 @@ fn discovery_shows_a_query_that_has_no_answer_yet() {
     node.start();
     node.ctl(&["cluster", "discovery"]).has("default/emqx").has("no answer yet").ok();
 }
+
+/// Starts the nodes with clocks that are a month ahead. They look for old tombstones once a second.
+fn start_a_month_later(nodes: &mut [Node]) {
+    std::thread::scope(|scope| {
+        for node in nodes {
+            node.preload("wrong_clock");
+            node.env("WRONG_CLOCK", &(30 * 86_400).to_string());
+            scope.spawn(move || node.start());
+        }
+    });
+    let began = Instant::now();
+    until("the nodes have looked for old tombstones", || began.elapsed() > Duration::from_secs(3));
+}
+
+#[test]
+fn a_node_that_was_away_for_weeks_brings_nothing_back_that_an_operator_has_deleted() {
+    let mut nodes = cluster_with(2, |node| {
+        node.set("mqtt.session_durability", "memory");
+        node.set("allow_anonymous", "false");
+    });
+    let run = |node: &Node, command: &str| node.ctl(&Vec::from_iter(command.split(' '))).ok().to_owned();
+    let lists = |node: &Node| ["users list", "acl list", "banned list", "mgmt list"].map(|it| run(node, it)).concat();
+    for name in ["gone", "kept"] {
+        for command in [
+            "users add NAME secret",
+            "acl add username NAME t pub allow",
+            "banned add clientid NAME",
+            "mgmt insert NAME Key",
+        ] {
+            run(&nodes[0], &command.replace("NAME", name));
+        }
+    }
+    let before = lists(&nodes[0]);
+    until("both nodes have the entries", || lists(&nodes[1]) == before);
+    nodes[1].stop();
+    for command in ["users del gone", "acl del username gone t", "banned del clientid gone", "mgmt delete gone"] {
+        run(&nodes[0], command);
+    }
+    let after = lists(&nodes[0]);
+    assert!(!after.contains("gone") && after.matches("kept").count() >= 4, "{after}");
+    nodes[0].stop();
+
+    start_a_month_later(&mut nodes[..1]);
+    start_a_month_later(&mut nodes[1..]);
+    all_see_all(&nodes);
+    until("the returning node has the deletions", || !lists(&nodes[1]).contains("gone"));
+    for node in &nodes {
+        assert_eq!(run(node, "users list"), "kept");
+        assert!(!lists(node).contains("gone"));
+        assert!(node.connect("device").login("gone", "secret").attempt().is_none());
+    }
+}
+
+#[test]
+fn a_full_stop_of_a_month_loses_nothing_and_sets_nothing_aside() {
+    let mut nodes = cluster(2);
+    nodes[0].client("x").retain("kept", "1");
+    for command in
+        [&["users", "add", "gone", "secret"][..], &["users", "del", "gone"], &["users", "add", "kept", "secret"]]
+    {
+        nodes[0].ctl(command).ok();
+    }
+    let has_all = |node: &Node| node.ctl(&["users", "list"]).ok() == "kept" && node.retained() == ["kept"];
+    until("both nodes have the data", || nodes.iter().all(has_all));
+    let backups = |node: &Node| std::fs::read_dir(node.root.join("data/backup")).map_or(0, Iterator::count);
+    let before = Vec::from_iter(nodes.iter().map(backups));
+    crate::node::stop_together(&mut nodes);
+    start_a_month_later(&mut nodes);
+    all_see_all(&nodes);
+    assert!(nodes.iter().all(has_all) && nodes.iter().map(backups).eq(before));
+}

@@ -57,6 +57,10 @@ pub trait Records {
     fn scan(&self, after: Option<&[u8]>, visit: &mut VisitRecords<'_>);
     /// Removes a tombstone permanently.
     fn purge(&mut self, key: &[u8]);
+    /// True if the tombstone of this key does not expire, so that its value stays deleted however long a node was away (ADR 0162).
+    fn has_lasting_tombstone(&self, _key: &[u8]) -> bool {
+        false
+    }
     /// The digests of the stored values, by bucket. Tombstones are not included.
     fn buckets(&self) -> &BucketDigests;
 }

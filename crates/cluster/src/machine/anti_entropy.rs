@@ -1,7 +1,7 @@
 //! Streams of tables and maps to the peers, and the digests that find the differences.
 
 use super::*;
-use crate::replica::{CHUNK_BYTES, MapTransfer, TOMBSTONE_KEEP, merge, purge, read_entries};
+use crate::replica::{CHUNK_BYTES, Holders, MapTransfer, merge, purge, read_entries};
 use crate::table::{CopyUpdate, PeerCursor};
 use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
 
@@ -284,11 +284,11 @@ impl Machine {
 
     /// Purges tombstones that are no longer needed: old ones, or all of them if no other node can have their records.
     pub(super) fn purge_tombstones(&mut self, fx: &mut dyn Effects) {
-        let keep = if self.expects_records || self.local.members.all().nth(1).is_some() { TOMBSTONE_KEEP } else { 0 };
-        let until = self.now.unix.saturating_sub(keep);
+        let has_others = self.expects_records || self.local.members.all().nth(1).is_some();
+        let holders = if has_others { Holders::Others } else { Holders::Nobody };
         for (id, upto) in &mut self.maps {
             if let Some(records) = fx.records(*id) {
-                *upto = purge(records, upto.as_deref(), until);
+                *upto = purge(records, upto.as_deref(), holders, self.now.unix);
             }
         }
     }

@@ -46,6 +46,9 @@ impl Records for TestMap {
             self.buckets.remove(key, stamp);
         }
     }
+    fn has_lasting_tombstone(&self, key: &[u8]) -> bool {
+        key.starts_with(b"user/")
+    }
     fn buckets(&self) -> &BucketDigests {
         &self.buckets
     }

@@ -756,6 +756,56 @@ fn one_remaining_tombstone_removes_the_value_everywhere() {
     assert!((0..3).all(|i| harness.retained(i, "removed").is_none() && harness.retained(i, "kept").is_some()));
 }
 
+/// Moves all wall clocks a month ahead, and lets the nodes purge.
+fn pass_a_month(harness: &mut Harness) {
+    harness.hosts.iter_mut().for_each(|host| host.skew += 30 * 24 * 3_600 * 1_000);
+    harness.run(3_000);
+}
+
+#[test]
+fn a_lasting_tombstone_reaches_a_later_member_and_removes_the_value_of_a_node_that_was_away_for_weeks() {
+    let mut harness = Harness::new(3, 6);
+    harness.join(1, 0);
+    ["user/kept", "user/deleted"].into_iter().for_each(|key| harness.retain(0, key, Some("x")));
+    harness.run(1_000);
+    harness.kill(1);
+    ["user/deleted", "topic"].into_iter().for_each(|key| harness.retain(0, key, None));
+    pass_a_month(&mut harness);
+    assert_eq!(harness.records_len(0), 2, "only the ordinary tombstone is purged");
+    harness.join(2, 0);
+    harness.run(1_000);
+    harness.kill(0);
+    harness.start(1);
+    harness.run(1_000);
+    // The returning node learns of the later member from the first one, which has lost the tombstone.
+    harness.purge(0, "user/deleted");
+    harness.start(0);
+    harness.run(10_000);
+    harness.assert_one_cluster(&[0, 1, 2]);
+    assert!(
+        (0..3).all(|i| harness.retained(i, "user/deleted").is_none() && harness.retained(i, "user/kept").is_some())
+    );
+}
+
+#[test]
+fn both_sides_of_a_split_of_weeks_keep_their_additions_and_their_deletions() {
+    let mut harness = cluster(2, 6);
+    ["user/a", "user/b"].into_iter().for_each(|key| harness.retain(0, key, Some("x")));
+    harness.run(1_000);
+    harness.cut(&[0], &[1]);
+    for (i, deleted, added) in [(0, "user/a", "user/c"), (1, "user/b", "user/d")] {
+        harness.retain(i, deleted, None);
+        harness.retain(i, added, Some("x"));
+    }
+    pass_a_month(&mut harness);
+    harness.reconnect();
+    harness.run(30_000);
+    for i in 0..2 {
+        let present = ["user/a", "user/b", "user/c", "user/d"].map(|key| harness.retained(i, key).is_some());
+        assert_eq!(present, [false, false, true, true]);
+    }
+}
+
 #[test]
 fn route_changes_arrive_while_map_writes_exceed_the_lane() {
     let mut harness = cluster(2, 8);

@@ -20,7 +20,7 @@ use crate::effects::Records;
 /// Number of buckets that the keys of a map are divided into.
 pub(crate) const BUCKETS: usize = 256;
 /// Time for which tombstones are kept, in milliseconds. A node that was absent for longer may bring back values that
-/// were removed meanwhile.
+/// were removed meanwhile, except those with a [lasting tombstone](Records::has_lasting_tombstone).
 pub const TOMBSTONE_KEEP: u64 = 14 * 24 * 3_600 * 1_000;
 
 /// The origin of a write.
@@ -115,22 +115,39 @@ pub(crate) fn merge(
 ) {
     let is_news = match records.stamp(key) {
         Some(held) => held < stamp,
-        None => value.is_some() || stamp.unix_millis() + TOMBSTONE_KEEP >= now_unix,
+        None => {
+            value.is_some() || records.has_lasting_tombstone(key) || stamp.unix_millis() + TOMBSTONE_KEEP >= now_unix
+        }
     };
     if is_news {
         records.apply(key, stamp, value, origin);
     }
 }
 
-/// Purges some tombstones written before `until_unix`, starting after the key `after`. Returns the key at which the
-/// next call continues.
-pub(crate) fn purge(records: &mut dyn Records, after: Option<&[u8]>, until_unix: u64) -> Option<Vec<u8>> {
+/// The nodes that may have older values of this node's records.
+#[derive(Clone, Copy)]
+pub(crate) enum Holders {
+    Nobody,
+    Others,
+}
+
+/// Purges some tombstones that are no longer needed, starting after the key `after`. Returns the key at which the next call continues.
+pub(crate) fn purge(
+    records: &mut dyn Records,
+    after: Option<&[u8]>,
+    holders: Holders,
+    now_unix: u64,
+) -> Option<Vec<u8>> {
     const VISITS_MAX: usize = 2_000;
+    let is_needed = |key: &[u8], stamp: Stamp| match holders {
+        Holders::Nobody => stamp.unix_millis() >= now_unix,
+        Holders::Others => stamp.unix_millis() + TOMBSTONE_KEEP >= now_unix || records.has_lasting_tombstone(key),
+    };
     let mut old = Vec::new();
     let (mut visits, mut last) = (0, None);
     records.scan(after, &mut |key, stamp, value| {
         visits += 1;
-        if value.is_none() && stamp.unix_millis() < until_unix {
+        if value.is_none() && !is_needed(key, stamp) {
             old.push(key.to_vec());
         }
         last = (visits == VISITS_MAX).then(|| key.to_vec());
