@@ -7,12 +7,8 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-# `make test-lab` is short for `make test-all ONLY=lab`.
-AREAS := rust stored install clients lab upgrade containers
-RUNS := scripts sample groups sinks unsafe
-
 .PHONY: help test-quick test test-all check fix bench cluster release cluster-stop docs site sim sim-planted bench-guard bench-guard-all
-.PHONY: chaos soak fuzz image packages dist stories $(addprefix test-,$(AREAS) $(RUNS))
+.PHONY: chaos soak fuzz image packages dist
 
 help:
 	@awk -F '## ' '/^## /{print $$2} /^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-16s %s\n", a[1], $$2}' Makefile
@@ -27,14 +23,9 @@ test: ## also all other crates, and real nodes (CRATE=it); needs no root, server
 	@tools/setup.sh first
 	@tools/test.sh first $(ONLY)
 
-# test_all AREA...
-define test_all
-	@for area in $(or $(sort $(foreach it,$(1),$(firstword $(subst /, ,$(it))))),$(if $(CRATE),rust,test)); do tools/setup.sh $$area; done
-	@tools/test.sh all $(1)
-endef
-
 test-all: ## also long tests, servers, real clients and several hosts; CRATE= as above, ONLY="lab stories/leave" picks areas (tests/README.md)
-	$(call test_all,$(ONLY))
+	@for area in $(or $(sort $(foreach it,$(ONLY),$(firstword $(subst /, ,$(it))))),$(if $(CRATE),rust,test)); do tools/setup.sh $$area; done
+	@tools/test.sh all $(ONLY)
 
 check: ## format, lints, licences, advisories, links of the site, layout; writes nothing
 	@tools/setup.sh trial
@@ -130,12 +121,3 @@ docs: ## writes the generated reference pages
 site: ## the manual as a site with navigation and search, in _rel/site
 	@tools/setup.sh site
 	@tools/site.sh
-
-$(addprefix test-,$(AREAS)): test-%:
-	$(call test_all,$(or $(addprefix $*/,$(ONLY)),$*))
-
-$(addprefix test-,$(RUNS)): test-%:
-	$(call test_all,$*)
-
-stories:
-	$(call test_all,$(or $(addprefix stories/,$(ONLY)),stories))

@@ -13,11 +13,6 @@ theme:
 extra_css: [site.css]
 
 extra:
-  # Former addresses of pages and folders. Each still leads to its page.
-  moved:
-    dev/details/guarantees.md: reference/details/failures.md
-    dev/details/: reference/details/
-    dev/guarantees.md: dev/promises.md
   # Words that readers search for, and that the title of their page or section lacks. They outrank all other hits, so each
   # must be a single word with one meaning. tests/clients/site.js tries the search.
   search_words:

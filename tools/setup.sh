@@ -76,12 +76,6 @@ build() {
 # With the OpenSSL of the system, the first build is minutes shorter. It also works without.
 system_openssl() { has_openssl || (apt libssl-dev pkg-config) 2>/dev/null || true; }
 
-# Only the release 9598d99 needs these, which the test of an upgrade builds.
-released() {
-	command -v cmake >/dev/null || apt cmake
-	[[ -n $(find /usr/lib* -name 'libclang[-.]*so*' ! -name 'libclang-cpp*' -print -quit) ]] || apt libclang-dev
-}
-
 deny() {
 	cargo deny --version >/dev/null 2>&1 && return 0
 	if command -v micromamba >/dev/null && (conda deny cargo-deny); then
@@ -353,7 +347,6 @@ clients) clients; examples; payloads; peers; browser; site; postgres ;;
 lab | stored) lab ;;
 stories) lab; postgres; payloads ;;
 chaos | soak | upgrade) lab; postgres ;;
-released) released ;;
 packages) packages ;;
 image)
 	apt buildah curl

@@ -1,4 +1,4 @@
-"""Hooks for MkDocs. They make links work as in the repository, lay out the settings, tune the search, keep old addresses, and warn of broken links."""
+"""Hooks for MkDocs. They make links work as in the repository, lay out the settings, tune the search, and warn of broken links."""
 import json
 import logging
 import os
@@ -161,22 +161,7 @@ def tune_search(site: Path, search_words: dict[str, list[str]]) -> None:
     index_file.write_text(json.dumps(index), "utf-8")
 
 
-def write_redirects(site: Path, moved: dict[str, str]) -> None:
-    for before, now in moved.items():
-        old, new = (site / path.replace(".md", ".html") for path in (before, now))
-        pairs = [(old / page.name, page) for page in new.glob("*.html")] if new.is_dir() else [(old, new)]
-        for source, target in pairs:
-            if not target.is_file():
-                log.warning(f"`moved` in mkdocs.yml names {now}, which does not exist")
-            link = os.path.relpath(target, source.parent)
-            source.parent.mkdir(parents=True, exist_ok=True)
-            # Only the script keeps the anchor.
-            source.write_text(f'<!doctype html><meta charset="utf-8"><script>location.replace("{link}" + location.hash)</script>'
-                              f'<meta http-equiv="refresh" content="0; url={link}"><a href="{link}">This page has moved.</a>\n', "utf-8")
-
-
 def on_post_build(config: MkDocsConfig) -> None:
     site = Path(config.site_dir).resolve()
     check_links(site)
     tune_search(site, config.extra["search_words"])
-    write_redirects(site, config.extra["moved"])

@@ -30,13 +30,11 @@ build_programs() { build_bench --bin emqx "${features[@]}" && tools/release.sh q
 
 # Earlier releases are built before the tests, which have a time limit.
 earlier_releases() {
-	[[ ${queue[*]} != *tests/upgrade/* ]] || prepare "release ${FROM:-before this one}" tools/released.sh ${FROM:+"$FROM"}
-	local release
-	for release in 0.1 0.2 0.3 0.4 0.5; do
-		[[ ${queue[*]} != *upgrade/old-* ]] || prepare "release $release" tools/released.sh $release
-		# These tests are skipped in a clone without its history.
-		[[ $release == 0.[134] || ! ${queue[*]} =~ containers/(upgrade|groups) ]] || stage "release $release" tools/released.sh $release || true
-	done
+	[[ ${queue[*]} != *tests/upgrade/* ]] || prepare "the last release" tools/released.sh
+	[[ ${queue[*]} != *upgrade/old-nodes* ]] || prepare "release 0.5" tools/released.sh 0.5
+	# These tests are skipped in a clone without its history.
+	[[ ! ${queue[*]} =~ containers/(upgrade|groups) ]] || stage "the last release" tools/released.sh || true
+	[[ ${queue[*]} != *containers/upgrade-stopped* ]] || stage "release 0.5" tools/released.sh 0.5 || true
 }
 
 untracked() { git ls-files --others --exclude-standard 2>/dev/null || true; }

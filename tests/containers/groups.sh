@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Test: the chart of 0.5 with twelve session groups is upgraded, grows to six pods and shrinks to three under traffic.
+# Test: the chart of 0.6 with twelve session groups is upgraded, grows to six pods and shrinks to three under traffic.
 # Takes: 400 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh
-sandbox 9fbc0aaf
+sandbox ae205be7
 start_kubernetes
 values=(--set resources.requests.cpu=300m,emqxConfig.EMQX_MQTT__SESSION_GROUPS=12)
 install_chart "$DIR/old/$CHART" "${values[@]}"

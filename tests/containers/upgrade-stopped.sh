@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Test: the chart of release 0.2 with its default values is upgraded with all pods stopped, and keeps its data.
+# Test: the chart of release 0.5 with its default values is upgraded with all pods stopped, and keeps its data.
 # Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh
-sandbox 9598d99
+sandbox 9fbc0aaf
 start_kubernetes
 install_chart "$DIR/old/$CHART"
 leave_retained
 scale 0
 helm upgrade emqx $CHART >/dev/null
 # The new default must not change the size, which is immutable.
-prints 1Gi volume_size
+prints 8Gi volume_size
 scale 3
 expect_retained
 begin_traffic "$service:1883"

@@ -1,6 +1,7 @@
 //! Opens each archive of `tests/stored/` on loopback, and checks its core. `tests/stored/make.sh` says what an archive has. The scripts
 //! beside it check the other parts, and need root.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +18,7 @@ use crate::rules::receiver::Receiver;
 const AGE: i64 = 3_600;
 const NOT_AUTHORIZED: u8 = 0x87;
 const WITH_TENANTS: [&str; 2] = ["tenants", "tenants-divided"];
+const WITH_STREAMS: [&str; 2] = ["declared", "declared-divided"];
 
 fn archives() -> impl Iterator<Item = PathBuf> {
     let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
@@ -157,7 +159,7 @@ fn check_tenant(node: &Node) {
 fn each_archive_has_a_test() {
     let names = ["cluster", "divided", "local", "memory", "emqx5", "mosquitto", "mosquitto-unstarted"];
     for archive in archives() {
-        let mut known = names.iter().chain(&WITH_TENANTS);
+        let mut known = names.iter().chain(&WITH_TENANTS).chain(&WITH_STREAMS);
         assert!(known.any(|name| archive.ends_with(format!("{name}.tar.xz"))), "{archive:?}");
     }
 }
@@ -226,6 +228,45 @@ fn the_tenants_and_login_digests_of_each_release_open() {
             assert_eq!(nodes[0].ctl(&["conf", "get", "dashboard.sso.tenant_claim"]).ok(), "customer");
         });
     }
+}
+
+#[test]
+fn the_streams_queues_schemas_and_sets_of_each_release_open() {
+    for name in WITH_STREAMS {
+        open_each(name, 3, |_, nodes| {
+            is_healthy(nodes);
+            let (node, mut publisher) = (&nodes[1], keeper(&nodes[1], "publisher").open());
+            ["dev/1", "jobs/1"].into_iter().for_each(|topic| publisher.publish(topic, "5", 1));
+            let readings = ["dev/1 1", "dev/1 2", "dev/1 3", "dev/1 4"];
+            assert_eq!(keeper(node, "new").open().subscribe("$stream/meters@earliest", 1).lines_until("5"), readings);
+            assert_eq!(keeper(node, "behind").expiry(600).open().lines_until("5"), readings);
+            assert_eq!(keeper(node, "midway").expiry(600).open().lines_until("5"), readings[2..]);
+
+            let mut worker = keeper(node, "worker").expiry(600).open();
+            worker.subscribe("$share/print/jobs/#", 1);
+            let jobs = BTreeSet::from_iter((1..=5).map(|_| worker.message().text()));
+            assert!(jobs.iter().eq(["1", "2", "3", "4", "5"]), "{jobs:?}");
+            node.ctl(&["queues", "dead-letters", "print"]).has("expired").ok();
+
+            publisher.subscribe("decoded", 0).publish("coded", "\n\x03bar", 0);
+            assert_eq!(publisher.message().text(), "bar");
+
+            // The set has one user more than this file, and does not own `by-hand`.
+            let file = nodes[0].root.join("etc/plant.yaml");
+            let text = fs::read_to_string(&file).unwrap();
+            fs::write(&file, &text[..text.find("  - {username: pruned").unwrap()]).unwrap();
+            node.flockmq(&["apply", file.to_str().unwrap(), "--prune"]).has("0 added, 0 changed, 1 removed").ok();
+            assert_eq!(node.ctl(&["users", "list"]).ok(), "by-hand\nkeeper");
+        });
+    }
+}
+
+#[test]
+fn only_data_from_before_the_identity_check_of_lwm2m_makes_that_a_warning() {
+    open_each("memory", 1, |release, nodes| {
+        let expected = if release < "0.4" { "warn" } else { "on" };
+        until(expected, || nodes[0].ctl(&["conf", "get", "lwm2m.check_identity"]).ok() == expected);
+    });
 }
 
 #[test]

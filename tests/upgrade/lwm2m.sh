@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: a cluster that began with 0.3 only warns about LwM2M names that differ from their keys, also on a new node; registrations survive upgrades and moves.
+# Test: the data of 0.3 makes a cluster only warn about LwM2M names that differ from their keys, also on a new node; registrations survive upgrades and moves.
 # Takes: 20 s
 set -euo pipefail
 SESSION_GROUPS=1

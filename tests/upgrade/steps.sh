@@ -6,7 +6,7 @@ SESSION_GROUPS=1
 . "$(dirname "$0")/../lab/lib.sh"
 . tests/upgrade/lib.sh
 lab 2
-steps=$(awk '$0 == "```sh" {on = 1; next} $0 == "```" {on = 0} on' docs/guide/upgrade.md)
+steps=$(awk '$0 == "```sh" {on = 1; next} on && $0 == "```" {exit} on' docs/guide/upgrade.md)
 [[ $steps == *"cluster status"* ]] || fail "docs/guide/upgrade.md has no steps"
 
 for h in s1 s2; do INSTALLATION=$old node $h "emqx@$h.emqx.io"; start $h; done

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: streams and queues wait until no member has the last release. That cannot return while one exists, and can after their deletion.
+# Test: streams, declared queues, schemas and sets of `apply` work in a mixed cluster, through the upgrade and on the way back.
 # Takes: 50 s
 set -euo pipefail
 . "$(dirname "$0")/../stored/lib.sh"
@@ -8,45 +8,17 @@ lab 2
 
 install_old_pair
 start_pair
+write_declared
+readings 3 4
 
-run() { stop "$1"; cp --remove-destination "$2/bin/emqx" "$DIR/$1/bin/"; start "$1"; }
-is_refused() {
-	local said
-	! said=$(ctl s1 "$@" 2>&1) && [[ $said == *"release 0.6 on all members"* ]]
+check() {
+	local h
+	says "" ctl s1 streams create "brief-$stage" "brief/$stage"
+	prints "" as_keeper mqtt pub s2 -t "brief/$stage" -m kept
+	for h in s1 s2; do comes_to kept as_keeper mqtt sub $h -t "\$stream/brief-$stage@earliest" -C 1 -W 5; done
+	says ok ctl s2 streams delete "brief-$stage" --yes
+	for h in s1 s2; do check_declarations $h; done
 }
-
-echo "-- one node is new"
-run s1 "$new"
-await_pair
-is_refused streams create meters 'dev/#' && is_refused queues create print 'jobs/#' || fail "a member of 0.5 does not prevent a creation"
-on s1 mosquitto_sub -i device -c -q 1 -t t -E
-
-echo "-- both are new"
-run s2 "$new"
-await_pair
-until_ok 30 ctl s1 streams create meters 'dev/#' || fail "no stream can be created"
-says "" ctl s2 queues create print 'jobs/#'
-on s2 mosquitto_pub -q 1 -t dev/1 -m 21
-prints 21 on s1 mosquitto_sub -t '$stream/meters@earliest' -C 1 -W 10
-
-echo "-- the last release is refused as a new member"
-stop s2
-mv "$DIR/s2" "$DIR/s2.new"
-INSTALLATION=$old node s2 emqx@old.emqx.io
-start s2
-! ctl s2 cluster join emqx@s1.emqx.io || fail "a node of 0.5 has joined a cluster with a stream"
-stop s2
-rm -r "$DIR/s2"
-mv "$DIR/s2.new" "$DIR/s2"
-start s2
-await_pair
-
-echo "-- without them the way back is open"
-says ok ctl s1 streams delete meters --yes
-says ok ctl s1 queues delete print
-on s2 mosquitto_pub -q 1 -t t -m kept
-for h in s1 s2; do
-	run $h "$old"
-	await_pair
-done
-prints kept on s2 mosquitto_sub -i device -c -q 1 -t t -C 1 -W 10
+at_each_stage check
+check_declared s2
+check_set s1

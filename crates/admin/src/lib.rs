@@ -36,3 +36,4 @@ mod watches;
 pub use rule_engine::declared::check_definitions;
 pub use rule_engine::import::RuleImport;
 pub use service::Service;
+pub use settings::history::lenient_identity_check;

@@ -193,7 +193,7 @@ impl Service {
     pub async fn catch_up_with_rules(&self) {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
         crate::api::rules::admit_clients_after_join(&self.admin).await;
-        if self.admin.node.has_current_log()
+        if self.admin.node.has_raft_log()
             && tokio::time::timeout(LIMIT, crate::api::rules::wait_for_same_rules(&self.admin)).await.is_err()
         {
             tracing::warn!("clients are let in although other nodes may have newer rules");

@@ -29,7 +29,7 @@ use crate::accounts::{ACCOUNT, Account, AccountKind};
 use crate::passwords;
 use crate::restriction::Restriction;
 use acl::Acl;
-use acl_list::{ACL_LIST, StoredEntry, StoredList};
+use acl_list::{ACL_LIST, StoredList};
 pub use acl_list::{AclList, AclRule};
 use bans::{BAN, Bans};
 pub use bans::{Ban, BanTarget};
@@ -280,9 +280,8 @@ impl Lists {
             hash.is_none_or(|hash| passwords::is_legacy(hash) || passwords::is_self_describing(hash))
         };
         let mut lists = Lists::default();
-        let is_copy = lists.apply(key, Some(value)) == Some(ListChange::Acl)
-            && decode_json_value::<StoredEntry>(Some(value)).is_some_and(|stored| stored.is_copy);
-        (is_copy || lists.count() == 1) && has_bounded_hash()
+        lists.apply(key, Some(value));
+        lists.count() == 1 && has_bounded_hash()
     }
 
     /// True if the lists are built from records with this key.
@@ -346,7 +345,7 @@ impl Lists {
             (ACL_ENTRY, _) => {
                 let mut acl = self.acl.take(kind, name).unwrap_or_default();
                 acl.remove(rest);
-                let entry = decode_json_value::<StoredEntry>(value).filter(|it| !it.is_copy).map(|it| it.entry);
+                let entry = decode_json_value::<AclEntry>(value.filter(|it| !Lists::is_obsolete_record(key, it)));
                 let entry = entry.filter(|entry| entry.key_suffix() == rest.join("\0"));
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
@@ -392,8 +391,8 @@ fn find_in_holders<T>(who: &AclSubject<'_>, mut visit: impl FnMut(Kind, &str) ->
 
 const ACL_ENTRY: &str = "right";
 
-/// The name of `hash` in the user or account of a tenant. An older release cannot read such a record. Otherwise it would ignore
-/// `tenant`, and give the login the rights of the platform.
+/// The name of `hash` in the user or account of a tenant. A reader that does not know `tenant` must fail, or it would give the login
+/// the rights of the platform.
 const TENANT_HASH: &str = "tenant_hash";
 
 fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
@@ -406,8 +405,7 @@ impl AclEntry {
     }
 
     /// Returns the record key of this ACL entry. Publish and subscribe have separate records, so each can change alone. A
-    /// QoS or retain restriction is part of the key, so that an older release skips the record instead of applying it
-    /// without the restriction.
+    /// QoS or retain restriction is part of the key.
     pub fn key(&self, kind: Kind, name: &str) -> Vec<u8> {
         [record_key(ACL_ENTRY, kind, name), self.key_suffix().into_bytes()].join(&0u8)
     }

@@ -268,8 +268,6 @@ pub const SCENARIOS: &[Scenario] = &[
 
 /// Returns the scenario with this name.
 pub fn named(name: &str) -> Fallible<&'static Scenario> {
-    // Scripts may use the name that this load had in release 0.2.
-    let name = if name == "latency-70" { "latency-busy" } else { name };
     let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
     found.ok_or_else(|| format!("no scenario {name}; `emqx_bench run list` names them").into())
 }

@@ -168,7 +168,7 @@ pub(crate) struct Status {
     /// True if the disk of the node is stuck with errors, and not only slow.
     pub is_failing: bool,
     /// All proposals that the node made before this time are applied. The time is in milliseconds since 1970, and is 0 until
-    /// the node's first proposal is applied. It is never `None`, but release 0.5 decodes an option.
+    /// the node's first proposal is applied. It is never `None`, but release 0.6 decodes an option.
     pub settled: Option<u64>,
     /// [`Frame::PlacedStatus`] has this field beside the status, so that the status of an undivided log does not.
     #[serde(skip)]
@@ -177,7 +177,7 @@ pub(crate) struct Status {
     pub tail: StatusTail,
 }
 
-/// The fields of a status that end its frame. A new field goes last, where release 0.5 overlooks it, and needs [`codec::or_default`].
+/// The fields of a status that end its frame. A new field goes last, where the previous release overlooks it, and needs [`codec::or_default`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusTail {
     pub lacks_memory: bool,

@@ -62,8 +62,8 @@ pub use timing::{PACE_MS, RESEND_MS};
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;
-/// The version of [`Setup::machine_version`] in release 0.3. The entries of release 0.2, and those before the first rise, have version 0.
-pub const MACHINE_VERSION_2: u8 = 2;
+/// The earliest [`Setup::machine_version`] that a member can have. Only stored entries name earlier ones.
+pub const MACHINE_VERSION_MIN: u8 = 5;
 
 /// The current time by both clocks of a node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]

@@ -69,7 +69,7 @@ impl ReportedProgress {
                 group: None,
                 replica,
                 applied: WRITTEN_OFF,
-                machine_version: crate::MACHINE_VERSION_2,
+                machine_version: crate::MACHINE_VERSION_MIN,
             });
         }
     }

@@ -10,7 +10,7 @@ use crate::ledger::{LogTime, ProposalLedger};
 use crate::lineage::{Lineage, LogEnd, Usage};
 use crate::log::Log;
 use crate::notes::JournalNotes;
-use crate::{AddressMap, Effect, EntryInfo, Fork, JournaledBytes, MACHINE_VERSION_2, Machine, codec};
+use crate::{AddressMap, Effect, EntryInfo, Fork, JournaledBytes, Machine, codec};
 
 const SPAN_BYTES: u64 = 1 << 20;
 
@@ -141,7 +141,7 @@ impl<M: Machine> Recovery<M> {
             // Apply the last entry before the damaged part first, because it may raise the state machine version.
             self.apply(last);
         }
-        if self.machine.applied_version() < MACHINE_VERSION_2 || self.machine.has_ended() {
+        if self.machine.applied_version() == 0 || self.machine.has_ended() {
             return false;
         }
         if is_behind_gap {

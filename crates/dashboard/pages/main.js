@@ -40,10 +40,10 @@ function Dashboard() {
 /** @param {{ who: import("./api.js").Account }} props */
 function Shell({ who }) {
   useStore(visited);
-  const asked = useRoute().parts;
+  const parts = useRoute().parts;
   // The back button of the browser leads from inside a tenant to its page.
-  if (visited.value && asked[0] === "tenants") visited.set("");
-  const { view, parts } = findView(asked);
+  if (visited.value && parts[0] === "tenants") visited.set("");
+  const view = findView(parts);
   const isWide = useStore(wide);
   const menu = useRef(/** @type {HTMLDetailsElement | null} */ (null));
   useEffect(() => {

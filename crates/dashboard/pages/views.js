@@ -93,19 +93,8 @@ export function groups() {
   return GROUPS.map((group) => ({ ...group, views: group.views.filter(isShown) })).filter((group) => group.views.length > 0);
 }
 
-/** Addresses of earlier releases, which bookmarks still have. */
-const MOVED = new Map([
-  ["access", "authentication/users"],
-  ["access/users", "authentication/users"],
-  ["access/clientids", "authentication/clientids"],
-  ["access/back-ends", "authentication/sources"],
-  ["access/rights", "authorization/rules"],
-  ["access/bans", "bans"],
-]);
-
-/** Returns the page of an address, and the parts of its present address. @param {string[]} asked */
-export function findView(asked) {
-  const parts = MOVED.get(asked.join("/"))?.split("/") ?? asked;
+/** Returns the page of an address. @param {string[]} parts */
+export function findView(parts) {
   const views = groups().flatMap((group) => group.views);
-  return { view: views.find((one) => one.path === (parts[0] ?? "")) ?? views[0], parts };
+  return views.find((one) => one.path === (parts[0] ?? "")) ?? views[0];
 }

@@ -169,7 +169,7 @@ impl ImportedData {
         Ok(data)
     }
 
-    /// Reads the data that 4.4 and release 0.3 do not have. Only a node writes these fields, so any fault cancels the import.
+    /// Reads the data that 4.4 does not have. Only a node writes these fields, so any fault cancels the import.
     fn read_own_fields(&mut self, own: &Value) -> Result<(), ExportError> {
         let unreadable = |what: String| ExportError::Field(format!("{what} cannot be read"));
         self.acl_file = serde_json::from_value(own["acl_file"].clone()).map_err(|_| unreadable("acl_file".into()))?;
@@ -307,7 +307,7 @@ fn parse_acl_list(row: &Value) -> Option<Vec<Record>> {
     let (kind, name) =
         if is_for_all { (Kind::All, String::new()) } else { parse_kind_and_name(row, "login", None).ok()? };
     let list: AclList = serde_json::from_value(row["list"].clone()).ok()?;
-    Record::is_acl_list_affordable(&name, list.rules.len()).then(|| Record::of_acl_list(kind, &name, &list))
+    Some(vec![Record::of_acl_list(kind, &name, &list)])
 }
 
 fn parse_ban_rule(row: &Value) -> Option<Vec<Record>> {

@@ -45,7 +45,7 @@ pub struct ImportedData {
     pub delayed: Vec<DelayedMessage>,
     /// The settings that are set for the whole cluster.
     pub settings: config::ClusterValues,
-    /// True for the export of a cluster that began with EMQ X, or with a release before 0.4.
+    /// True for the data of EMQ X, and for an export without the field `new_installation`. Its LwM2M devices may have any names.
     pub is_of_old_installation: bool,
     pub rule_rows: RuleRows,
     /// The records of the resources and rules that FlockMQ can run. The importer builds them from `rule_rows`.
@@ -74,7 +74,7 @@ pub struct ImportedData {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// `resources`, `rules`, `bans`, `applications`, `dashboard users`, `users`, `rights` or `ACL lists`. Empty for a record that
-    /// belongs to the one before it.
+    /// no report counts.
     pub kind: &'static str,
     pub key: Vec<u8>,
     /// The record's value, encoded as JSON.
@@ -89,16 +89,10 @@ impl Record {
         Record { kind, key, value: value.to_string().into_bytes(), written_at: 0 }
     }
 
-    /// Returns the records of an ACL list.
-    pub fn of_acl_list(kind: Kind, name: &str, list: &AclList) -> Vec<Record> {
-        let kinds = std::iter::once("ACL lists").chain(std::iter::repeat(""));
-        let record = |((key, value), kind)| Record { kind, key, value, written_at: list.created_at };
-        list.records(kind, name).into_iter().zip(kinds).map(record).collect()
-    }
-
-    /// Checks the size of an ACL list from a file. Each denial repeats the name, so a small file could fill the memory.
-    pub fn is_acl_list_affordable(name: &str, rules: usize) -> bool {
-        (name.len() + 256).saturating_mul(rules) <= 64 << 20
+    /// Returns the record of an ACL list.
+    pub fn of_acl_list(kind: Kind, name: &str, list: &AclList) -> Record {
+        let (key, value) = list.record(kind, name);
+        Record { kind: "ACL lists", key, value, written_at: list.created_at }
     }
 
     pub fn is_account(&self) -> bool {

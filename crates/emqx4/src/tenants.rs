@@ -60,7 +60,10 @@ impl ExportedTenants {
 pub(crate) fn parse_record(row: &Value) -> Option<Vec<Record>> {
     let key = from_value::<Vec<String>>(row["key"].clone()).ok()?.join("\0").into_bytes();
     let value = row["value"].clone();
-    // Logins are encoded again, as an edited file may have the form that older releases read.
+    if Lists::is_obsolete_record(&key, value.to_string().as_bytes()) {
+        return Some(Vec::new());
+    }
+    // Logins are encoded again, as an edited file may have `hash` in place of `tenant_hash`.
     let (kind, value) = match TenantRecord::parse(&key, value.to_string().as_bytes())?.1 {
         TenantRecord::Tenant => {
             ("tenants", json!(from_value::<Tenant>(value).ok().filter(|it| it.state != TenantState::Deleting)?))

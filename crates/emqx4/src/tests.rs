@@ -378,7 +378,7 @@ fn an_export_comes_back_as_it_was() {
     let counted = count.clone();
     let writer = ExportWriter::new(Vec::new(), Box::new(move || _ = counted.fetch_add(1, Ordering::Relaxed)));
     let text = writer
-        .write(&lists, Default::default(), &Default::default(), true, "2020-03-24 18:31:21", || {
+        .write(&lists, Default::default(), &Default::default(), "2020-03-24 18:31:21", || {
             messages.pop().unwrap_or_default()
         })
         .unwrap();
@@ -416,14 +416,14 @@ fn an_export_keeps_superusers_groups_acl_lists_and_ban_rules_out_of_the_fields_o
         ),
         Record::new("users", auth::User::key_in("tcp:a", Kind::ClientId, "lamp"), json!(user)),
     ];
-    records.extend(Record::of_acl_list(Kind::All, "", &AclList::new(vec![rule("b", false), rule("#", true)], 7)));
+    records.push(Record::of_acl_list(Kind::All, "", &AclList::new(vec![rule("b", false), rule("#", true)], 7)));
     records.push(Record::new("bans", Ban::key(Kind::ClientIdRe, "^test-"), json!(ban)));
     let mut lists = Lists::default();
     records.iter().for_each(|record| drop(lists.apply(&record.key, Some(&record.value))));
     let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
     writer.acl_file = Some("{deny, all}.\n".to_owned());
     writer.setting_files.insert("acl_file".to_owned(), "text".to_owned());
-    let text = writer.write(&lists, Default::default(), &Default::default(), true, "", Vec::new).unwrap();
+    let text = writer.write(&lists, Default::default(), &Default::default(), "", Vec::new).unwrap();
     let text = String::from_utf8(text).unwrap();
     let of_4_4 = text.split(export::OWN).next().unwrap();
     assert!(of_4_4.contains("root") && !of_4_4.contains("lamp") && !of_4_4.contains("test-"), "{text}");

@@ -50,7 +50,7 @@ impl<W: Write> ExportWriter<W> {
         }
     }
 
-    /// Writes the whole export, and returns the writer. `is_new_installation`: see [`crate::Data::is_of_old_installation`].
+    /// Writes the whole export, and returns the writer.
     /// `date` is the local time. `messages` returns the next batch of retained messages, and an empty list at the end.
     ///
     /// # Errors
@@ -60,7 +60,6 @@ impl<W: Write> ExportWriter<W> {
         lists: &Lists,
         rule_rows: RuleRows,
         settings: &config::ClusterValues,
-        is_new_installation: bool,
         date: &str,
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
@@ -110,14 +109,11 @@ impl<W: Write> ExportWriter<W> {
         if !settings.is_empty() {
             writeln!(self.out, "\"settings\":{},", json!(settings))?;
         }
-        if is_new_installation {
-            writeln!(self.out, "\"new_installation\":true,")?;
-        }
-        writeln!(self.out, "\"roles\":{roles}}}}}")?;
+        writeln!(self.out, "\"new_installation\":true,\n\"roles\":{roles}}}}}")?;
         Ok(self.out)
     }
 
-    /// Writes the data that 4.4 and release 0.3 do not have. Empty fields are left out.
+    /// Writes the data that 4.4 does not have. Empty fields are left out.
     fn write_own_fields(&mut self, lists: &Lists) -> io::Result<()> {
         let special =
             lists.users().filter(|(.., user)| user.is_superuser || user.is_platform || user.client_id.is_some());

@@ -173,10 +173,6 @@ impl Store for ClusterRegistrationStore {
         self.unwritten_bytes >= UNWRITTEN_BYTES_MAX
     }
 
-    fn is_new_installation(&self) -> Option<bool> {
-        self.node.registrations().is_new_installation()
-    }
-
     fn report_identity_mismatch(&mut self, endpoint: &str, identity: &str) {
         let identity = format!("{:.255}", identity.escape_debug().to_string());
         let message = format!(

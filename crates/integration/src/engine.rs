@@ -133,7 +133,7 @@ impl Engine {
 
     pub fn environment(&self) -> Environment {
         let mut environment = Environment::new(self.node.name(), &self.node.settings().node.data_dir);
-        environment.lacks_log = !self.node.has_current_log();
+        environment.lacks_log = !self.node.has_raft_log();
         environment
     }
 

@@ -10,15 +10,11 @@ use cluster::replica::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
 use platform::disk::{Change, Disk, RecordWrite};
-use store::{Durability, Space, Store, StoreError};
+use store::{Space, Store, StoreError};
 
 const FORMAT: u8 = 1;
 /// Memory overhead of one record in the maps, in bytes. It is counted in addition to the key and the value.
 const RECORD_BYTES: usize = 128;
-/// Key of the marker record which says that the cluster was first installed with release 0.4 or later. The record has the
-/// same timestamp on all nodes.
-pub(crate) const NEW_INSTALLATION: &str = "!new";
-const NEW_INSTALLATION_STAMP: Stamp = Stamp { time: 1, node: 0 };
 
 /// The first eight bytes of a key, which are enough to look up its record.
 type KeyPrefix = [u8; 8];
@@ -65,7 +61,6 @@ pub struct Registrations {
     records: BTreeMap<Box<[u8]>, StampedValue>,
     by_address: BTreeSet<(u32, KeyPrefix)>,
     bytes: usize,
-    is_awaited: bool,
 }
 
 type StampedValue = (Stamp, Option<Box<[u8]>>);
@@ -98,13 +93,6 @@ impl Registrations {
     /// Returns the memory in bytes that all records use, excluding tombstones.
     pub fn memory_bytes(&self) -> usize {
         self.bytes
-    }
-
-    /// Returns whether the cluster was first installed with release 0.4 or later; `None` while this node joins and cannot
-    /// tell.
-    pub fn is_new_installation(&self) -> Option<bool> {
-        let is_new = self.find(NEW_INSTALLATION).is_some();
-        (is_new || !self.is_awaited).then_some(is_new)
     }
 
     /// Replaces or removes a record, and returns the stamp of the value that it had.
@@ -141,8 +129,6 @@ pub struct RegistrationStore {
     shared: Arc<RwLock<Registrations>>,
     removed: Tombstones,
     buckets: BucketDigests,
-    /// True if the store had the [`NEW_INSTALLATION`] marker before it was last wiped.
-    was_new_installation: bool,
     disk: Disk,
     space: Space,
 }
@@ -154,9 +140,8 @@ impl RegistrationStore {
             shared: Arc::default(),
             removed: Tombstones::default(),
             buckets: BucketDigests::default(),
-            was_new_installation: false,
             disk,
-            space: open_key_space(store)?,
+            space: store.space("registrations")?,
         };
         for record in store.scan(&this.space)? {
             let (key, value) = record?;
@@ -168,39 +153,15 @@ impl RegistrationStore {
         Ok(this)
     }
 
-    /// Writes the [`NEW_INSTALLATION`] marker into a newly created store, before the store is opened.
-    pub fn mark_as_new(store: &Store) -> Result<(), StoreError> {
-        let (space, value) =
-            (open_key_space(store)?, encode_for_disk(NEW_INSTALLATION_STAMP, Some(&RegistrationRecord::MARK.encode())));
-        store.write(Durability::System, |batch| batch.put(&space, NEW_INSTALLATION.as_bytes(), &value))
-    }
-
     pub fn shared_registrations(&self) -> Arc<RwLock<Registrations>> {
         self.shared.clone()
     }
 
-    pub(crate) fn set_awaiting_cluster_data(&self, is_awaited: bool) {
-        if self.shared.read().is_awaited != is_awaited {
-            self.shared.write().is_awaited = is_awaited;
-        }
-    }
-
-    /// Deletes all records, on disk too. A joining node then receives the [`NEW_INSTALLATION`] marker from its new cluster,
-    /// if the cluster has the marker.
+    /// Deletes all records, on disk too.
     pub(crate) fn wipe(&mut self) {
-        let old =
-            std::mem::replace(&mut *self.shared.write(), Registrations { is_awaited: true, ..Default::default() });
-        self.was_new_installation = old.find(NEW_INSTALLATION).is_some();
+        let old = std::mem::take(&mut *self.shared.write());
         (self.removed, self.buckets) = Default::default();
         old.records.into_keys().for_each(|key| self.write(Change::Remove { key }));
-    }
-
-    /// Restores the new-installation marker, if the node had it, when the node stays alone after a wipe.
-    pub(crate) fn restore_installation_marker(&mut self) {
-        if self.was_new_installation {
-            let value = RegistrationRecord::MARK.encode();
-            self.apply(NEW_INSTALLATION.as_bytes(), NEW_INSTALLATION_STAMP, Some(&value), Origin::Local);
-        }
     }
 
     /// Scans a limited number of records after the key `after`. Returns the expired keys, and the key for the next call.
@@ -256,7 +217,8 @@ impl Records for RegistrationStore {
             self.purge(oldest.as_bytes());
         }
         self.insert(key, stamp, value);
-        self.write(Change::Put { key: key.into(), value: encode_for_disk(stamp, value).into() });
+        let value = [&stamp.encode()[..], value.unwrap_or_default()].concat();
+        self.write(Change::Put { key: key.into(), value: value.into() });
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>)) {
@@ -282,14 +244,6 @@ impl Records for RegistrationStore {
     fn buckets(&self) -> &BucketDigests {
         &self.buckets
     }
-}
-
-fn open_key_space(store: &Store) -> Result<Space, StoreError> {
-    store.space("registrations")
-}
-
-fn encode_for_disk(stamp: Stamp, value: Option<&[u8]>) -> Vec<u8> {
-    [&stamp.encode()[..], value.unwrap_or_default()].concat()
 }
 
 #[cfg(test)]
@@ -327,26 +281,6 @@ mod tests {
         }
         assert!(shared.read().memory_bytes() == 0 && shared.read().by_address.is_empty());
         assert_eq!(second.buckets().digest(), BucketDigests::default().digest());
-        thread.stop();
-    }
-
-    #[test]
-    fn the_mark_of_a_new_installation_ends_with_a_join_and_outlasts_a_leave() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path()).unwrap();
-        let thread = platform::disk::start(store.clone()).unwrap();
-        RegistrationStore::mark_as_new(&store).unwrap();
-        let mut records = RegistrationStore::open(&store, thread.disk(), |_| {}).unwrap();
-        let shared = records.shared_registrations();
-        for (is_alone, expected) in [(true, true), (false, false), (true, false)] {
-            records.wipe();
-            assert_eq!(shared.read().is_new_installation(), None);
-            if is_alone {
-                records.restore_installation_marker();
-            }
-            records.set_awaiting_cluster_data(false);
-            assert_eq!(shared.read().is_new_installation(), Some(expected));
-        }
         thread.stop();
     }
 }

@@ -176,7 +176,7 @@ pub struct ReplicaStatus {
     /// This node goes on without the other one of two: `mqtt.session_alone_after`.
     #[serde(default)]
     pub is_alone: bool,
-    /// A member has not started since it ran release 0.2: limits in bytes, work queues, going on alone and surviving wills are off.
+    /// Always false.
     #[serde(default)]
     pub has_old_rules: bool,
     /// The voters of one `node.rack`, if the others are no quorum without them.

@@ -206,7 +206,7 @@ impl Replica {
     fn propose_buffer_change(&mut self, query: u64, count: u64, requests: Vec<u8>) {
         if requests.is_empty() {
             self.consumers.answers.push((query, BufferAnswer::Applied(0)));
-        } else if self.sessions().group.is_subgroup() || self.sessions().supports_extensions() {
+        } else if self.has_log() {
             self.group.propose(ProposalOrigin::Buffer { query, count }, requests);
         } else {
             self.consumers.answers.push((query, BufferAnswer::Unavailable));
@@ -337,7 +337,6 @@ impl Replica {
             if !group.is_subgroup() {
                 full.extend(consumer.full_ids(&status));
             }
-            let session = session.filter(|_| self.sessions().supports_extensions());
             match session.filter(|_| self.mode == ReplicaMode::Ready) {
                 // A consumer that has stopped polling loses its lease.
                 Some(_) if consumer.waiting.is_none() => {}

@@ -197,7 +197,7 @@ impl Replica {
     }
 
     fn can_store_backup_copies(&self) -> bool {
-        self.mode == ReplicaMode::Ready && self.supports_extensions()
+        self.mode == ReplicaMode::Ready
     }
 
     fn start_copy_lookup(&mut self, query: u64, lookup: CopyLookup, now: Now) {

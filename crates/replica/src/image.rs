@@ -23,8 +23,8 @@ use crate::sessions::wills::WillRecord;
 use crate::sessions::{Counters, Sessions};
 use crate::unreleased::Fingerprint;
 
-/// Prefix of a fake group key that stores a session's slot and QoS 2 fingerprints in a snapshot. A fake group is used
-/// because release 0.3 refuses unknown record kinds, but ignores an empty group after the last session.
+/// Prefix of a fake group key that stores a session's slot and QoS 2 fingerprints in a snapshot.
+/// Such a group is empty, and follows the last session.
 const FINGERPRINTS: &str = "\0fingerprints ";
 /// The same for the slot of a session with [`Session::silent_since`].
 const SILENT: &str = "\0silent ";
@@ -49,7 +49,7 @@ enum ImageRecord<'a> {
     Pace(DeliveryRate),
     Will(WillRecord),
     Delayed(DelayedRecord),
-    /// This record follows the counters. It is omitted until a division begins, because release 0.3 refuses unknown records.
+    /// This record follows the counters. It is omitted until a division begins.
     Division(DivisionProgress),
     /// Only a subgroup has these records.
     Ended(EndedSubscription),

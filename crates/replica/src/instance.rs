@@ -89,8 +89,6 @@ pub struct ReplicaMetrics {
     pub survey: TopQueues,
     /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
     pub crowded: (usize, Vec<QueueMetrics>),
-    /// True while the Raft log uses the state machine version of release 0.2, as some member has not reported a later one.
-    pub has_old_version: bool,
     /// Messages that full queues have dropped while this node was the leader.
     pub dropped: u64,
     /// The replica that serves this node, if this node is a guest.
@@ -126,8 +124,8 @@ pub struct Replica {
     pub(crate) rezoning: ZoneLimitUpdater,
     /// True if no member is configured for replicated sessions, as last sent to the shards in [`Notice::Unwanted`].
     is_unwanted: bool,
-    /// The values last sent to the shards in [`Notice::History`].
-    history: Option<(bool, bool)>,
+    /// The value last sent to the shards in [`Notice::Alone`].
+    is_alone: Option<bool>,
     /// The Bloom filters of client ids that were last sent to the shards.
     ids: Option<[IdFilter; 2]>,
     /// The index of a Raft log entry with a subscription that another node has applied and this node has not, and the time
@@ -178,7 +176,7 @@ impl Replica {
             shortages: ShortageState::default(),
             rezoning: ZoneLimitUpdater::default(),
             is_unwanted: false,
-            history: None,
+            is_alone: None,
             ids: None,
             behind: None,
             left_out: None,
@@ -404,7 +402,6 @@ impl Replica {
             queued_bytes: totals.queued_bytes,
             survey: self.sweep.survey.clone(),
             crowded: (sessions.crowded.len(), crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect()),
-            has_old_version: !self.supports_extensions(),
             dropped: sessions.dropped,
             upstream: self.upstream(),
             has_routes: self.remote.guest.as_ref().is_none_or(|guest| guest.routes.is_some()),
@@ -430,7 +427,7 @@ impl Replica {
         let mut requests = self.sweep.step(self.group.machine(), now);
         self.workers.step(self.group.machine(), now, &mut requests);
         let is_busy = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Replica));
-        if self.group.leader(now) != Some(self.node) || !self.sessions().supports_extensions() || is_busy {
+        if self.group.leader(now) != Some(self.node) || is_busy {
             return;
         }
         if self.sessions().counters.forked_until == u64::MAX && !self.group.is_alone() {

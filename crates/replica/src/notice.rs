@@ -65,11 +65,8 @@ impl Notices {
 #[derive(Debug)]
 pub enum Notice {
     Mode(ReplicaMode),
-    /// Properties of the current Raft history. `is_alone` means that this node of a two-node cluster runs without its peer.
-    History {
-        has_version_3: bool,
-        is_alone: bool,
-    },
+    /// True while this node of a two-node cluster runs without its peer.
+    Alone(bool),
     Outlook(CommitOutlook),
     /// Bloom filters of the client ids with a session and with a will copy. `None` means that any client id may have a
     /// session.

@@ -402,9 +402,9 @@ impl Replicas {
         })
     }
 
-    /// False while the Raft log uses the state machine version of release 0.2.
-    pub fn supports_extensions(&self) -> bool {
-        self.is_divided() || self.participants[0].sessions().supports_extensions()
+    /// True once a Raft log exists.
+    pub fn has_log(&self) -> bool {
+        self.is_divided() || self.participants[0].has_log()
     }
 
     /// The size of all replicas on this node.

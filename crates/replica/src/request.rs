@@ -117,8 +117,7 @@ pub enum Extension<'a> {
     /// that need a PUBREL. With `subscribes`, an existing session also gets the imported subscriptions.
     Import {
         subscribes: bool,
-        /// Further state of the imported session. Release 0.3 neither writes nor reads this field. It needs state machine
-        /// version 3.
+        /// Further state of the imported session. Entries before version 3 of the state machine lack it.
         #[serde(deserialize_with = "codec::or_default")]
         past: Option<ImportedSessionState>,
     },
@@ -515,8 +514,8 @@ pub struct ConnectionFacts<'a> {
     pub is_reduced: bool,
 }
 
-/// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same. So
-/// replicas of release 0.4, which take the suffix for part of the id, decide in the same way (ADR 0103).
+/// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same.
+/// The comparison includes this suffix (ADR 0103).
 pub const GRANTED_MOUNT_MARK: char = ' ';
 
 impl<'a> From<&ConnectionFacts<'a>> for OwnerIdentity<'a> {

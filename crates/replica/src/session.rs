@@ -220,8 +220,7 @@ impl Session {
     }
 
     /// Returns the encoded [`ConnectionFacts`] of a new connection with a larger inflight window, if the QoS 2 messages that
-    /// earlier connections may have sent need one. Release 0.3 loses the last fields when it re-encodes, so all nodes clear
-    /// them to keep the replicas equal.
+    /// earlier connections may have sent need one. The last fields are cleared, as on each replica that has applied a stored entry.
     pub fn facts_with_wider_window(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
         self.qos2_awaiting_pubrec(unix).next()?;
         let (facts, end) = (codec::take::<ConnectionFacts<'_>>(&mut new)?, self.qos2_sent_until(unix));
@@ -260,7 +259,7 @@ impl Session {
         self.will.iter_mut().for_each(|will| end.store_in_will(&mut will.message.0));
     }
 
-    /// Takes the will, and sets its connection end time if release 0.3 or a merge of Raft histories has left it unset.
+    /// Takes the will, and sets its connection end time if an early entry or a merge of Raft histories has left it unset.
     pub fn take_will(&mut self) -> Option<Box<Will>> {
         if let SessionPresence::Detached { how: DetachReason::Disconnected, unix, .. } = self.presence {
             self.set_will_end_time(ConnectionEnd::silent_before(unix));

@@ -61,10 +61,6 @@ use crate::views::trace::ReplicaTrace;
 use queues::{PinnedAddresses, QueueFill};
 use readers::AbsentReader;
 
-/// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
-const MACHINE_VERSION_3: u8 = 3;
-const MACHINE_VERSION_4: u8 = 4;
-const MACHINE_VERSION_5: u8 = 5;
 /// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
@@ -200,8 +196,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`].
-    pub const MACHINE_VERSION: u8 = MACHINE_VERSION_5;
+    /// The latest version of this state machine's behaviour, for [`consensus::Setup::machine_version`]. See `versions.rs`.
+    pub const MACHINE_VERSION: u8 = 5;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
     pub const SLICE: u64 = 8_192;
@@ -305,7 +301,6 @@ impl Sessions {
                 && Cursor::from_marker(&it.filter).is_some_and(|cursor| cursor.subscription == subscription)
         };
         for marker in Vec::from_iter(self.table[slot].markers().iter().filter(is_own).cloned()) {
-            self.work.needs_new_version = true;
             self.set_subscription(slot, &marker.filter, None);
         }
     }

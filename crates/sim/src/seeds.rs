@@ -75,12 +75,12 @@ pub fn seed_name(seed: u64) -> String {
     format!("{kind}{}:{}", String::from_iter(added.map(|(name, ..)| format!("+{name}"))), plain - first)
 }
 
-/// Reads a name or a number. A kind without a number is its first seed.
+/// Reads the name of a seed. A kind without a number is its first seed.
 pub fn parse_seed(text: &str) -> Option<u64> {
     let (names, number) = text.split_once(':').unwrap_or((text, "0"));
     let mut names = names.split('+');
     let kind = names.next()?;
-    let Some((_, first)) = KINDS.into_iter().find(|(name, _)| *name == kind) else { return text.parse().ok() };
+    let (_, first) = KINDS.into_iter().find(|(name, _)| *name == kind)?;
     names.try_fold(first.checked_add(number.parse().ok()?)?, |seed, wanted| {
         let (_, bits, mask) = ADDITIONS.into_iter().find(|(name, ..)| *name == wanted)?;
         ((QUORUM..DELIVERY).contains(&seed) && seed & mask == 0).then_some(seed + bits)
@@ -103,12 +103,9 @@ mod tests {
             ("pipeline:4294967296", DELIVERY + WITH_SINK),
         ];
         for (name, seed) in named {
-            assert_eq!(
-                (parse_seed(name), parse_seed(&seed.to_string()), &*seed_name(seed)),
-                (Some(seed), Some(seed), name)
-            );
+            assert_eq!((parse_seed(name), &*seed_name(seed)), (Some(seed), name));
         }
         assert_eq!(parse_seed("small"), Some(QUORUM_SMALL));
-        assert_eq!(["pair:1", "pairs:", "memory+sink:1", "pairs+racks+twelve:1"].map(parse_seed), [None; 4]);
+        assert_eq!(["7", "pair:1", "pairs:", "memory+sink:1", "pairs+racks+twelve:1"].map(parse_seed), [None; 5]);
     }
 }

@@ -53,7 +53,7 @@ async fn round(log: &impl Log, host: &impl Host, group: SessionGroup) -> bool {
     let Some(survey) = survey else { return false };
     let records = host.records();
     let mut present = BTreeMap::from_iter(survey.all.iter().map(|it| (it.declaration.id(), &it.declaration)));
-    for (id, record) in records.iter().filter(|_| survey.takes_declarations) {
+    for (id, record) in records.iter() {
         reconcile(log, group, id, record, present.get(id).copied()).await;
     }
     present

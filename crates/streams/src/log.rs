@@ -83,7 +83,7 @@ pub enum Answer {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Survey {
-    /// False while a member may have release 0.5.
+    /// Always true. Release 0.6 decodes this field.
     pub takes_declarations: bool,
     pub all: Vec<Status>,
 }

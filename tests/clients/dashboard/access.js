@@ -19,7 +19,7 @@ await step("an ACL rule holds for those whom the form names, and for nobody else
   const clients = [await connect(a, "joe"), await connect(a, "c2", { username: "joe" }), await connect(a, "c3")];
   const allowed = () => Promise.all(clients.map((client) => mayPublish(client, "safe/1")));
   const right = { topic: "safe/#", action: ["pub"], access: ["deny"] };
-  await open("access/rights");
+  await open("authorization/rules");
   await click("Add");
   await submit({ ...right, holder: ["clientid"] });
   await shows("Enter the client id or user name");
@@ -41,7 +41,7 @@ await step("an ACL rule holds for those whom the form names, and for nobody else
 });
 
 await step("bans are added and removed", async () => {
-  await open("access/bans");
+  await open("bans");
   for (const [as, who, length] of [["clientid", "..", "3600"], ["username", "mallory", ""], ["peerhost", "127.0.0.1", "86400"]]) {
     await act("Add", page, { as: [as], who, length: [length], reason: "noisy" });
     assert.ok(!(await mayConnect(a, "..", { username: "mallory" })), as);

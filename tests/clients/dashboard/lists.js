@@ -64,7 +64,7 @@ await step("selected clients are disconnected and banned, and a failure is named
   for (const id of ["one", "kept"]) await select(`lamp-${id}`);
   await act("Ban", selected);
   assert.deepEqual([await mayConnect(a, "lamp-one"), await mayConnect(a, "lamp-kept"), await mayConnect(a, "lamp-two")], [false, false, true]);
-  await open("access/bans");
+  await open("bans");
   await select("this page");
   await act("Remove", selected);
   assert.deepEqual(await get("banned"), []);
@@ -81,8 +81,8 @@ await step("selected rows of other lists are removed", async () => {
   for (const [at, button, path] of [
     ["topics/subscriptions?clientid=owner", "Unsubscribe", "subscriptions/owner"],
     [`topics/retained?_match_topic=${MOUNT}kept/%23`, "Delete", `retainer/topics?_match_topic=${MOUNT}kept/%23`],
-    ["access/users", "Remove", "auth_username"],
-    ["access/rights", "Remove", "acl"],
+    ["authentication/users", "Remove", "auth_username"],
+    ["authorization/rules", "Remove", "acl"],
   ]) {
     await open(at);
     await row("two").waitFor();

@@ -34,9 +34,9 @@ for (const name of NAMES)
     await until(() => !client.connected);
 
     for (const [at, path, body] of [
-      ["access/bans", "banned", { as: "clientid", who: name }],
-      ["access/users", "auth_username", { username: name, password: "secret" }],
-      ["access/rights", "acl", { clientid: name, topic: name, action: "pub", access: "deny" }],
+      ["bans", "banned", { as: "clientid", who: name }],
+      ["authentication/users", "auth_username", { username: name, password: "secret" }],
+      ["authorization/rules", "acl", { clientid: name, topic: name, action: "pub", access: "deny" }],
     ]) {
       await send("POST", path, body);
       await open(at);

@@ -4,13 +4,13 @@ import { a, act, b, card, cells, click, confirm, connect, dialog, fill, get, gro
 
 const main = page.locator("main");
 
-await step("the navigation has groups, and earlier addresses still lead to their pages", async () => {
+await step("the navigation has groups, and addresses lead to their pages", async () => {
   assert.deepEqual(await group("Access control").getByRole("link").allTextContents(), ["Security report", "Authentication", "Authorization", "Bans"]);
   for (const [at, title, part] of [
-    ["access", "Authentication", "Users"],
-    ["access/rights", "Authorization", "Built-in rules"],
-    ["access/clientids", "Authentication", "Client ids"],
-    ["access/back-ends", "Authentication", "Sources"],
+    ["authentication/users", "Authentication", "Users"],
+    ["authorization/rules", "Authorization", "Built-in rules"],
+    ["authentication/clientids", "Authentication", "Client ids"],
+    ["authentication/sources", "Authentication", "Sources"],
   ]) {
     await open(at);
     await heading(title).waitFor();

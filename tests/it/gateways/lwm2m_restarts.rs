@@ -139,21 +139,26 @@ fn a_full_store_raises_an_alarm_and_refuses_no_device() {
 }
 
 #[test]
-fn only_an_export_of_an_older_installation_makes_a_new_one_count_as_upgraded() {
+fn only_an_export_of_an_older_installation_makes_the_identity_check_a_warning() {
     let mut node = started("emqx_lwm2m", "");
-    let export = |node: &Node| {
-        let file = node.json(&["data", "export"])["filename"].as_str().unwrap().to_owned();
-        std::fs::read_to_string(node.root.join("data/backup").join(file)).unwrap()
-    };
-    let mark = "\"new_installation\":true,";
-    let own = export(&node);
-    for (text, stays_new) in [(&*own, true), (r#"{"version": "4.4"}"#, true), (&own.replace(mark, ""), false)] {
+    let file = node.json(&["data", "export"])["filename"].as_str().unwrap().to_owned();
+    let own = std::fs::read_to_string(node.root.join("data/backup").join(file)).unwrap();
+    let older = own.replace("\"new_installation\":true,", "");
+    let import = |node: &Node, text: &str| {
         let file = node.root.join("import.json");
         std::fs::write(&file, text).unwrap();
         node.ctl(&["data", "import", file.to_str().unwrap()]).ok();
-        assert_eq!(export(&node).contains(mark), stays_new, "{text}");
-    }
-    node.logs("lwm2m.check_identity = auto now only warns");
+        node.ctl(&["conf", "history"]).ok().contains("warn")
+    };
+    let check = |node: &Node| node.ctl(&["conf", "get", "lwm2m.check_identity"]).ok().to_owned();
+    assert!(!import(&node, &own) && !import(&node, r#"{"version": "4.4"}"#));
     node.kill();
-    assert!(!export(node.start()).contains(mark));
+    assert!(!import(node.start(), &own), "a restart is no migration");
+    assert_eq!(check(&node), "on");
+    assert!(import(&node, &older));
+    until("the check only warns", || check(&node) == "warn");
+    node.ctl(&["conf", "set", "lwm2m.check_identity", "on"]).ok();
+    import(&node, &older);
+    node.kill();
+    assert_eq!(check(node.start()), "on");
 }

@@ -88,7 +88,7 @@ fn the_example_stores_each_reading_once() {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn a_document_that_keeps_timing_out_is_a_dead_letter() {
     let Some(server) = Server::new("") else { return };
     let config = json!({"servers": relay(server.port), "database": "mqtt"});
@@ -97,7 +97,7 @@ fn a_document_that_keeps_timing_out_is_a_dead_letter() {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn records_wait_for_a_majority_and_follow_the_primary() {
     // With several threads a secondary stores documents in another order than the primary.
     let options = "--replSet rs --setParameter replWriterThreadCount=1";
@@ -119,7 +119,7 @@ fn records_wait_for_a_majority_and_follow_the_primary() {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn a_sharded_collection_gets_each_reading_once() {
     let (Some(mut shard), Some(mongos)) = (Server::new("--configsvr --replSet rs"), conda::program("mongos")) else {
         return;

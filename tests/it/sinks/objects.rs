@@ -98,7 +98,7 @@ impl Seaweed {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn the_example_for_s3_stores_each_reading() {
     let Some(program) = conda::program_in("s3", "weed") else { return };
     let node = started();
@@ -181,7 +181,7 @@ impl Minio {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn minio_takes_the_example_for_s3() {
     let Some(program) = conda::program_in("minio", "minio") else { return };
     let node = started();

@@ -127,7 +127,7 @@ fn a_silent_server_leaves_no_thread_behind() {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn the_example_delivers_only_what_a_queue_has_taken() {
     let (mut server, node) = (Server::new(), started());
     let example = Example::of("rabbitmq").with("127.0.0.1:5672", &format!("127.0.0.1:{}", server.port));

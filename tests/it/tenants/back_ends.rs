@@ -36,7 +36,7 @@ class Service(BaseHTTPRequestHandler):
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Service).serve_forever()
 "#;
 
-/// Checks that the field `tenant` is ignored as in release 0.4, until `tenants.attribute` selects it.
+/// Checks that the field `tenant` is ignored until `tenants.attribute` selects it.
 fn check_logins(mut node: Node) {
     node.start();
     let mut all = device(&node, "root", "all").open();

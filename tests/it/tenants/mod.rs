@@ -2,7 +2,6 @@
 
 mod back_ends;
 mod identity;
-mod ignored;
 mod isolation;
 mod life;
 mod limits;
@@ -10,6 +9,7 @@ mod logins;
 mod scope;
 mod seeded;
 mod shortage;
+mod unknown;
 
 use serde_json::Value;
 

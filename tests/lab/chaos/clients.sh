@@ -1,7 +1,7 @@
 # The clients and the checker: `emqx_bench chaos` on the host cli. crates/bench/src/chaos.rs lists its commands.
 
 : "${BENCH:=$TARGET_DIR/debug/emqx_bench}"
-[[ -x $BENCH ]] || die "$BENCH is missing: run make chaos or make stories"
+[[ -x $BENCH ]] || die "$BENCH is missing: run make chaos or make test-all ONLY=stories"
 totals=
 
 # start_clients OPTION... : starts clients that connect to all hosts.

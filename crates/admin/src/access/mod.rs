@@ -4,7 +4,6 @@ pub mod accounts;
 pub mod acl;
 pub mod bans;
 mod configured_passwords;
-pub mod ignored_tenants;
 pub mod import_jobs;
 pub mod latches;
 pub(crate) mod moved_users;

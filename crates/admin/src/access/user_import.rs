@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::import_jobs::{ImportJob, ListedJob};
+use super::records;
 use super::user_owners::UserFields;
 use super::users::{self, Record, UserStore};
-use super::{ignored_tenants, records};
 use crate::rest::refusal::{Code, Refusal, Result, run_blocking};
 
 /// Maximum number of threads that hash passwords. Each needs 19 MB for argon2id.
@@ -152,21 +152,15 @@ async fn prepare(
     options: ImportOptions,
     listed: &ListedJob,
 ) -> Result<Prepared> {
-    let (reader, job) = (node.clone(), listed.0.clone());
+    let (node, job) = (node.clone(), listed.0.clone());
     let prepared = run_blocking(move || {
-        let node = reader;
         let format = Format {
             kind: store.kind,
             column: options.column,
             superusers: options.superusers,
             hash: options.hash.unwrap_or(store.hash),
         };
-        let (mut read, has_ignored) = if ignored_tenants::uses_tenants(&node) {
-            (user_file::read(&bytes, format)?, false)
-        } else {
-            user_file::read_without_tenants(&bytes, format)?
-        };
-        read.notes.extend(has_ignored.then(|| ignored_tenants::WARNING.to_owned()));
+        let read = user_file::read(&bytes, format)?;
         if store.is_tenant_account {
             check_cost(&read.users)?;
         }
@@ -183,24 +177,20 @@ async fn prepare(
         }
         if options.column == SecretColumn::Absent {
             report.users = plan_users(rows, store.namespace.tenant());
-            return Ok((Prepared { records: Vec::new(), rows: Vec::new(), report }, has_ignored));
+            return Ok(Prepared { records: Vec::new(), rows: Vec::new(), report });
         }
         let rows = if options.is_dry_run { Vec::new() } else { rows };
         let is_short = |(row, _): &Selected| matches!(&row.secret, RowSecret::Password(it) if it.len() < passwords::RANDOM_PASSWORD_BYTES_MIN);
         let hash =
             if options.has_random_passwords && !rows.iter().any(is_short) { UserHash::Sha256 } else { store.hash };
         let records = hash_rows(&node, &UserStore { hash, ..store }, &rows, &job)?.into_iter().flatten().collect();
-        Ok((Prepared { records, rows, report }, has_ignored && !options.is_dry_run))
+        Ok(Prepared { records, rows, report })
     });
     let prepared = prepared.await?;
     if !listed.0.begin_writing() {
         return Err(cancelled());
     }
-    let (prepared, has_ignored) = prepared.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))?;
-    if has_ignored {
-        ignored_tenants::remember(node).await;
-    }
-    Ok(prepared)
+    prepared.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
 }
 
 /// Refuses a tenant's file that is too long, or whose hashes would set the cost of logins. All tenants share the threads for those.

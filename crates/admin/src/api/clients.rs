@@ -62,7 +62,7 @@ pub struct Client {
     pub username: Option<String>,
     pub proto_name: String,
     pub proto_ver: ProtoVer,
-    /// Between nodes a text travels here, and `proto_ver` is a number. Release 0.5 sends it in this way.
+    /// Between nodes a text travels here, and `proto_ver` is a number.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     #[schemars(skip)]
     proto_ver_text: Option<String>,

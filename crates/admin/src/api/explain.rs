@@ -62,7 +62,6 @@ pub struct Explanation {
     /// `allow`, `deny`, or `unknown` if the denial may only come from a user name that is not known.
     pub result: String,
     /// The client that was judged.
-    #[serde(default)]
     pub client: JudgedClient,
     /// The text of the step that decides.
     pub reason: String,

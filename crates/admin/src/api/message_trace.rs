@@ -60,7 +60,7 @@ pub struct TracedMessages {
     pub untraced_nodes: Vec<String>,
     /// The oldest first.
     pub messages: Vec<TracedMessage>,
-    /// The fingerprints of the records of each message, by its id. Only nodes tell each other, and none of release 0.5.
+    /// The fingerprints of the records of each message, by its id. Only nodes tell each other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     records: Option<BTreeMap<String, BTreeSet<u64>>>,
@@ -82,14 +82,14 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     }
     // Sorts this node's reply first, so that its trace settings win over those of nodes that started the trace later.
     answers.sort_by_key(|(node, _)| *node != admin.node.name());
-    let knowing = Vec::from_iter(answers.iter().filter(|(_, it)| it.records.is_some()).map(|(node, _)| node.clone()));
+    let nodes = Vec::from_iter(answers.iter().map(|(node, _)| node.clone()));
     let records = BTreeMap::from_iter(answers.iter_mut().filter_map(|(_, answer)| answer.records.take()).flatten());
     let mut all = merge(answers, clock_skew_ms);
     correct_clock_skews(&mut all.clock_skew_ms, admin.node.name(), &all.messages);
     let wanted = BTreeSet::from_iter(records.values().flatten().copied());
     let mut fates = BTreeMap::<u64, Vec<TracedStep>>::new();
     if !wanted.is_empty() {
-        let outcomes = query::query_nodes_outcomes(admin, knowing, query::TIMEOUT, ListRecords(wanted)).await;
+        let outcomes = query::query_nodes_outcomes(admin, nodes, query::TIMEOUT, ListRecords(wanted)).await;
         for (record, step) in outcomes.into_iter().filter_map(|(_, outcome)| outcome?.ok()).flatten() {
             fates.entry(record).or_default().push(step);
         }

@@ -110,7 +110,7 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         // An error is ignored, because the change has already been made, even if the node has stopped since then.
         _ => warnings(admin, &request).await.unwrap_or_default(),
     };
-    // Scripts written for release 0.2 read the field `result` in the answer to a reload.
+    // The answer to a reload always has the field `result`.
     if !warnings.is_empty() || (list, change) == (Plugins, ModuleChange::Reload) {
         return Ok(Answer::data(&Later { result: "ok" })?.with_warnings(&warnings));
     }

@@ -28,7 +28,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: unavailable_reason(&admin.node).is_some(), can_drain: true };
+    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: unavailable_reason(&admin.node).is_some() };
     "Node" ReadInfo -> RunningNode = |admin| local_info(admin).await;
     "NodeDetails" ReadDetails -> NodeDetails = |admin| local_details(admin).await;
     "Stats" ReadStats -> BTreeMap<String, u64> = |admin| admin.metrics.stats().await;
@@ -157,9 +157,6 @@ pub(super) struct BrokerReply {
     pub broker: Broker,
     /// True if the node accepts no clients.
     pub is_closed: bool,
-    /// Always true. Release 0.5 cannot decode a reply without this field.
-    #[serde(default)]
-    can_drain: bool,
 }
 
 async fn brokers(admin: &Admin, request: Request) -> Result<Answer> {

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::tenant_usage::{Usage, usage_of};
-use crate::access::{ignored_tenants, records};
+use crate::access::records;
 use crate::rest::{
     Answer, Code, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
 };
@@ -132,8 +132,7 @@ async fn add(admin: &Admin, request: Request) -> Result<Answer> {
     let name = change.name.clone().unwrap_or_default();
     check_name(&name)?;
     let tenant = create(admin, &name, change.apply(Tenant::default())?).await?;
-    let reminder = ignored_tenants::reminder(&admin.node);
-    Ok(Answer::data(&TenantJson::new(admin, name, tenant))?.with_warnings(reminder.as_slice()))
+    Answer::data(&TenantJson::new(admin, name, tenant))
 }
 
 pub(crate) fn check_name(name: &str) -> Result<()> {

@@ -116,10 +116,6 @@ fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
     for step in &explained.steps {
         text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, escape_control_characters(&step.text)));
     }
-    // A node of release 0.5 does not tell whom it has judged.
-    if explained.client.zone.is_empty() {
-        return call.print(&explained, text);
-    }
     let JudgedClient { username, ip_address, zone, has_session, .. } = &explained.client;
     let user = username.as_ref().map_or("no user name".to_owned(), |name| format!("the user name {name}"));
     let address = ip_address.as_ref().map_or("no address".to_owned(), |address| format!("the address {address}"));

@@ -32,7 +32,6 @@ const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
 const QUEUES_MAX: usize = 10;
 
 const ALONE: &str = "ALONE: new messages are on one disk, and may come twice when the other node is back\n";
-const OLD_VERSION: &str = "Off until each member has started with release 0.3 or later: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, silent) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions")?;
@@ -181,10 +180,7 @@ fn quorum_summary(replica: &ReplicaStatus) -> String {
         _ if *generation == 0 => format!("No sessions are replicated yet{waits}\n"),
         Some(leader) if replica.has_quorum => {
             let alone = if replica.is_alone { ALONE } else { "" };
-            let old = if replica.has_old_rules { OLD_VERSION } else { "" };
-            format!(
-                "{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n{alone}{old}"
-            )
+            format!("{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n{alone}")
         }
         _ => {
             format!("{contents}\nNO QUORUM: they are refused, and so are messages for them{waits}\nVoters: {voters}\n")

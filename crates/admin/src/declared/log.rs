@@ -68,17 +68,15 @@ pub struct Overview {
     pub by_id: BTreeMap<String, Vec<(SessionGroup, Status)>>,
     /// The groups that have not answered.
     pub silent: Vec<SessionGroup>,
-    pub takes_declarations: bool,
 }
 
 impl Overview {
     pub async fn take(log: &NodeLog) -> Overview {
         let groups = Vec::from_iter(log.groups().iter());
         let surveys = join_all(groups.iter().map(|group| log.survey(*group, Audience::Operator))).await;
-        let mut overview = Overview { by_id: BTreeMap::new(), silent: Vec::new(), takes_declarations: true };
+        let mut overview = Overview { by_id: BTreeMap::new(), silent: Vec::new() };
         for (group, survey) in groups.into_iter().zip(surveys) {
             overview.silent.extend(survey.is_none().then_some(group));
-            overview.takes_declarations &= survey.as_ref().is_none_or(|it| it.takes_declarations);
             for status in survey.into_iter().flat_map(|it| it.all) {
                 overview.by_id.entry(status.declaration.id()).or_default().push((group, status));
             }
@@ -96,8 +94,8 @@ impl Overview {
     /// Returns the reason why nothing can be declared now.
     pub fn obstacle(&self, node: &Node) -> Option<&'static str> {
         if self.silent.is_empty() {
-            (!self.takes_declarations).then_some("streams and declared queues need release 0.6 on all members")
-        } else if node.has_current_log() {
+            None
+        } else if node.has_raft_log() {
             Some("the Raft log does not answer; `emqx_ctl durable status` shows its state")
         } else {
             Some("streams and declared queues need the Raft log: set mqtt.session_durability = quorum on all nodes")

@@ -17,7 +17,6 @@ use super::socket::HostUser;
 use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection, single_sign_on};
-use crate::access::ignored_tenants;
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
 use crate::audit::change::Details;
@@ -137,7 +136,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let is_change = audit::is_audited_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
     let uri = http.uri().clone();
-    let mut request = match Request::read(http, admin.node.name().to_owned(), row_limit).await {
+    let request = match Request::read(http, admin.node.name().to_owned(), row_limit).await {
         Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
         Err(response) => return response,
         Ok(request) => request,
@@ -153,9 +152,6 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     if let Err(refusal) = named.check(&admin.node, &request.namespace).map_err(Refusal::bad_parameter) {
         return refuse(refusal);
     }
-    let writes_users = [Method::POST, Method::PUT].contains(&endpoint.method)
-        && matches!(endpoint.path.split('/').nth(3), Some("auth_username" | "auth_clientid"));
-    let ignored = if writes_users { ignored_tenants::remove_fields(&admin.node, &mut request).await } else { None };
     // On the Unix socket the query is no part of the body, and a dry run must not look like the change.
     let dry_run = |_| serde_json::json!({"dry_run": request.query("dry_run")});
     let details = if is_change { Details::from_request_body(request.body().unwrap_or_else(dry_run)) } else { None };
@@ -163,7 +159,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
     let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
-    let warnings = Vec::from_iter(ignored.into_iter().chain(security::warning_if_unused(&admin, stored)));
+    let warnings = Vec::from_iter(security::warning_if_unused(&admin, stored));
     let mut response = match outcome.map(|answer| answer.with_warnings(&warnings)) {
         Ok(Answer::Json(json)) if hides_constants => Answer::Json(concealing::conceal_json(&json)).into_response(),
         Ok(Answer::Json(json)) if is_strict && endpoint.method == Method::POST => {

@@ -32,7 +32,7 @@ pub async fn remove_inflight(admin: &Admin, id: &str, msgid: &str) -> Result<()>
             _ if was_found => return Ok(()),
             None => return Err(Refusal::not_found("no client with this id has that message in flight")),
             Some(node) => {
-                let message = format!("{node} does not answer or runs release 0.5, and the client may be there");
+                let message = format!("{node} does not answer, and the client may be there");
                 return Err(Refusal::new(Code::Unreachable, "unavailable", message));
             }
         }

@@ -239,15 +239,6 @@ impl Request {
         self.query.insert(name.to_owned(), value.to_string());
     }
 
-    /// Removes a field of the query string, and returns whether it was there.
-    pub fn remove_query(&mut self, name: &str) -> bool {
-        self.query.remove(name).is_some()
-    }
-
-    pub fn set_body(&mut self, body: &Value) {
-        self.body = body.to_string().into();
-    }
-
     /// Sets a parameter of the path.
     pub fn set_path_part(&mut self, name: &str, value: &str) {
         self.path.insert(name.to_owned(), value.to_owned());

@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// The latest version of the stored format. A node ignores a record with a later version.
-const FORMAT_MAX: u64 = 2;
+/// The version of the stored format. Version 1 is a subset of it. A node ignores a record with a later version.
+const FORMAT: u64 = 2;
 const ID_BYTES_MAX: usize = 256;
 
 /// A rule, a resource or a shared action.
@@ -23,10 +23,8 @@ pub trait Definition: Clone + Serialize + DeserializeOwned {
 
     fn id(&self) -> &str;
 
-    /// Returns the form to store, and its version. Version 2 marks a definition that release 0.3 would run wrongly.
-    fn stored(&self) -> (Self, u64) {
-        (self.clone(), 1)
-    }
+    /// Changes the definition into the form that is stored.
+    fn prepare_for_storing(&mut self) {}
 }
 
 impl Definition for Rule {
@@ -38,13 +36,8 @@ impl Definition for Rule {
         &self.id
     }
 
-    fn stored(&self) -> (Rule, u64) {
-        let is_old = self
-            .all_actions()
-            .all(|it| it.shared_id().is_none() && it.is_enabled() && it.params.dialect().is_classic());
-        let mut rule = self.clone();
-        rule.collapse();
-        (rule, if is_old && self.dialect.is_classic() { 1 } else { 2 })
+    fn prepare_for_storing(&mut self) {
+        self.collapse();
     }
 }
 
@@ -68,12 +61,8 @@ impl Definition for Resource {
         &self.id
     }
 
-    fn stored(&self) -> (Resource, u64) {
-        let is_old = !self.disabled
-            && ["connection", "source_name", "base_path"].iter().all(|it| self.config.text(it).is_empty());
-        let mut resource = self.clone();
-        resource.collapse();
-        (resource, if is_old { 1 } else { 2 })
+    fn prepare_for_storing(&mut self) {
+        self.collapse();
     }
 }
 
@@ -89,9 +78,10 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
     if others >= T::COUNT_MAX {
         return Err(format!("a cluster has at most {} {kind}s", T::COUNT_MAX));
     }
-    let (stored, format) = definition.stored();
+    let mut stored = definition.clone();
+    stored.prepare_for_storing();
     let mut record = json!(stored);
-    record["format"] = format.into();
+    record["format"] = FORMAT.into();
     if record.to_string().len() > T::BYTES_MAX {
         return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
     }
@@ -106,7 +96,7 @@ pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
     let record: Value = serde_json::from_slice(record).ok()?;
     T::deserialize(&record)
         .ok()
-        .filter(|_| record["format"].as_u64().is_some_and(|format| (1..=FORMAT_MAX).contains(&format)))
+        .filter(|_| record["format"].as_u64().is_some_and(|format| (1..=FORMAT).contains(&format)))
 }
 
 /// The decoded records of one kind.
@@ -173,10 +163,13 @@ mod tests {
         let records = |text: &str| Arc::new(BTreeMap::from([("r".into(), text.as_bytes().into())]));
         let (mut table, first) = (DefinitionTable::<Rule>::default(), records(RULE));
         assert!(table.update(first.clone()) && !table.update(first));
-        assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE);
+        assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE.replace(":1}", ":2}"));
         assert!(table.update(records(&RULE.replace(":1}", ":3}"))) && table.by_id.is_empty());
         let resource = r#"{"id":"w","type":"web_hook","config":{},"description":"","created_at":7,"format":1}"#;
-        assert_eq!(encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(), resource);
+        assert_eq!(
+            encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(),
+            resource.replace(":1}", ":2}")
+        );
     }
 
     #[test]

@@ -60,6 +60,18 @@ pub struct Author {
     pub account: String,
 }
 
+/// Returns the key and the value of a change for data from before `lwm2m.check_identity`, whose devices the default could lock out.
+/// `None` if the operator has chosen a value. The change is the same on each node, and older than any other, so each of those wins.
+pub fn lenient_identity_check(settings: &config::Settings) -> Option<(Vec<u8>, Vec<u8>)> {
+    const KEY: &str = "lwm2m.check_identity";
+    settings.values.text(KEY).is_none_or(|value| value == "auto").then(|| {
+        let edits = Edits::from([(KEY.to_owned(), Edit { old: None, new: Some("warn".to_owned()) })]);
+        let author = Author { account: "migration".to_owned(), ..Author::default() };
+        let change = ChangeRecord { format: FORMAT, id: "0".repeat(10), at: 0, author, undoes: None, edits };
+        (SETTINGS_CHANGES.key(&change.id), serde_json::json!(change).to_string().into_bytes())
+    })
+}
+
 /// The changes of the cluster-wide settings, the oldest first.
 #[derive(Default)]
 pub struct History(pub Vec<ChangeRecord>);

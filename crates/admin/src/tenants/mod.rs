@@ -25,7 +25,7 @@ pub struct Tombstone {
     pub at: u64,
     /// The nodes that have removed their data.
     pub nodes: Vec<String>,
-    /// The times at which the last deleted tenants of this name were created. Release 0.5 has not noted them.
+    /// The times at which the last deleted tenants of this name were created. An early record lacks them.
     #[serde(default)]
     pub created: Vec<u64>,
     /// The nodes whose settings named the tenant at its deletion.

@@ -16,6 +16,7 @@ use serde_json::{Map, Value};
 
 use super::{Accounts, BATCH, Failure, TenantChoice, Transfer};
 use crate::rule_engine::import::RuleImport;
+use crate::settings::history::lenient_identity_check;
 
 /// Maximum size of an imported file, in bytes. The parsed JSON takes several times as much memory.
 const IMPORT_BYTES_MAX: u64 = 256 << 20;
@@ -110,13 +111,11 @@ impl Transfer {
         let owners = crate::manifest::owners::Owners::of_node(&self.node);
         let sets = data.applied_sets.iter().filter_map(|(id, keys)| owners.merged_with(id, keys));
         data.more_records.extend(sets.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
-        self.add_to_progress_total(data.count() + data.retained.len());
-        if data.is_of_old_installation && self.node.is_new_installation() {
-            tracing::warn!("the export is of an older installation, so lwm2m.check_identity = auto now only warns");
-            if !self.node.mark_installation_as_old().blocking_recv().unwrap_or(false) {
-                return Err(Failure::import("the disk takes nothing: no entry is imported"));
-            }
+        if data.is_of_old_installation {
+            let change = lenient_identity_check(&settings);
+            data.more_records.extend(change.map(|(key, value)| Record { kind: "", key, value, written_at: 0 }));
         }
+        self.add_to_progress_total(data.count() + data.retained.len());
         let mut done = Imported::default();
         let has_accounts = !data.accounts.is_empty() || data.more_records.iter().any(Record::is_account);
         if accounts == Accounts::Excluded && has_accounts {

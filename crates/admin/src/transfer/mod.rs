@@ -158,7 +158,7 @@ impl Transfer {
                 writer.tenants = tenants;
                 writer.declared = crate::declared::export::rows(&snapshot, Some(tenant));
                 writer.schemas = crate::schemas::export::rows(&snapshot, Some(tenant));
-                writer.write(&lists, Default::default(), &Default::default(), true, &local_time(at * 1_000), messages)
+                writer.write(&lists, Default::default(), &Default::default(), &local_time(at * 1_000), messages)
             });
             file.map_err(|error| Failure::new("failed", error))
         })
@@ -175,7 +175,7 @@ impl Transfer {
         let ((lists, tenants), rows) = (ExportedTenants::split(snapshot.entries()), export::rows(&snapshot));
         let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
         writer.tenants = tenants;
-        let text = writer.write(&lists, rows, &Default::default(), true, "", || std::mem::take(&mut retained));
+        let text = writer.write(&lists, rows, &Default::default(), "", || std::mem::take(&mut retained));
         text.map_err(|error| error.to_string())
     }
 
@@ -246,9 +246,9 @@ impl Transfer {
         writer.schemas = crate::schemas::export::rows(snapshot, None);
         writer.acl_file = acl_file::text_in(&snapshot.records(ACL_FILE));
         writer.setting_files = setting_files::named_by(&values, &settings, &snapshot.records(setting_files::FILES));
-        let (mut last, is_new_installation) = (None, self.node.is_new_installation());
+        let mut last = None;
         let messages = || if with_retained { self.next_retained_batch(&mut last) } else { Vec::new() };
-        writer.write(&lists, rows, &values, is_new_installation, &local_time(at * 1_000), messages)
+        writer.write(&lists, rows, &values, &local_time(at * 1_000), messages)
     }
 
     /// Returns the next batch of retained messages, without expired and `$SYS` messages. It is empty at the end.

@@ -144,7 +144,7 @@ pub(super) fn add_tombstones(node: &Node, data: &mut ImportedData) {
         data.deleted_tenants.drain(..).filter(|(name, times)| mqtt::tenant::is_valid_name(name) && !times.is_empty());
     for (name, times) in deleted.take(TENANTS_MAX) {
         let mut tombstone = Tombstone::find(node, &name).unwrap_or_default();
-        // A tombstone of release 0.5 covers all earlier tenants, as long as it lists none.
+        // An early tombstone, which lists no tenants, covers all earlier ones.
         if tombstone.at == 0 || !tombstone.created.is_empty() {
             tombstone.add_creations(times);
             data.more_records.push(Record::new("", TOMBSTONES.key(&name), serde_json::json!(tombstone)));

@@ -19,7 +19,7 @@ pub struct Report {
     /// True if the node refuses the tenant for a shortage. The others do so too, as much of their data goes to all nodes.
     #[serde(default)]
     pub is_refused: bool,
-    /// The ledger of the node, and the counts of its earlier runs. One of release 0.5 has none, and counts anew in each run.
+    /// The ledger of the node, and the counts of its earlier runs.
     #[serde(default)]
     pub ledger: Option<u64>,
     #[serde(default)]

@@ -26,7 +26,7 @@ pub struct Traffic {
     /// True if messages were counted only for a part of the time.
     pub estimated: bool,
     pub topics: Vec<TopicTraffic>,
-    /// Always empty, because all members have watches.
+    /// Always empty. Release 0.6 cannot decode a reply without this field.
     pub old_nodes: Vec<String>,
 }
 

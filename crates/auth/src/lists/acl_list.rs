@@ -2,11 +2,9 @@
 //!
 //! A list hides the single entries of its name that are not newer than itself, so one record replaces all rules at once.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
 
-use super::{AclEntry, Action, Kind, Lists, record_key};
+use super::{ACL_ENTRY, AclEntry, Action, Kind, Lists, decode_json_value, record_key};
 use crate::restriction::Restriction;
 
 /// First word of a list's record key. It sorts before that of single entries, so a node that catches up gets the list first.
@@ -43,16 +41,6 @@ pub(super) struct StoredList {
     pub entries: Vec<AclEntry>,
 }
 
-/// The record of a single entry.
-#[derive(Serialize, Deserialize)]
-pub(super) struct StoredEntry {
-    /// True for the copy of a list's rule, which only older releases apply.
-    #[serde(default)]
-    pub is_copy: bool,
-    #[serde(flatten)]
-    pub entry: AclEntry,
-}
-
 impl AclList {
     /// Returns a list. Restrictions without an effect are dropped.
     pub fn new(mut rules: Vec<AclRule>, created_at: u64) -> AclList {
@@ -69,38 +57,10 @@ impl AclList {
         AclList { format: FORMAT, created_at, rules }
     }
 
-    /// Returns the keys and values of all records of this list, its own first.
-    pub fn records(&self, kind: Kind, name: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
-        [(record_key(ACL_LIST, kind, name), encode(self))].into_iter().chain(self.copies(kind, name)).collect()
+    /// Returns the key and the value of the record of this list.
+    pub fn record(&self, kind: Kind, name: &str) -> (Vec<u8>, Vec<u8>) {
+        (record_key(ACL_LIST, kind, name), serde_json::to_vec(self).expect("all keys are texts"))
     }
-
-    /// Returns the denials as single entries. Release 0.3 skips a list, and would otherwise allow what it denies. It
-    /// checks no deliveries, so it gets a denial of those as a denial of subscriptions.
-    fn copies(&self, kind: Kind, name: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let mut copies = BTreeMap::new();
-        for rule in self.rules.iter().filter(|rule| !rule.allow && !rule.topic.contains('\0')) {
-            let known = if rule.action == Action::Receive { Action::Sub } else { rule.action };
-            for action in known.single_actions() {
-                let entry = AclEntry { topic: widen(&rule.topic), action: *action, ..rule.to_entry(self.created_at) };
-                copies.insert(entry.key(kind, name), encode(&StoredEntry { is_copy: true, entry }));
-            }
-        }
-        copies
-    }
-}
-
-/// Returns a filter that covers all topics of a rule, with only the placeholders that release 0.3 knows.
-fn widen(topic: &str) -> String {
-    let is_known = |level: &&str| !level.contains("${") || ["${clientid}", "${username}"].contains(level);
-    let known: Vec<&str> = topic.split('/').take_while(is_known).collect();
-    if topic.starts_with("eq ") || known.len() == topic.split('/').count() {
-        return topic.to_owned();
-    }
-    known.into_iter().chain(["#"]).collect::<Vec<_>>().join("/")
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("all keys are texts")
 }
 
 impl AclRule {
@@ -130,6 +90,15 @@ impl StoredList {
 }
 
 impl Lists {
+    /// True for the second record that releases up to 0.6 write for each denial of a list. It has no effect, and a start removes it.
+    pub fn is_obsolete_record(key: &[u8], value: &[u8]) -> bool {
+        #[derive(Deserialize)]
+        struct Flag {
+            is_copy: bool,
+        }
+        key.starts_with(ACL_ENTRY.as_bytes()) && decode_json_value(Some(value)).is_some_and(|it: Flag| it.is_copy)
+    }
+
     /// Returns all lists, sorted by the kind and name that they belong to.
     pub fn acl_lists(&self) -> Vec<(Kind, &str, AclList)> {
         self.acl_lists.all().into_iter().map(|(kind, name, list)| (kind, name, list.to_list())).collect()
@@ -185,21 +154,10 @@ impl Lists {
         writes
     }
 
-    /// Returns the writes that store a list, and remove the entries and copies that it replaces. Newer entries stay.
+    /// Returns the writes that store a list, and remove the entries that it replaces. Newer entries stay.
     fn writes_for_list(&self, kind: Kind, name: &str, list: &AclList) -> Vec<RecordWrite> {
-        let keys_where = |is_newer: bool| -> BTreeSet<Vec<u8>> {
-            let entries = self.stored_entries(kind, name).filter(|it| (it.created_at > list.created_at) == is_newer);
-            entries.map(|entry| entry.key(kind, name)).collect()
-        };
-        let (newer, mut stale) = (keys_where(true), keys_where(false));
-        stale.extend(
-            self.acl_lists.get(kind, name).into_iter().flat_map(|old| old.to_list().copies(kind, name).into_keys()),
-        );
-        let records = list.records(kind, name);
-        for (key, _) in &records {
-            stale.remove(key);
-        }
-        let writes = records.into_iter().map(|(key, value)| (key, Some(value)));
-        writes.chain(stale.into_iter().map(|key| (key, None))).filter(|(key, _)| !newer.contains(key)).collect()
+        let (key, value) = list.record(kind, name);
+        let replaced = self.stored_entries(kind, name).filter(|entry| entry.created_at <= list.created_at);
+        [(key, Some(value))].into_iter().chain(replaced.map(|entry| (entry.key(kind, name), None))).collect()
     }
 }

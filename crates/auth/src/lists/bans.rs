@@ -228,6 +228,11 @@ impl Bans {
 }
 
 impl Lists {
+    /// True for the record key of a ban.
+    pub fn is_ban_key(key: &[u8]) -> bool {
+        key.split(|byte| *byte == 0).next() == Some(BAN.as_bytes())
+    }
+
     /// Returns a ban of the client's stored id, user name or address at `now` (seconds since 1970).
     pub(crate) fn ban_of(
         &self,

@@ -43,7 +43,7 @@ impl Kind {
         names.into_iter().chain([Kind::PeerHostNet, Kind::ClientIdRe, Kind::UsernameRe]).find(|k| k.as_str() == word)
     }
 
-    /// True if a name of this kind stands for many names. EMQ X 4.4 and release 0.3 have no such kinds.
+    /// True if a name of this kind stands for many names. EMQ X 4.4 has no such kinds.
     pub fn is_pattern(self) -> bool {
         matches!(self, Kind::PeerHostNet | Kind::ClientIdRe | Kind::UsernameRe)
     }

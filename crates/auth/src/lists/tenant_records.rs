@@ -39,7 +39,7 @@ pub enum TenantRecord {
     User,
     Account(AccountKind),
     Ban,
-    /// This many ACL rules. The copy of a list's rule counts as none.
+    /// This many ACL rules.
     Acl(usize),
 }
 
@@ -56,7 +56,7 @@ impl TenantRecord {
             ACCOUNT if kind == Kind::Username => (by_field()?, TenantRecord::Account(AccountKind::User)),
             ACCOUNT => (by_field()?, TenantRecord::Account(AccountKind::Application)),
             BAN => (by_name()?, TenantRecord::Ban),
-            ACL_ENTRY => (by_name()?, TenantRecord::Acl(usize::from(json()["is_copy"] != true))),
+            ACL_ENTRY if !Lists::is_obsolete_record(key, value) => (by_name()?, TenantRecord::Acl(1)),
             ACL_LIST => (by_name()?, TenantRecord::Acl(json()["rules"].as_array().map_or(0, Vec::len))),
             _ => return None,
         })

@@ -210,18 +210,16 @@ fn a_later_entry_counts_before_a_list_and_a_topic_is_removed_from_both() {
 }
 
 #[test]
-fn an_older_release_gets_the_denials_of_a_list_and_nothing_else() {
-    let rules = vec![rule("a", true), rule("t/${client_attrs.tenant}/x", false), rule("u/${username}", false)];
-    let records = AclList::new(rules, 7).records(Kind::ClientId, "c");
-    assert!(records.iter().all(|(key, value)| Lists::is_valid_record(key, value)));
-    assert!(records[1..].iter().all(|(key, _)| *key > records[0].0), "a node that catches up gets the list first");
-    let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
-        let entry: AclEntry = serde_json::from_slice(value).expect("an entry");
-        assert!(*key == entry.key(Kind::ClientId, "c") && !entry.allow);
-        entry.topic
-    };
-    let topics: BTreeSet<String> = records[1..].iter().map(read).collect();
-    assert!(records.len() == 5 && topics.iter().eq(["t/#", "u/${username}"]), "{topics:?}");
+fn the_stored_copy_of_a_denial_has_no_effect() {
+    let (mut lists, denial) = (Lists::default(), entry("a", Action::Pub, false, 7));
+    let (key, mut record) = (denial.key(Kind::All, ""), serde_json::json!(denial));
+    for is_copy in [false, true] {
+        record["is_copy"] = is_copy.into();
+        put(&mut lists, &key, &record);
+        assert_eq!(Lists::is_obsolete_record(&key, record.to_string().as_bytes()), is_copy);
+        assert_eq!(may_publish(&lists, "a"), (!is_copy).then_some(false));
+    }
+    assert_eq!(lists.replacement_of_acl(Kind::All, "", vec![rule("a", false), rule("b", false)], 8).len(), 1);
 }
 
 #[test]
@@ -236,11 +234,7 @@ fn a_record_from_a_file_is_checked() {
 }
 
 #[test]
-fn a_rule_for_deliveries_stays_one_and_allows_an_older_release_nothing() {
-    let receive = |topic, allow| AclRule { action: Action::Receive, ..rule(topic, allow) };
-    let records = AclList::new(vec![receive("a", true), receive("b", false)], 7).records(Kind::All, "");
-    let keys: Vec<&[u8]> = records[1..].iter().map(|(key, _)| &key[..]).collect();
-    assert_eq!(keys, [b"right\0all\0\0b\0sub"]);
+fn a_rule_for_deliveries_stays_one() {
     let mut lists = Lists::default();
     for single in [entry("t", Action::Receive, true, 1), entry("t", Action::Pub, true, 1)] {
         put(&mut lists, &single.key(Kind::All, ""), &single);

@@ -2,7 +2,7 @@
 
 use config::{BuiltInSource, DigestAlgorithm, HashScheme, SaltPosition, UserHash};
 
-use super::table::{self, FileError, Row, Table};
+use super::table::{self, FileError, Row};
 pub use super::table::{BYTES_MAX, load};
 use super::{Kind, is_valid_name};
 use crate::passwords::{self, GoAuthHash, PASSWORD_BYTES_MAX};
@@ -96,53 +96,12 @@ pub enum RowSecret {
 /// # Errors
 /// The first mistake in the file.
 pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
-    read_users(bytes, format, read_all_columns(bytes, format)?)
-}
-
-/// Like [`read`], but ignores the columns `tenant` and `is_platform`. Also returns whether they have a value.
-///
-/// # Errors
-/// The first mistake in the other columns.
-pub fn read_without_tenants(bytes: &[u8], format: Format) -> Result<(UserFile, bool), FileError> {
-    let lacks_them =
-        |Row { cells: [.., tenant, is_platform, _], .. }: &Row<7>| tenant.is_empty() && is_platform.is_empty();
-    if let Some(table) = read_all_columns(bytes, format).ok().filter(|table| table.rows.iter().all(lacks_them)) {
-        return Ok((read_users(bytes, format, table)?, false));
-    }
     let names = format.name_columns();
-    let Table { rows, notes, guessed_encoding } =
-        read_table(bytes, format, [&names, &["password"], &["password_hash"], &["salt"], SUPERUSER_COLUMNS])?;
-    let rows = rows.into_iter().map(|row| Row {
-        line: row.line,
-        cells: with_empty_tenant_cells(row.cells),
-        is_literal: with_empty_tenant_cells(row.is_literal),
-    });
-    Ok((read_users(bytes, format, Table { rows: rows.collect(), notes, guessed_encoding })?, true))
-}
-
-fn with_empty_tenant_cells<T: Default>([name, password, hash, salt, is_superuser]: [T; 5]) -> [T; 7] {
-    [name, password, hash, salt, T::default(), T::default(), is_superuser]
-}
-
-fn read_all_columns(bytes: &[u8], format: Format) -> Result<Table<7>, FileError> {
-    let names = format.name_columns();
-    read_table(
-        bytes,
-        format,
-        [&names, &["password"], &["password_hash"], &["salt"], &["tenant"], &["is_platform"], SUPERUSER_COLUMNS],
-    )
-}
-
-fn read_table<const N: usize>(
-    bytes: &[u8],
-    format: Format,
-    columns: table::Columns<'_, N>,
-) -> Result<Table<N>, FileError> {
-    if format.column == SecretColumn::Absent { table::read_list(bytes, columns) } else { table::read(bytes, columns) }
-}
-
-fn read_users(bytes: &[u8], format: Format, mut table: Table<7>) -> Result<UserFile, FileError> {
-    unescape_names(bytes, &format.name_columns(), &mut table.rows);
+    let columns: table::Columns<'_, 7> =
+        [&names, &["password"], &["password_hash"], &["salt"], &["tenant"], &["is_platform"], SUPERUSER_COLUMNS];
+    let is_list = format.column == SecretColumn::Absent;
+    let mut table = if is_list { table::read_list(bytes, columns) } else { table::read(bytes, columns) }?;
+    unescape_names(bytes, &names, &mut table.rows);
     if format.superusers == SuperuserWords::OnlyTrue {
         let mut first = None;
         for Row { line, cells: [.., word], is_literal: [.., is_literal] } in &mut table.rows {
@@ -176,10 +135,8 @@ fn unescape_names(bytes: &[u8], names: &[&str], rows: &mut [Row<7>]) {
 /// Returns the mistake in the bootstrap file of a source, or the remarks about it. Only a running node can check its tenants.
 pub(crate) fn bootstrap_warnings(source: &BuiltInSource) -> Vec<String> {
     let Some(path) = &source.bootstrap_file else { return Vec::new() };
-    match load(path)
-        .and_then(|bytes| read_without_tenants(&bytes.unwrap_or_default(), Format::of_bootstrap_file(source)))
-    {
-        Ok((file, _)) => file.notes.into_iter().map(|note| FileError::of_file(note).in_file(path.display())).collect(),
+    match load(path).and_then(|bytes| read(&bytes.unwrap_or_default(), Format::of_bootstrap_file(source))) {
+        Ok(file) => file.notes.into_iter().map(|note| FileError::of_file(note).in_file(path.display())).collect(),
         Err(error) => vec![error.in_file(path.display())],
     }
 }

@@ -312,7 +312,7 @@ fn durable_command() -> Command {
 
 fn chaos_command() -> Command {
     Command::new("chaos")
-        .about("The clients and the checker of `make chaos` and `make stories`; reads commands from standard input")
+        .about("The clients and the checker of `make chaos` and the stories; reads commands from standard input")
         .arg(option("host", None, "", "the nodes, HOST or HOST:PORT, with commas between").required(true))
         .arg(option("history", None, "", "the file for all events").required(true))
         .arg(number_option(option("seed", None, "1", "seed of the clients' choices")))

@@ -96,7 +96,6 @@ impl<'b> UserBase<'b> {
         Ok(UserBase { broker, cluster, users, lines })
     }
 
-    /// Adds the users one by one, because release 0.3 imports no tables.
     fn without_key(options: &Options, broker: &'b Broker) -> Fallible<Self> {
         let (users, cluster) = (options.scaled(USERS_WITHOUT_KEY), Cluster::start(options, &broker.setup(""))?);
         println!("{}: adding {users} users without a key", broker.side.name());

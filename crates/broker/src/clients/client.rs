@@ -259,7 +259,7 @@ impl Client {
         self.names.as_ref().is_some_and(|names| names.is_mount_granted)
     }
 
-    /// False for a restored or moved session that has come without the rights of its login, as one that release 0.4 has stored.
+    /// False for a restored or moved session that has come without the rights of its login.
     pub(crate) fn has_known_login(&self) -> bool {
         self.serial > 0 || self.grant().is_some()
     }

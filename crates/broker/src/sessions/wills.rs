@@ -75,7 +75,7 @@ impl Shard {
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let group = self.sessions.outbox.group_of(&id);
         let is_known = self.sessions.outbox[group].is_ready() || self.sessions.outbox.wills.stamps.contains_key(&slot);
-        if is_known && self.sessions.outbox.has_version_3 && (has_will_copy_in_log(client) || client.is_replicated()) {
+        if is_known && (has_will_copy_in_log(client) || client.is_replicated()) {
             let Some(will) = self.will_for_log(slot, now, fx) else { return };
             self.sessions.outbox.wills.stamps.remove(&slot);
             self.sessions

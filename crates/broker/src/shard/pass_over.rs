@@ -79,9 +79,7 @@ impl Shard {
     /// All nodes count alike: the members in memory by node and shard, the replicated ones, and the absent ones in memory.
     /// Then each session group tries the members that these counts lack. A second round follows if the first was too short.
     fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
-        let can_try = |it: &CandidateDestination| {
-            !it.is_absent && (!it.destination.is_log() || self.sessions.returns_selectors())
-        };
+        let can_try = |it: &CandidateDestination| !it.is_absent;
         let mut all: SmallVec<[_; 8]> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
         all.sort_by_key(|(it, _)| it.destination.is_log());
         let absent = group.destinations_of_absent().filter(|(it, _)| can_try(it)).collect();

@@ -8,7 +8,7 @@ use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::lineage::Usage;
 use crate::timing::{ADAPTED_MS_MAX, ENDED_MS};
-use crate::{Effect, Event, MACHINE_VERSION_2, Machine, MemberState, NodeKey, Now, codec};
+use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
 impl<M: Machine, T> Group<M, T> {
     /// Returns the silent peer of a two-node cluster once this node has waited long enough for it.
@@ -53,13 +53,12 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Returns the peer of a two-node cluster, if it is silent or its disk is stuck, and there is no quorum without it.
-    /// Returns `None` if the peer runs a release with storage format 1, which cannot merge Raft histories afterwards.
     fn unresponsive_peer(&self, engine: &RaftEngine, now: Now) -> Option<NodeKey> {
         let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
         let may_go_on = !self.is_stopping
             && !self.machine.is_ending()
             && !self.is_bootstrap_blocked(now)
-            && self.machine.applied_version() >= MACHINE_VERSION_2;
+            && self.machine.applied_version() > 0;
         // Do not rely on the known leader alone: a leader takes up to two seconds to notice that it has lost its quorum.
         let is_leaderless = engine.leader().is_none() || self.peers.running().next().is_none();
         // A single voter needs no peer: it elects itself when its checkpoint is written, however long that takes.

@@ -140,12 +140,13 @@ impl<M: Machine, T> Group<M, T> {
         }
         let is_due = under_way == 0 && self.machine.due_at().is_some_and(|at| at <= time.time);
         // Raise the state machine version when all nodes are known to support it. Lower it only if a node is known not to
-        // support it.
+        // support it. A node that was last heard with a version below the minimum can only return with a later one.
         let last = leadership.machine_version.unwrap_or(self.machine.applied_version());
         let members = self.peers.members().map(|node| self.heard.progress_of(node));
         let replicas = engine.log().replicas.all().filter(|id| *id != self.replica);
         let replicas = replicas.map(|id| self.heard.progress_of(id.node()).filter(|heard| heard.replica == id));
         let known = members.chain(replicas).map(|heard| heard.map_or(last, |heard| heard.machine_version));
+        let known = known.map(|version| version.max(crate::MACHINE_VERSION_MIN));
         let machine_version = *leadership.machine_version.insert(known.fold(self.setup.machine_version, u8::min));
         let mut is_needed = is_due || machine_version != last || !head.lost.is_empty() || !head.forgotten.is_empty();
         if !is_needed && leadership.queue.is_empty() {

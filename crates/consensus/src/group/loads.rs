@@ -8,7 +8,7 @@ use super::Group;
 use crate::codec::{self, Raw};
 use crate::frame::{BlobRequest, Frame};
 use crate::timing::BLOB_RETRY_MS;
-use crate::{Blob, BlobContents, Effect, Event, JournalRead, MACHINE_VERSION_2, Machine, NodeKey, Now};
+use crate::{Blob, BlobContents, Effect, Event, JournalRead, Machine, NodeKey, Now};
 
 /// Maximum number of concurrent blob loads for other nodes, and maximum bytes of one load. No honest node asks for more.
 const FOR_PEERS_MAX: usize = 64;
@@ -142,7 +142,7 @@ impl<M: Machine, T> Group<M, T> {
         let Some(group) = self.id().filter(|_| !damaged.is_empty()) else { return false };
         let can_answer = |node: &NodeKey| {
             (load.receiver.is_none_or(|receiver| receiver == *node) || self.peers.status(*node, now.at).is_some())
-                && self.heard.progress_of(*node).is_some_and(|heard| heard.machine_version >= MACHINE_VERSION_2)
+                && self.heard.progress_of(*node).is_some()
                 && (!self.setup.is_placed || self.known_replicas().is_some_and(|replicas| replicas.has_node(*node)))
         };
         let others: Vec<_> = self.peers.members().filter(can_answer).filter(|n| !answered.contains(n)).collect();

@@ -268,9 +268,7 @@ impl ReplicaDriver {
     /// `import` is that of the wipe which has made the output.
     fn queue_output(&mut self, output: ReplicasOutput, import: Option<Fork>) {
         let ReplicasOutput { effects, mut notices, routes, imported, layout } = output;
-        // A state machine still in format 1 skips import proposals, so the importer must propose them again.
-        let is_applied = imported > 0 && self.replicas().is_some_and(Replicas::supports_extensions);
-        self.importers.drain(..imported).for_each(|reply| _ = reply.send(is_applied.then_some(())));
+        self.importers.drain(..imported).for_each(|reply| _ = reply.send(Some(())));
         let out = &mut self.effects;
         for (group, effects) in effects {
             let mut for_disk = Vec::new();

@@ -42,7 +42,7 @@ function Links({ member }) {
   const pages = member?.info
     ? {
         counters: t("Counters"),
-        "access/back-ends": t("Back ends"),
+        "authentication/sources": t("Back ends"),
         plugins: t("Plugins"),
         settings: t("Settings"),
         draining: t("Drain"),

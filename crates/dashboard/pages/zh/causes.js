@@ -630,10 +630,6 @@ export const causes = {
   "it is {format}; save the table as CSV": "它是 {format}，请把表格另存为 CSV",
   "The user of line {line} exists, and stays outside of the tenant of that line.":
     "第 {line} 行的用户已存在，且仍不属于该行指定的租户。",
-  "The fields tenant and is_platform are ignored, as this cluster has never had a tenant. To use them, add the tenant first.":
-    "此集群从未有过租户，因此已忽略 tenant 和 is_platform 字段。如需使用，请先添加租户。",
-  "Users that named a tenant before the first one existed are outside of all tenants. Set their tenant, or import them again with --overwrite.":
-    "在创建第一个租户之前指定了租户的用户不属于任何租户。请为其设置租户，或使用 --overwrite 重新导入。",
   "Line {line} makes no superuser: is_superuser must be exactly true.":
     "第 {line} 行不会创建超级用户：is_superuser 必须恰好为 true。",
   "The file is not UTF-8, and was read as {name}.": "文件不是 UTF-8，已按 {name} 读取。",

@@ -123,8 +123,6 @@ export const cluster = {
   "Free on disk": "磁盘可用空间",
   "All queues hold {size}. The oldest message has waited {age} for {name}.":
     "所有队列共 {size}。最旧的消息属于 {name}，已等待 {age}。",
-  "Some functions of the sessions are off until all members run this release.":
-    "在所有成员升级到此版本之前，部分会话功能不可用。",
   "Getting a copy": "正在接收副本",
   "Disk is stuck": "磁盘无响应",
   Missing: "缺少",

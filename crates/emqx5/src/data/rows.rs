@@ -57,7 +57,7 @@ pub(super) struct Conversion<'a> {
 
 #[derive(PartialEq)]
 pub(super) enum Row {
-    Records(Vec<Record>),
+    Record(Record),
     /// A record that admits nobody, because its hash is unusable.
     Locked(Record),
     Retained(Message),
@@ -86,12 +86,12 @@ impl Table {
     /// The key of the row and the cause.
     pub fn add(&self, Converted(row, key): Converted, data: &mut ImportedData) -> Result<usize, String> {
         let bytes = match &row {
-            Ok(Row::Records(records)) => records.iter().map(|it| 100 + it.key.len() + it.value.len()).sum(),
+            Ok(Row::Record(record)) => 100 + record.key.len() + record.value.len(),
             Ok(Row::Retained(message) | Row::Delayed(DelayedMessage { message, .. })) => 100 + message.as_bytes().len(),
             _ => 500,
         };
         match row {
-            Ok(Row::Records(records)) => data.more_records.extend(records),
+            Ok(Row::Record(record)) => data.more_records.push(record),
             Ok(Row::Locked(record)) => {
                 data.more_records.push(record);
                 data.others
@@ -153,7 +153,7 @@ fn user(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, String> {
         if let UserHash::Scheme(scheme) = source.new_passwords { import_hash(scheme, hash, salt).ok() } else { None };
     // The user has to exist even so: the next authenticator is asked about an unknown one, and might accept it.
     Ok(match hash {
-        Some(hash) => Row::Records(vec![record(hash)]),
+        Some(hash) => Row::Record(record(hash)),
         None => Row::Locked(record(impossible_hash())),
     })
 }
@@ -176,7 +176,7 @@ fn scram_user(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, Strin
         is_superuser: is_atom(is_superuser, "true"),
         ..User::new(impossible_hash(), conversion.now.0)
     };
-    Ok(Row::Records(vec![Record::new("users", User::key_in(group, Kind::Username, &name), json!(user))]))
+    Ok(Row::Record(Record::new("users", User::key_in(group, Kind::Username, &name), json!(user))))
 }
 
 /// Converts `Who, Rules`.
@@ -189,14 +189,11 @@ fn acl_list(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, String>
         _ => return Err(UNKNOWN_FORM.into()),
     };
     let Some(name) = name else { return Ok(Row::Skipped("ACL lists without a valid name")) };
-    if !Record::is_acl_list_affordable(&name, rules.len()) {
-        return Err("it has too many rules".into());
-    }
     let mut converted = Vec::new();
     for (number, rule) in (1..).zip(rules) {
         converted.extend(acl_rule(rule).ok_or_else(|| format!("the form of rule {number} is unknown"))?);
     }
-    Ok(Row::Records(Record::of_acl_list(kind, &name, &AclList::new(converted, conversion.now.0))))
+    Ok(Row::Record(Record::of_acl_list(kind, &name, &AclList::new(converted, conversion.now.0))))
 }
 
 /// Converts `{Permission, Action, Topic}`. Before 5.1.1 an action has no options. `Some(None)` is a rule that never matches.
@@ -269,7 +266,7 @@ fn ban(fields: &[Term], conversion: &Conversion<'_>) -> Result<Row, String> {
     BanTarget::parse(kind, &who).map_err(|why| format!("{who:.200}: {why}"))?;
     let [by, reason] = [by, reason].map(|words| term_as_text(words).unwrap_or_default());
     let ban = Ban { by, reason, at: term_as_time(at).unwrap_or_default(), until };
-    Ok(Row::Records(vec![Record::new("bans", Ban::key(kind, &who), json!(ban))]))
+    Ok(Row::Record(Record::new("bans", Ban::key(kind, &who), json!(ban))))
 }
 
 /// Returns an account. Before 5.3 there are no roles. An account with a role that FlockMQ lacks is disabled.
@@ -302,7 +299,7 @@ fn dashboard_user(fields: &[Term], _: &Conversion<'_>) -> Result<Row, String> {
     let [name, Term::Binary(hash), description, rest @ ..] = fields else { return Err(UNKNOWN_FORM.into()) };
     let Some(name) = name_of(name) else { return Ok(Row::Skipped("dashboard users of single sign-on")) };
     let account = account(hash, rest.first(), Some(description))?;
-    Ok(Row::Records(vec![Record::new("dashboard users", Account::key(AccountKind::User, &name), json!(account))]))
+    Ok(Row::Record(Record::new("dashboard users", Account::key(AccountKind::User, &name), json!(account))))
 }
 
 /// Converts `Name, Key, Hash, IsEnabled, Extra, End, CreatedAt`. Before 5.4 `Extra` is the description itself.
@@ -319,7 +316,7 @@ fn api_key(fields: &[Term], _: &Conversion<'_>) -> Result<Row, String> {
         created_at: term_as_time(created_at),
         ..account
     };
-    Ok(Row::Records(vec![Record::new("applications", Account::key(AccountKind::Application, &key), json!(account))]))
+    Ok(Row::Record(Record::new("applications", Account::key(AccountKind::Application, &key), json!(account))))
 }
 
 /// Converts `Levels, Message, End`. The node computes the end again, from the message and its settings.

@@ -139,8 +139,7 @@ pub(super) async fn apply_buffer_change(
         Some(BufferAnswer::Applied(count)) => return Ok(count as usize),
         Some(BufferAnswer::Regrouped) => {}
         Some(_) => {
-            return Err("buffers in the Raft log cannot be changed until each member has started with release 0.3 or later, or during a division"
-                .into());
+            return Err("buffers in the Raft log cannot be changed before that log exists, or during a division".into());
         }
         None => {
             return Err("the Raft log does not answer; the request may take effect when it has a quorum again".into());

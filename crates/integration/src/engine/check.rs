@@ -103,7 +103,7 @@ fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(),
     if action.resource().is_none() {
         Err("is for actions with a resource")
     } else if environment.lacks_log {
-        Err("needs the Raft log: mqtt.session_durability = quorum, and release 0.3 or later on all members")
+        Err("needs the Raft log: mqtt.session_durability = quorum")
     } else {
         Ok(())
     }

@@ -61,7 +61,7 @@ pub(super) fn convert(conf: &Conf, providers: &Providers, now: Epoch, out: &mut 
         let users = acl.users.iter().try_for_each(|(name, rules)| {
             // A grant changes nothing on a listener without an ACL.
             if is_of_node && acls == 1 && (policies.len() == 1 || rules.iter().all(|rule| rule.allow)) {
-                add_list(name, convert_rules(rules, mount)?, now, out)
+                convert_rules(rules, mount).map(|rules| add_list(name, rules, now, out))
             } else {
                 section.add(&format!("{{user, {}}}", quoted(name)), rules)
             }
@@ -137,14 +137,10 @@ fn zone_matcher<'a>(zones: impl Iterator<Item = &'a &'a str>) -> Option<String> 
     if each.len() > 1 { Some(format!("{{'or', [{}]}}", each.join(", "))) } else { each.pop() }
 }
 
-fn add_list(name: &str, rules: Vec<AclRule>, now: Epoch, out: &mut Conversion) -> Result<(), String> {
-    if !Record::is_acl_list_affordable(name, rules.len()) {
-        return Err(format!("the user {name:?} has too many rules"));
-    }
+fn add_list(name: &str, rules: Vec<AclRule>, now: Epoch, out: &mut Conversion) {
     if !rules.is_empty() {
-        out.data.more_records.extend(Record::of_acl_list(Kind::Username, name, &AclList::new(rules, now.0)));
+        out.data.more_records.push(Record::of_acl_list(Kind::Username, name, &AclList::new(rules, now.0)));
     }
-    Ok(())
 }
 
 fn convert_rules(rules: &[Rule], mount: &str) -> Result<Vec<AclRule>, String> {

@@ -122,7 +122,6 @@ impl control::Driver for ControlIo {
                 shared.is_closed.store(false, Ordering::Release);
                 super::recheck_acl(&self.shards);
                 if is_alone {
-                    self.data.registrations.restore_installation_marker();
                     shared.watchers.notify(NodeEvent::LeftCluster);
                 }
             }

@@ -53,14 +53,14 @@ pub use dial::Dialer;
 pub use discoverable::DiscoveryAdapter;
 pub use message::{ControlHandle, ControlMessage};
 pub use old_nodes::UPGRADE_ADVICE;
-pub use state_file::SavedState;
+pub use state_file::{SavedState, is_of_earlier_release};
 pub use upgrade_check::ensure_no_old_member_runs;
 
 use driver::ControlIo;
 use member_alarms::MemberAlarms;
 use message::ClusterMetrics;
 use recent_events::RecentEvents;
-use wire_ids::{ACCESS, GROUPS, REGISTRATIONS, ROUTES};
+use wire_ids::{ACCESS, GROUPS, ROUTES};
 
 /// Everything that the control thread needs.
 pub struct ControlParts {
@@ -267,9 +267,7 @@ impl Control {
         }
     }
 
-    fn mark_awaited_registrations(&self) {
-        self.io().data.registrations.set_awaiting_cluster_data(self.machine.node.awaits_map(REGISTRATIONS));
-    }
+    fn mark_awaited_registrations(&self) {}
 
     /// True if a join would delete something.
     fn has_data(&mut self) -> bool {

@@ -18,7 +18,7 @@ const COPY_FILE: &str = "cluster.copy";
 /// truncated file still has it.
 const CHECKSUM_FIELD: [u8; 5] = [0xC5, 0, 0, 0, 8];
 /// The field after the checksum, with the release that has written the file. Releases before 0.5 write none.
-const RELEASE_FIELD: [u8; 7] = [0xC6, 0, 0, 0, 2, 0, 6];
+const RELEASE_FIELD: [u8; 7] = [0xC6, 0, 0, 0, 2, 0, 7];
 
 /// The membership state as it was found on disk at startup.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,6 +62,11 @@ impl SavedState {
 pub(super) fn read_if_of_earlier_release(data_dir: &Path) -> Option<Vec<u8>> {
     let bytes = std::fs::read(data_dir.join(STATE_FILE)).ok()?;
     verify_checksum(&bytes).filter(|state| !state.starts_with(&RELEASE_FIELD)).map(<[u8]>::to_vec)
+}
+
+/// True until the first start of this release on the data of an earlier one has written the membership state.
+pub fn is_of_earlier_release(data_dir: &Path) -> bool {
+    read_if_of_earlier_release(data_dir).is_some_and(|state| cluster::Setup::can_read(&state))
 }
 
 enum StateFileContent {

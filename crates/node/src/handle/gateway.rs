@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use super::Node;
 use crate::control::message::RecordCommand;
 use crate::listener::Listener;
-use crate::registrations::{NEW_INSTALLATION, Registrations};
+use crate::registrations::Registrations;
 use crate::shard::message::ShardCommand;
 use crate::shard::pending::GatewayLogin;
 
@@ -94,16 +94,6 @@ impl Node {
     /// Locks the registrations of the cluster for reading.
     pub fn registrations(&self) -> RwLockReadGuard<'_, Registrations> {
         self.shared.registrations.read()
-    }
-
-    /// Returns whether the cluster was first installed with release 0.4 or later. Gateways then have stricter defaults.
-    pub fn is_new_installation(&self) -> bool {
-        self.registrations().is_new_installation() == Some(true)
-    }
-
-    /// Makes the cluster count as upgraded from an earlier release. Answers like [`Node::write_records`].
-    pub fn mark_installation_as_old(&self) -> oneshot::Receiver<bool> {
-        self.write_registration(NEW_INSTALLATION.into(), None)
     }
 
     /// Writes or removes a registration in the whole cluster. Answers like [`Node::write_records`].

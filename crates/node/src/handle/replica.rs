@@ -47,9 +47,9 @@ impl Node {
         self.shards[0].ask(ShardCommand::ReplicatedRoutes).await.ok()?
     }
 
-    /// True if a Raft log exists and all members support the current version of its state machine rules.
-    pub fn has_current_log(&self) -> bool {
-        self.shared.has_current_log.load(Ordering::Relaxed)
+    /// True if a Raft log exists.
+    pub fn has_raft_log(&self) -> bool {
+        self.shared.has_raft_log.load(Ordering::Relaxed)
     }
 
     /// Returns whether this node leads the Raft log; `None` while there is no leader, or if the node stops.

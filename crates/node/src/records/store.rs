@@ -55,8 +55,10 @@ impl RecordSnapshot {
 /// The replicated map, and the [`Lists`] and the records of features that are built from it.
 pub struct RecordStore {
     records: BTreeMap<Bytes, Record>,
-    /// Tombstones of removed records. Their number is limited, because flapping detection keeps creating new bans.
+    /// The tombstones of the records that only operators remove.
     removed: Tombstones,
+    /// Those of bans, digests and the records of sessions. Clients can cause any number, which must not push out the others.
+    removed_by_clients: Tombstones,
     buckets: BucketDigests,
     lists: Arc<RwLock<Lists>>,
     version: Arc<AtomicU32>,
@@ -89,6 +91,7 @@ impl RecordStore {
         let mut this = RecordStore {
             records: BTreeMap::new(),
             removed: Tombstones::default(),
+            removed_by_clients: Tombstones::default(),
             buckets: BucketDigests::default(),
             lists: Arc::default(),
             version: Arc::default(),
@@ -102,6 +105,7 @@ impl RecordStore {
             space,
             clock,
         };
+        let mut obsolete = Vec::new();
         for record in store.scan(&this.space)? {
             let (key, value) = record?;
             let Some((stamp, body)) = value.split_at_checked(16) else { continue };
@@ -109,6 +113,10 @@ impl RecordStore {
             this.insert(&key, stamp, (!body.is_empty()).then_some(body));
             this.clock.observe(stamp, Clock::epoch());
             seen(stamp);
+            obsolete.extend(Lists::is_obsolete_record(&key, body).then(|| key.to_vec()));
+        }
+        for key in obsolete {
+            this.write_low_priority(&key, None);
         }
         this.banned.clear();
         this.acl_changed = false;
@@ -152,7 +160,7 @@ impl RecordStore {
 
     /// Writes or removes a record with the lowest timestamp above its current one, so that a later write by another node
     /// wins. Returns that timestamp.
-    pub(crate) fn write_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
+    pub fn write_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
         let node = self.clock.stamp().node;
         let stamp = Stamp { time: 0, node }.advanced_past(self.stamp(key).unwrap_or_default());
         self.apply(key, stamp, value, Origin::Local);
@@ -174,7 +182,7 @@ impl RecordStore {
                 done: None,
             });
         }
-        self.removed = Tombstones::default();
+        (self.removed, self.removed_by_clients) = Default::default();
         self.buckets = BucketDigests::default();
         *self.lists.write() = Lists::default();
         self.version.fetch_add(1, Ordering::Release);
@@ -197,6 +205,11 @@ impl RecordStore {
         before.chain(after).filter(|(key, _)| !Lists::is_digest_key(key))
     }
 
+    fn tombstones_of(&mut self, key: &[u8]) -> &mut Tombstones {
+        let is_of_operators = self.has_lasting_tombstone(key) && !Lists::is_ban_key(key);
+        if is_of_operators { &mut self.removed } else { &mut self.removed_by_clients }
+    }
+
     fn insert(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>) {
         let shared: Option<Bytes> = value.map(Arc::from);
         let shared_key = self.records.get_key_value(key).map_or_else(|| key.into(), |(held, _)| held.clone());
@@ -205,10 +218,10 @@ impl RecordStore {
         }
         let name = std::str::from_utf8(key).unwrap_or_default();
         if value.is_some() {
-            self.removed.remove(name);
+            self.tombstones_of(key).remove(name);
             self.buckets.add(key, stamp);
         } else {
-            self.removed.insert(name, stamp);
+            self.tombstones_of(key).insert(name, stamp);
         }
         if !Lists::owns_key(key) {
             if let Some((kind, id)) = split_key(key) {
@@ -242,7 +255,7 @@ impl Records for RecordStore {
 
     fn apply(&mut self, key: &[u8], stamp: Stamp, value: Option<&[u8]>, _: Origin) {
         self.clock.observe(stamp, Clock::epoch());
-        while let Some(oldest) = self.removed.oldest_if_over_limit() {
+        while let Some(oldest) = self.tombstones_of(key).oldest_if_over_limit() {
             self.purge(oldest.as_bytes());
         }
         self.insert(key, stamp, value);
@@ -267,7 +280,7 @@ impl Records for RecordStore {
     }
 
     fn purge(&mut self, key: &[u8]) {
-        self.removed.remove(std::str::from_utf8(key).unwrap_or_default());
+        self.tombstones_of(key).remove(std::str::from_utf8(key).unwrap_or_default());
         if let Some((stamp, value)) = self.records.remove(key) {
             if value.is_some() {
                 self.buckets.remove(key, stamp);
@@ -275,6 +288,10 @@ impl Records for RecordStore {
             let change = disk::Change::Remove { key: key.into() };
             self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
         }
+    }
+
+    fn has_lasting_tombstone(&self, key: &[u8]) -> bool {
+        !key.starts_with(&self.session_keys[0]) && !Lists::is_digest_key(key)
     }
 
     fn buckets(&self) -> &BucketDigests {
@@ -350,16 +367,38 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_tombstones_are_purged_when_they_need_too_much_memory() {
+    fn a_start_removes_the_stored_copy_of_a_denial_and_keeps_a_real_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::open(dir.path()).expect("opens");
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let (mut access, stamp) = (open(&store, thread.disk()), Stamp { time: 5 << 16, node: 7 });
+        let key = |topic: &str| format!("right\0all\0\0{topic}\0pub").into_bytes();
+        for (topic, is_copy) in [("copy", true), ("real", false)] {
+            let entry = serde_json::json!({"is_copy": is_copy, "topic": topic, "action": "pub", "allow": false, "created_at": 1});
+            access.apply(&key(topic), stamp, Some(entry.to_string().as_bytes()), Origin::Peer);
+        }
+        thread.stop();
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let access = open(&store, thread.disk());
+        assert!(access.snapshot().entries().map(|(key, _)| key).eq([&key("real")[..]]));
+        assert!(access.stamp(&key("copy")) > Some(stamp), "the tombstone removes it on the other nodes");
+        thread.stop();
+    }
+
+    #[test]
+    fn the_oldest_tombstones_of_bans_are_purged_when_they_need_too_much_memory_and_that_of_a_user_stays() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let thread = platform::disk::start(store.clone()).expect("starts");
         let mut access = open(&store, thread.disk());
         let key = |n: u64| Ban::key(Kind::ClientId, &format!("{n}{}", "x".repeat(60_000)));
+        let user = User::key(Kind::Username, "deleted");
+        access.apply(&user, Stamp::default(), None, Origin::Peer);
         // These tombstones need 69 MB.
         (1..1_150).for_each(|n| access.insert(&key(n), Stamp { time: n, node: 1 }, None));
         access.apply(&key(1_150), Stamp { time: 1_150, node: 1 }, Some(&ban(1)), Origin::Peer);
         assert!(access.stamp(&key(1)).is_none() && access.stamp(&key(1_149)).is_some());
+        assert!(access.stamp(&user).is_some());
         let before = access.records.len();
         access.write_low_priority(&key(1_150), None);
         assert_eq!(access.records.len(), before);

@@ -104,18 +104,8 @@ impl ReplicaHost {
         view: &ClusterView,
         now: Now,
     ) -> ReplicaStatus {
-        let ReplicaMetrics {
-            group,
-            is_waiting,
-            sessions,
-            queued,
-            queued_bytes,
-            survey,
-            crowded,
-            has_old_version,
-            dropped,
-            ..
-        } = metrics;
+        let ReplicaMetrics { group, is_waiting, sessions, queued, queued_bytes, survey, crowded, dropped, .. } =
+            metrics;
         // Limit the index to the current end of the log, because a new generation of the Raft log may be shorter.
         let due = self.alarms.ends[number.index()][0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
@@ -160,9 +150,7 @@ impl ReplicaHost {
             import: self.driver.import().map(|import| ImportProgress { done: import.done, total: import.total }),
             // A peer that `cluster.autoclean` has removed may still go on alone too.
             is_alone: view.others.iter().any(|other| Some(other.key) == group.missed_peer),
-            // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
-            // while waiting.
-            has_old_rules: *has_old_version && !is_waiting && members > 1,
+            has_old_rules: false,
             groups: Vec::new(),
             division: None,
         }

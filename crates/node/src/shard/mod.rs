@@ -76,8 +76,8 @@ pub struct SharedNodeState {
     pub stores_sessions: bool,
     /// True if the Raft log has sessions.
     pub has_replicated_sessions: Arc<AtomicBool>,
-    /// True if a Raft log exists and all cluster members support the current version of the replicated state machine.
-    pub has_current_log: AtomicBool,
+    /// True if a Raft log exists.
+    pub has_raft_log: AtomicBool,
     /// True if the replicated sessions are in twelve groups.
     pub is_divided: AtomicBool,
     /// Users, ACL rules and bans.

@@ -23,9 +23,8 @@ pub fn check_name(
     if peer.credential.is_none() || identity == name {
         return Ok(());
     }
-    match effective_check_mode(shared) {
+    match shared.settings.check_identity {
         IdentityCheck::On => Err((code::BAD_REQUEST, MISMATCH)),
-        IdentityCheck::Auto => Err((code::UNAVAILABLE, "the node is joining its cluster")),
         IdentityCheck::Off => Ok(()),
         IdentityCheck::Warn => {
             shared.warnings.log("an LwM2M device has the name of another", MISMATCH, name, identity, now);
@@ -45,23 +44,10 @@ pub fn check_without_credential(
 ) -> Result<(), RequestRefusal> {
     let holder = || current.or_else(|| Some(shared.storage.find_by_name(name)?.1.peer));
     if peer.credential.is_none()
-        && effective_check_mode(shared) == IdentityCheck::On
+        && shared.settings.check_identity == IdentityCheck::On
         && holder().is_some_and(|it| it.credential.is_some())
     {
         return Err((code::FORBIDDEN, "a device with a key or certificate has this name"));
     }
     Ok(())
-}
-
-/// The effective `lwm2m.check_identity`. It is `Auto` only while the node does not know whether the cluster is a new
-/// installation.
-fn effective_check_mode(shared: &GatewayTables) -> IdentityCheck {
-    if shared.settings.check_identity != IdentityCheck::Auto {
-        return shared.settings.check_identity;
-    }
-    match shared.storage.store.as_ref().map_or(Some(true), |store| store.is_new_installation()) {
-        Some(true) => IdentityCheck::On,
-        Some(false) => IdentityCheck::Warn,
-        None => IdentityCheck::Auto,
-    }
 }

@@ -25,9 +25,6 @@ pub trait Store: Send {
     /// Back-pressure: true if too many writes are unfinished.
     fn is_busy(&self) -> bool;
 
-    /// Returns whether the cluster was first installed with release 0.4 or later; `None` while the node cannot tell.
-    fn is_new_installation(&self) -> Option<bool>;
-
     /// Raises the alarm about a device whose endpoint name differs from the name in its DTLS credential.
     fn report_identity_mismatch(&mut self, endpoint: &str, identity: &str);
 }

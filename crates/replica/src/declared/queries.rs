@@ -47,7 +47,7 @@ impl Replica {
         let is_usable = self.mode != ReplicaMode::Off && self.group.has_caught_up_since_start();
         let leads = self.group.leader(now) == Some(self.node) && self.mode == ReplicaMode::Ready;
         let answer = match (query, asker) {
-            (Query::Change(change), Asker::Own(query)) if self.supports_extensions() => {
+            (Query::Change(change), Asker::Own(query)) if self.has_log() => {
                 let mut request = Vec::new();
                 if let Some(change) = codec::take(&mut &change[..]) {
                     Extension::Declared(DeclaredRequest::Change(change)).encode_into(&mut request);
@@ -160,7 +160,7 @@ fn take_some(mut all: impl Iterator<Item = QueueItem>, messages_max: usize) -> (
 impl Sessions {
     pub fn survey(&self) -> Survey {
         let all = self.declared.by_slot.iter().map(|(slot, own)| self.status(*slot, own));
-        Survey { takes_declarations: self.has_version_5(), all: all.collect() }
+        Survey { takes_declarations: true, all: all.collect() }
     }
 
     fn status(&self, slot: u32, Declared { declaration, extent, .. }: &Declared) -> Status {

@@ -18,21 +18,22 @@ impl Replica {
         self.session_group
     }
 
-    /// True from state machine version 3 on. Every subgroup has that version, although the empty state of a guest says 0.
-    pub(crate) fn has_version_3(&self) -> bool {
-        self.session_group.is_subgroup() || self.sessions().has_version_3()
+    /// True once an entry of the Raft log is applied. The empty state of a guest does not show that, but a subgroup always has a log.
+    pub(crate) fn has_log(&self) -> bool {
+        self.session_group.is_subgroup() || self.sessions().counters.machine_version > 0
     }
 
-    pub(crate) fn supports_extensions(&self) -> bool {
-        self.session_group.is_subgroup() || self.sessions().supports_extensions()
+    /// True until an entry has ended the rules of a stored log from before version 5. Nothing outside `sessions/` knows those rules.
+    pub(super) fn has_old_rules(&self) -> bool {
+        let version = self.sessions().counters.machine_version;
+        version < consensus::MACHINE_VERSION_MIN
+            && (version > 0 || !self.session_group.is_subgroup())
+            && !self.is_guest()
     }
 
     /// True if the Raft log takes the proposals of an [`crate::Import`] now.
     pub fn may_import(&self) -> bool {
-        self.supports_extensions()
-            && self.mode == ReplicaMode::Ready
-            && !self.shortages.is_short()
-            && !self.group.has_unapplied_salvage()
+        self.mode == ReplicaMode::Ready && !self.shortages.is_short() && !self.group.has_unapplied_salvage()
     }
 
     pub(crate) fn totals(&self) -> GroupTotals {

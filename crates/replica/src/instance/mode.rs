@@ -64,6 +64,7 @@ impl Replica {
         let mode = if group.has_caught_up_since_start()
             && group.leader(now).is_some()
             && self.unserved_ms(now) < UNSERVED_MS
+            && !self.has_old_rules()
         {
             ReplicaMode::Ready
         } else if has_no_log() && !group.has_journal() {
@@ -74,10 +75,9 @@ impl Replica {
         if std::mem::replace(&mut self.mode, mode) != mode {
             self.group.machine_mut().notify_all_shards(|| Notice::Mode(mode));
         }
-        let has_version_3 = self.has_version_3();
         let is_alone = self.group.machine().counters.forked_until == u64::MAX;
-        if self.history.replace((has_version_3, is_alone)) != Some((has_version_3, is_alone)) {
-            self.group.machine_mut().notify_all_shards(|| Notice::History { has_version_3, is_alone });
+        if self.is_alone.replace(is_alone) != Some(is_alone) {
+            self.group.machine_mut().notify_all_shards(|| Notice::Alone(is_alone));
         }
         let outlook = self.group.commit_outlook(now);
         if self.outlook.replace(outlook) != Some(outlook) {

@@ -25,7 +25,7 @@ impl Replica {
             guest.snapshot_index = self.group.applied_index();
         }
         let is_installed = !is_guest && has_snapshot;
-        if is_replaced || !self.supports_extensions() {
+        if is_replaced {
             self.consumers.invalidate_cursors();
         }
         if is_replaced || self.has_lagged_too_long(now) {
@@ -60,8 +60,7 @@ impl Replica {
     /// Tells the shards whether sessions move back into memory. Call it after [`Replica::notify_reads_and_backlogs`], as
     /// shards need the backlogs first.
     pub(super) fn notify_switch_back(&mut self, now: Now) {
-        let is_unwanted =
-            self.group.is_disabled_on_all_nodes(now) && self.mode == ReplicaMode::Ready && self.has_version_3();
+        let is_unwanted = self.group.is_disabled_on_all_nodes(now) && self.mode == ReplicaMode::Ready;
         if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
             self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
         }

@@ -77,6 +77,6 @@ fn offer_if_due(sessions: &mut Sessions, target: SessionGroup, first: QueueItem,
     // Another leader may remove the items while the shard reads them.
     items.iter().filter(|next| next.message.is_none()).for_each(|next| sessions.loans.add(&next.item));
     let shard = (sessions.group.index() % sessions.notices.len().max(1)) as u16;
-    let offer = RelayOffer { target, slot, items, attempt, has_version_4: sessions.has_version_4() };
+    let offer = RelayOffer { target, slot, items, attempt };
     sessions.notify_shard(shard, Notice::Relay(Box::new(RelayNotice::Offer(offer))));
 }

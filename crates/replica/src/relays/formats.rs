@@ -338,7 +338,6 @@ pub struct RelayOffer {
     pub items: Vec<Delivery>,
     /// The number of earlier offers that began with the same item.
     pub attempt: u32,
-    pub has_version_4: bool,
 }
 
 #[cfg(test)]

@@ -189,13 +189,9 @@ impl Replicas {
         let (undivided, division) = (&self.participants[0], &mut self.division);
         if division.is_wanted && undivided.group.applied_index() > 0 {
             let was_unused = *division.was_unused.get_or_insert_with(|| undivided.sessions().is_unused());
-            if was_unused && undivided.mode == ReplicaMode::Ready && undivided.sessions().has_version_3() {
+            if was_unused && undivided.mode == ReplicaMode::Ready {
                 division.request();
                 return self.propose_next_step(now);
-            }
-            // Clients have used the Raft log while its old machine version prevented the division. Do not divide it later.
-            if undivided.mode == ReplicaMode::Ready && !undivided.sessions().is_unused() {
-                division.was_unused = Some(false);
             }
         }
         division.was_ready = division.was_ready || undivided.is_ready(now);
@@ -206,13 +202,6 @@ impl Replicas {
         let (undivided, node) = (&mut self.participants[0], self.setup.node);
         let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
         let step = match &undivided.sessions().division.progress {
-            // The log still has the machine version of an earlier release, which cannot divide.
-            DivisionProgress::Undivided if !undivided.sessions().has_version_3() => {
-                if self.division.stage == DivisionStage::Requested {
-                    self.division.stage = DivisionStage::Undivided;
-                }
-                return;
-            }
             DivisionProgress::Undivided if !awaits_voter => DivideStep::Begin,
             DivisionProgress::Closing(closed) if !closed.contains(&node) && has_closed => DivideStep::Closed,
             DivisionProgress::Closing(closed) if closed.contains(&node) && undivided.is_leader(now) == Some(true) => {

@@ -42,7 +42,6 @@ pub enum DivisionRefusal {
     NotReplicated,
     NoLeader,
     MembersDown(Vec<NodeKey>),
-    OldRelease,
     OneCore,
     Importing,
     LacksDisk(NodeKey),
@@ -75,7 +74,6 @@ impl fmt::Display for DivisionRefusal {
             DivisionRefusal::MembersDown(_) => {
                 "All members must be running. Start the others, or remove them from the cluster."
             }
-            DivisionRefusal::OldRelease => "A member runs an earlier release. Upgrade all nodes first.",
             DivisionRefusal::OneCore => "The division needs a second voter. Add a node with node.role = core.",
             DivisionRefusal::Importing => {
                 "Earlier sessions of this node are still being imported. Wait until that has ended."
@@ -126,7 +124,6 @@ impl Replicas {
             _ if undivided.mode == ReplicaMode::Off => DivisionRefusal::NotReplicated,
             _ if !down.is_empty() => DivisionRefusal::MembersDown(down),
             _ if undivided.mode != ReplicaMode::Ready => DivisionRefusal::NoLeader,
-            _ if !undivided.sessions().has_version_4() => DivisionRefusal::OldRelease,
             _ if self.awaits_second_voter() && undivided.group.report(now).non_voters > 0 => DivisionRefusal::OneCore,
             _ if !self.imports.is_empty() || undivided.group.has_unapplied_salvage() => DivisionRefusal::Importing,
             Some(Shortage::Disk(node)) => DivisionRefusal::LacksDisk(node),

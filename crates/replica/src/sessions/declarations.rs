@@ -21,7 +21,6 @@ impl Sessions {
         request: DeclaredRequest<'_>,
         proposal: JournaledBytes<'_>,
     ) {
-        self.work.needs_new_version = true;
         match request {
             DeclaredRequest::Change(change) => self.apply_change(from, change, proposal),
             DeclaredRequest::Abandoned(handle, sent) => {

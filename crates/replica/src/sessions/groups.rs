@@ -113,7 +113,6 @@ impl Sessions {
     /// that may read it, or else to a member that has just connected. If there is neither, a shard tries the next session group.
     #[cold]
     fn queue_for_untried_member(&mut self, key: &str, step: PassStep, attempt: u32, arrival: &ArrivingMessage<'_>) {
-        self.work.needs_new_version = true;
         let (message, group) = (arrival.message(), group_tag(key));
         let absent = self.absent_reader(key, &arrival.stored, message.as_ref()).map(|member| (member, 0));
         let new = || Some((self.newly_connected_member(key, attempt)?, step.to_affinity()));

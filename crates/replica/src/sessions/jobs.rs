@@ -58,7 +58,6 @@ impl Sessions {
         let job = QueueItem { group: group_tag(key), affinity, ..QueueItem::default() }.with_form(Form::Message);
         let waiting = self.work_queues.get(key).and_then(|queue| queue.backlog.front());
         let worker = waiting.map_or_else(|| self.free_worker(key, &job, turn, &[]), |_| None);
-        self.work.needs_new_version = true;
         self.trace_step(arrival, (worker.map(|it| it.session()), Some(key)), QueueStepKind::Queued);
         if let Some(worker) = worker {
             let options = delivery_options(worker, &self.table[worker.session()], &arrival.stored).pack();
@@ -119,7 +118,6 @@ impl Sessions {
             if worker.is_none() && (failures(job.affinity) == 0 || held.len >= HELD_MAX) {
                 break;
             }
-            self.work.needs_new_version = true;
             self.change_work_queue(key, |editor| editor.queue.backlog.pop());
             if let Some(worker) = worker {
                 self.assign_to_member(key, worker, job);
@@ -154,7 +152,6 @@ impl Sessions {
         // A crash also loses the last acknowledgements, so a later job may be to blame. The suspect gets a try alone.
         let is_in_doubt = count == 1 && cause == Failure::Disconnected && got.any(|(_, it)| it.group == job.group);
         let is_dead = count >= terms.max_deliveries && !is_in_doubt;
-        self.work.needs_new_version = true;
         self.change_queue(slot, |editor| match job.qos() {
             _ if !is_dead => editor.queue.window[at].affinity = SUSPECT + u32::from(count) * WORKERS + hash,
             // The worker may have the packet identifier, which a PUBREL frees.
@@ -178,7 +175,6 @@ impl Sessions {
     pub(super) fn expire_jobs(&mut self, key: &str, letters: u32) {
         let (unix, waiting) = (self.at.unix, self.work_queues.get(key).into_iter().flat_map(|it| it.backlog.iter(0)));
         let expired = Vec::from_iter(waiting.filter(|job| job.expires_at() <= unix));
-        self.work.needs_new_version = true;
         self.spend_budget(expired.len() as u64);
         expired.into_iter().for_each(|job| self.add_dead_letter(letters, job, Failure::Expired));
         self.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix));

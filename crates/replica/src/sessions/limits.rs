@@ -11,7 +11,6 @@ impl Sessions {
         let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].attached_in == attached_in) else {
             return;
         };
-        self.work.needs_new_version = true;
         let limits = self.update_session(slot, |session| {
             // Unpack the queue before its limits change, because its size was accounted under the old limits.
             session.queue_mut();

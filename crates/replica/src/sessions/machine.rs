@@ -93,7 +93,6 @@ impl Sessions {
                 return true;
             };
             end.inspect(|end| self.table[slot].set_will_end_time(*end));
-            self.work.needs_new_version |= how == DetachReason::NodeSilent;
             self.evict_connection(slot, ConnectionEndCause::NoQuorum, how);
             if !self.has_budget() {
                 break;

@@ -64,7 +64,6 @@ impl Sessions {
             // The local queue is kept. Imported messages that it lacks are appended later, by separate requests.
             queue: _,
         } = imported.into_session(self.at);
-        self.work.needs_new_version |= has_past;
         if let Some(slot) = known.filter(|_| seen != ClientActivity::NotThere) {
             if has_past {
                 self.extend_expiry_from_import(slot, node, terms, presence);

@@ -47,8 +47,6 @@ struct MessageSeries<'a> {
 /// The way in which one subscriber gets a [`MessageSeries`].
 struct TargetPlan {
     options: Options,
-    /// True if the messages take the Raft log also while the subscriber is connected.
-    is_logged: bool,
     /// True if the messages belong into the subscriber's queue.
     is_wanted: bool,
 }
@@ -98,7 +96,6 @@ impl Sessions {
         if matches!(frame.head.reach, FrameRecipients::Everyone) {
             let earlier = self.fan_out.take();
             let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_version_3());
-            self.work.needs_new_version |= is_ordered && view.qos == QoS::AtMostOnce;
             let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_marker(WILL) } else { 0 };
             self.fan_out = self.fan_out_to_subscribers(
                 MessageSeries { messages: &messages, view, age: MessageAge::Seen(seen), is_ordered, affinity },
@@ -143,7 +140,6 @@ impl Sessions {
 
     #[inline]
     fn finish_renumbering(&mut self, slot: u32, renumbering: Renumbering) {
-        self.work.needs_new_version |= renumbering.has_moved || renumbering.has_waited;
         if renumbering.has_moved {
             self.notify_connection(slot, |session, address| Notice::Moved(address, session.queue().handed));
         }
@@ -174,7 +170,6 @@ impl Sessions {
             owner,
             fan_out: None,
         });
-        self.work.needs_new_version |= is_deferred;
         while !is_deferred && !self.deliver_wills() {}
     }
 
@@ -384,16 +379,15 @@ impl Sessions {
                 follows((index, unix)) || (is_logged && how != DetachReason::Prepared) || has_no_direct_path()
             }
         };
-        TargetPlan { options, is_logged, is_wanted }
+        TargetPlan { options, is_wanted }
     }
 
     fn queue_for_target(&mut self, target: Target, series: MessageSeries<'_>, targets: usize) {
         let MessageSeries { messages, view, is_ordered, affinity, .. } = series;
-        let TargetPlan { options, is_logged, is_wanted } = self.plan_for(target, series);
+        let TargetPlan { options, is_wanted } = self.plan_for(target, series);
         if is_wanted && self.denies_absent_reader(target.session(), view.topic, options.qos) {
             self.denied += u64::from(self.at.is_author) * messages.len() as u64;
         } else if is_wanted {
-            self.work.needs_new_version |= !is_logged && self.has_version_4();
             if !self.declared.by_slot.is_empty() && self.table[target.session()].is_buffer() {
                 self.date_next_item(target.session());
             }
@@ -429,7 +423,6 @@ impl Sessions {
     fn check_reader(&mut self, slot: u32, topic: &str, qos: u8) -> bool {
         let Some(reader) = self.readers.get(&slot) else { return false };
         let (is_denied, steps) = (reader.denies(topic, qos), reader.cost());
-        self.work.needs_new_version |= is_denied;
         self.spend_budget(steps);
         is_denied
     }

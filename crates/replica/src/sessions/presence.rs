@@ -19,7 +19,6 @@ use crate::session::{DetachReason, Session, SessionPresence, connected_at};
 impl Sessions {
     pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: AttachRequest<'_>) {
         let (address, admission) = (attach.address, self.decide_takeover(attach.terms));
-        self.work.needs_new_version |= admission != TakeoverDecision::Admit;
         if admission == TakeoverDecision::Refuse {
             return self.notify_node(node, address.shard, Notice::Answer(address, AttachAnswer::Foreign));
         }
@@ -83,7 +82,6 @@ impl Sessions {
         let (attachment, index) = (self.counters.attachments, self.at.index);
         let (unix, counts_sent, forked_until) = (self.at.unix, self.supports_extensions(), self.counters.forked_until);
         let qos0_since = self.qos0_since_for_attach(slot, terms.rules);
-        self.work.needs_new_version |= qos0_since.is_some();
         self.update_session(slot, |session| {
             // Unpack the queue before its limits change, because its size was accounted under the old limits.
             session.queue_mut();
@@ -102,7 +100,7 @@ impl Sessions {
         if self.has_version_3() {
             // Renumber old inflight messages, as the queue may have used up a whole cycle of packet ids while offline.
             let spares_pubrels = self.renumbers_sparingly();
-            self.work.needs_new_version |= self.table[slot].queue_mut().renumber_before(u64::MAX, spares_pubrels);
+            self.table[slot].queue_mut().renumber_before(u64::MAX, spares_pubrels);
         }
         let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
         let queue = session.queue();
@@ -136,7 +134,6 @@ impl Sessions {
     }
 
     pub(super) fn forget_qos0_since(&mut self, slot: u32) {
-        self.work.needs_new_version = true;
         self.update_session(slot, |session| session.set_qos0_since(None));
     }
 

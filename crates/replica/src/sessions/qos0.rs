@@ -33,7 +33,6 @@ impl Sessions {
 
     pub(super) fn drop_logged_qos0(&mut self, from: NodeKey, handle: AttachmentToken, first: u64) {
         let Some(slot) = self.attached_slot(from, handle).filter(|_| self.has_version_4()) else { return };
-        self.work.needs_new_version = true;
         self.spend_budget(self.table[slot].queue().len());
         self.change_queue(slot, |editor| {
             editor.queue.retain(|item| item.position < first || item.qos() > 0 || item.group != 0)
@@ -56,7 +55,6 @@ impl Sessions {
         }
         let lacking = self.lacking_messages(slot, missed, proposal);
         let Some(&(first, ..)) = lacking.first() else { return };
-        self.work.needs_new_version = true;
         self.change_queue(slot, |editor| {
             let earlier = editor.queue.backlog.take_before(first);
             let later = std::mem::replace(&mut editor.queue.backlog, earlier);

@@ -273,7 +273,6 @@ impl Sessions {
     /// Counts dropped messages. Every node drops them, but only one node reports the drops.
     #[inline]
     pub(super) fn count_drops(&mut self, owner: &QueueOwner, reason: DropReason, dropped: u64) {
-        self.work.needs_new_version |= dropped > 0;
         if dropped > 0 && self.at.is_author {
             let name = match owner {
                 QueueOwner::Session(slot) => self.table[*slot].id.trim_start_matches('\0'),

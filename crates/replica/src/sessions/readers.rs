@@ -50,7 +50,6 @@ impl Sessions {
     }
 
     fn change_facts(&mut self, slot: u32, encode: impl FnOnce(ConnectionFacts<'_>, &mut Vec<u8>)) {
-        self.work.needs_new_version = true;
         self.update_session(slot, |session| {
             let mut bytes = Vec::new();
             if let Some(facts) = codec::take(&mut &*session.facts) {

@@ -93,7 +93,6 @@ impl Sessions {
             RelayRequest::Return { history, position } => self.return_to_last_member(history, position, None),
             RelayRequest::ReturnOrRelay { .. } if !self.has_version_4() => {}
             RelayRequest::ReturnOrRelay { history, position, target } => {
-                self.work.needs_new_version = true;
                 self.return_to_last_member(history, position, Some(target));
             }
             RelayRequest::Record { target, message: Raw(bytes) } => {

@@ -60,7 +60,6 @@ impl Sessions {
             SessionPresence::Detached { how, .. } => matches!(how, DetachReason::NodeLost | DetachReason::NodeSilent),
         };
         let Some(slot) = self.table.find(id).filter(is_released) else { return };
-        self.work.needs_new_version = true;
         let session = self.remove(slot);
         for item in session.queue().iter_from_position(received).filter(|item| item.group != 0) {
             if let Some(own) = session.subscriptions.iter().find(|s| group_tag(&s.filter) == item.group) {

@@ -11,7 +11,6 @@ use crate::queues::queue::Queue;
 pub(super) struct Renumbering {
     is_supported: bool,
     is_sparing: bool,
-    pub has_waited: bool,
     pub has_moved: bool,
 }
 
@@ -19,7 +18,7 @@ impl Renumbering {
     #[inline]
     pub fn new(sessions: &Sessions) -> Renumbering {
         let (is_supported, is_sparing) = (sessions.has_version_3(), sessions.renumbers_sparingly());
-        Renumbering { is_supported, is_sparing, has_waited: false, has_moved: false }
+        Renumbering { is_supported, is_sparing, has_moved: false }
     }
 
     /// The client has received the messages before this position.
@@ -36,7 +35,6 @@ impl Renumbering {
             }
             self.has_moved = true;
         }
-        self.has_waited = true;
     }
 }
 
@@ -49,7 +47,7 @@ mod tests {
     #[test]
     fn pubrels_that_stay_in_flight_stop_nothing() {
         let (mut queue, pubrel) = (Queue::default(), QueueItem { options: 2, ..QueueItem::default() });
-        let mut renumbering = Renumbering { is_supported: true, is_sparing: true, has_waited: false, has_moved: false };
+        let mut renumbering = Renumbering { is_supported: true, is_sparing: true, has_moved: false };
         for sent in 0..200_000 {
             let id = packet_id(queue.push(pubrel, FlowControl::Windowed(0)).expect("nothing blocks it").position);
             if sent >= 2 {

@@ -34,7 +34,6 @@ impl Sessions {
 
     pub(super) fn begin_expiry(&mut self, slot: u32) {
         let now = self.at.time;
-        self.work.needs_new_version = true;
         self.update_session(slot, |session| {
             let SessionPresence::Detached { how, time, .. } = &mut session.presence else { return };
             let passed = u32::try_from(now.saturating_sub(*time) / 1_000).unwrap_or(u32::MAX);
@@ -53,7 +52,6 @@ impl Sessions {
         let session = &self.table[slot];
         let is_same = (session.node, session.attached_in) == (from, handle.entry_index()) && !session.is_attached();
         if let Some(&Will { delay, .. }) = session.will.as_deref().filter(|_| is_same) {
-            self.work.needs_new_version = true;
             self.update_session(slot, |session| session.will = Some(Box::new(Will { delay, ..will })));
         }
     }
@@ -69,7 +67,6 @@ impl Sessions {
                 && session.will.is_some()
         });
         if has_slot && is_same && self.has_version_4() {
-            self.work.needs_new_version = true;
             self.update_session(handle.slot, |session| session.will = None);
         }
     }

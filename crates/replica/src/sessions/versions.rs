@@ -1,5 +1,5 @@
-//! The versions of the state machine. Version 0 remains for stored entries of the releases 0.2 and 0.3, and applies until each
-//! member has reported a later version to the leader. Version 2 adds the [`Extension`]s, windows, byte limits and work queues.
+//! The versions of the state machine. Those before 5 remain for the stored entries that name them. Version 0 is that of a new state,
+//! and of release 0.2. Version 2 adds the [`Extension`]s, windows, byte limits and work queues.
 //! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
 //! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
 //! messages (ADR 0060 to 0062, 0094).
@@ -10,8 +10,7 @@
 //! It queues the QoS 0 messages that come while a connection begins or ends (ADR 0115).
 //! After a fork, it renumbers messages in flight only when the packet identifiers are used up (ADR 0143).
 //!
-//! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). Release 0.5 must be able to read its other checkpoints,
-//! and replays its entries as version 4 (ADR 0144). So a rule of version 5 sets `work.needs_new_version` when it changes the outcome.
+//! Version 5, of release 0.6, adds streams and declared queues (ADR 0155). A leader writes no earlier one (ADR 0161).
 
 use consensus::{JournaledBytes, NodeKey};
 
@@ -87,9 +86,7 @@ impl Sessions {
                     self.remove_sent_qos0(slot, end);
                 }
             }
-            Extension::Imported(will, _, true) if self.has_version_3() && self.has_will_client_returned(will) => {
-                self.work.needs_new_version = true
-            }
+            Extension::Imported(will, _, true) if self.has_version_3() && self.has_will_client_returned(will) => {}
             Extension::Imported(message, recipients, _) => self.import_message(message, &recipients, others.proposal),
             Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
             Extension::Abandon(key) if !self.filters.groups.contains_key(key) => self.abandon_work_queue(key),
@@ -145,7 +142,7 @@ impl Sessions {
                 self.set_read_rules(id, attached_in, rules)
             }
             Extension::SuspendReaders(is_suspended) if self.has_version_3() => {
-                (self.counters.are_readers_suspended, self.work.needs_new_version) = (is_suspended, true)
+                self.counters.are_readers_suspended = is_suspended
             }
             Extension::ForgetReader(handle) => self
                 .attached_slot(from, handle)

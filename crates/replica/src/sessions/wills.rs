@@ -13,7 +13,7 @@ use model::will_time::ConnectionEnd;
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 use serde::{Deserialize, Serialize};
 
-use super::{MACHINE_VERSION_3, Sessions};
+use super::Sessions;
 use crate::id_filter::IdFilterWriter;
 use crate::notice::{LoggedWill, Notice};
 use crate::paged::{PagedKey, PagedMap};
@@ -187,8 +187,7 @@ impl Sessions {
                 // Keep two kinds of wills. A will with timestamp 0 belongs to no connection, so the other Raft history did
                 // not have it. A will that is due here must stay, because an import omits the wills of a lost node.
                 let is_kept = |copy: &WillCopy| copy.stamp == 0 || copy.due_at.is_some();
-                let has_version_3 = self.counters.machine_version >= MACHINE_VERSION_3;
-                self.work.needs_new_version |= has_version_3;
+                let has_version_3 = self.counters.machine_version >= 3;
                 wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_version_3 && is_kept(copy)));
                 self.ask_for_wills(node);
             }
@@ -200,10 +199,8 @@ impl Sessions {
                     self.schedule_will(from, id, *will);
                 }
             }
-            WillRequest::Start { .. } | WillRequest::Lost { .. }
-                if self.counters.machine_version < MACHINE_VERSION_3 => {}
+            WillRequest::Start { .. } | WillRequest::Lost { .. } if self.counters.machine_version < 3 => {}
             WillRequest::Start { id, stamp, will } => {
-                self.work.needs_new_version = true;
                 let has_returned = |slot: u32| self.table[slot].is_attached() && self.table[slot].node != from;
                 if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp)
                     && !self.table.find(id).is_some_and(has_returned)
@@ -222,7 +219,6 @@ impl Sessions {
         if !is_new || !self.has_version_4() {
             return;
         }
-        self.work.needs_new_version = true;
         // An earlier version of the state machine publishes this message. No wildcard matches its topic.
         let empty = MessageRef {
             topic: "$none",
@@ -256,7 +252,6 @@ impl Sessions {
         let Some(will) = frame::parse(bytes.0).and_then(|it| mqtt::message::decode(it.message).ok()) else { return };
         let ended_at = will.created.0.min(cluster::Stamp { time, node: 0 }.unix_millis());
         if will.publisher == id.as_bytes() && self.at.unix.saturating_sub(ended_at) > OVERTAKEN_MS {
-            self.work.needs_new_version = true;
             others.next_request();
         }
     }
@@ -284,7 +279,6 @@ impl Sessions {
 
     /// Ends the connections whose wills another Raft history has published.
     fn close_if_will_published(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
-        self.work.needs_new_version = true;
         for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
             let session = &self.table[slot];
             if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
@@ -364,7 +358,6 @@ impl Sessions {
         let is_later = |mark: &WillCopy| copy.stamp != 0 && mark.stamp > copy.stamp && mark.kept_in > copy.kept_in;
         let has_returned = self.wills.copies.get(format!("{MARK_PREFIX}{id}").as_str()).is_some_and(is_later);
         if (id.starts_with(MARK_PREFIX) || has_returned) && self.has_version_4() {
-            self.work.needs_new_version = true;
             return true;
         }
         let last = self.wills.published.entry(copy.node).or_default();

@@ -143,7 +143,7 @@ impl Replica {
     }
 
     pub(crate) fn trim_queues(&mut self, now: Now) {
-        let excess = self.group.backlog_shortage(now).filter(|_| self.sessions().has_version_3());
+        let excess = self.group.backlog_shortage(now);
         // Limit `cut_index` to the applied index, as a new generation of the Raft log may have fewer entries.
         let overflow =
             excess.and_then(|_| self.group.overflow(self.shortages.cut_index.min(self.group.applied_index()), now));

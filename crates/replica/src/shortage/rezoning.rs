@@ -88,11 +88,7 @@ impl Replica {
     pub(crate) fn update_zone_limits(&mut self, now: Now) {
         let parted = std::mem::take(&mut self.group.machine_mut().parted);
         self.rezoning.needs_turn = false;
-        if self.mode != ReplicaMode::Ready
-            || self.is_guest()
-            || !self.sessions().has_version_3()
-            || self.rezoning.zones.is_empty()
-        {
+        if self.mode != ReplicaMode::Ready || self.is_guest() || self.rezoning.zones.is_empty() {
             return self.rezoning.restart();
         }
         let (is_leader, mut step) = (self.group.leader(now) == Some(self.node), UpdateStep::default());

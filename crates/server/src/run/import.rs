@@ -147,6 +147,11 @@ pub fn import_with_sessions(
             node::acl_file::record(text).map_err(|faults| format!("The ACL file: {}", faults.join("; ")))?;
         put_if_newer(&mut access, &key, 0, &value.unwrap_or_default());
     }
+    if let Some((key, value)) =
+        admin::lenient_identity_check(settings).filter(|_| is_new && data.is_of_old_installation)
+    {
+        put_if_newer(&mut access, &key, 0, &value);
+    }
     for message in &data.retained {
         let created = message.view().created.0;
         stored.retained_messages +=

@@ -93,7 +93,7 @@ impl PreparedNode {
             session_logs,
             stores_sessions: stores_sessions(settings),
             has_replicated_sessions: Arc::default(),
-            has_current_log: false.into(),
+            has_raft_log: false.into(),
             is_divided: is_divided.into(),
             disk: disk.disk(),
             access_control,

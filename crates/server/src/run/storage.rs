@@ -41,7 +41,6 @@ impl Storage {
         let unreadable = |e: store::StoreError| StartError(e.to_string());
         let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
-        let is_new = !own_data::has_own_data(data_dir);
         let takeover = Takeover::read(settings).map_err(StartError)?;
         own_data::mark_unused_if_new(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
@@ -70,11 +69,16 @@ impl Storage {
             )
             .map_err(StartError)?,
         );
-        if is_new {
-            RegistrationStore::mark_as_new(&store).map_err(unreadable)?;
-        }
         let registrations = RegistrationStore::open(&store, disk.disk(), |stamp| stamps.push(stamp));
         let registrations = registrations.map_err(unreadable)?;
+        // The releases 0.4 to 0.6 have marked a new installation by the record `!new`.
+        if node::control::is_of_earlier_release(data_dir)
+            && registrations.shared_registrations().read().find("!new").is_none()
+            && let Some((key, value)) = admin::lenient_identity_check(settings)
+            && cluster::Records::stamp(&access, &key).is_none()
+        {
+            stamps.push(access.write_low_priority(&key, Some(&value)));
+        }
         let alarms = Alarms::open(&store, disk.disk(), settings.alarms).map_err(unreadable)?;
         Ok(Storage {
             clock,

@@ -15,7 +15,7 @@ use crate::process::Host;
 use crate::replicated::Replication;
 use crate::seeds::*;
 
-/// `mqtt.session_alone_after` as shipped, and as release 0.3 has shipped it.
+/// `mqtt.session_alone_after` as shipped, and a long one.
 const SHIPPED_ALONE_MS: [u64; 2] = [3_000, 10_000];
 /// Milliseconds that all wall clocks are ahead at first, so that they can jump back.
 pub(super) const SKEW: u64 = 300_000;

@@ -63,7 +63,7 @@ impl Server {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn clickhouse_takes_the_example_and_usual_statements() {
     let (mut db, node) = (Server::new(), started());
     let example = Example::of("clickhouse")
@@ -115,7 +115,7 @@ fn clickhouse_takes_the_example_and_usual_statements() {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn a_current_clickhouse_takes_the_example_and_keeps_equal_rows() {
     let (mut db, node) = (Server::current(), started());
     let example = Example::of("clickhouse")

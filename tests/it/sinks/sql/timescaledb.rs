@@ -49,7 +49,7 @@ impl Server {
 }
 
 #[test]
-#[ignore = "make test-sinks"]
+#[ignore = "make test-all ONLY=sinks"]
 fn a_hypertable_takes_the_example() {
     if !program("postgres").exists() {
         return conda::report_skipped("TimescaleDB is missing; `tools/setup.sh sinks` installs it on Debian");

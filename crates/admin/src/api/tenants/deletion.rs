@@ -145,7 +145,7 @@ fn tombstones(node: &Node) -> BTreeMap<String, Tombstone> {
     all.iter().filter_map(|(name, value)| Some((name.to_string(), serde_json::from_slice(value).ok()?))).collect()
 }
 
-/// Describes the rules, resources and settings that name a tenant. Each node has its own files, and one of release 0.5 does not answer.
+/// Describes the rules, resources and settings that name a tenant. Each node has its own files.
 pub(super) async fn find_references(admin: &Admin, name: &str) -> Vec<String> {
     let (status, tombstone) =
         (admin.node.cluster_status().await, Tombstone::find(&admin.node, name).unwrap_or_default());

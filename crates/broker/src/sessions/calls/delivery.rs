@@ -129,11 +129,6 @@ impl ShardSessions {
         self.outbox.report_drop_to_raft_log(slot, queued);
     }
 
-    /// True if the Raft log delivers a message of a shared group with the token that has selected its member.
-    pub(crate) fn returns_selectors(&self) -> bool {
-        self.outbox.has_version_3
-    }
-
     /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.
     pub(crate) fn delays_retained(&mut self, slot: u32) -> bool {
         self.outbox.attachment_mut(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())

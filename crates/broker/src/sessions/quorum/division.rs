@@ -134,7 +134,7 @@ impl RaftOutbox {
         let seed = rng.next_u64();
         self.subgroups =
             SessionGroups::SUBGROUPS.iter().map(|subgroup| self.undivided.new_subgroup(subgroup, now, seed)).collect();
-        (self.has_version_3, self.is_alone, self.switch_back.wanted) = (true, false, SessionGroups::NONE);
+        (self.is_alone, self.switch_back.wanted) = (false, SessionGroups::NONE);
         let unsent = std::mem::take(&mut self.undivided.unsent_wills);
         for (slot, client) in clients.iter() {
             let subgroup = self.group_of(&client.id);

@@ -212,11 +212,11 @@ impl RaftOutbox {
                     (self.wills.started, self[group].outage.0) = (fx.next_stamp(), now);
                 }
             }
-            Notice::History { has_version_3, is_alone } if !self.is_divided() => {
+            Notice::Alone(is_alone) if !self.is_divided() => {
                 if self.is_alone && !is_alone {
                     self.wills.reunited_serial = clients.next_serial();
                 }
-                (self.has_version_3, self.is_alone) = (has_version_3, is_alone)
+                self.is_alone = is_alone;
             }
             // The subgroups get the outlook of the undivided group too, because they open only after it has committed its end.
             Notice::Outlook(outlook) => {
@@ -234,7 +234,7 @@ impl RaftOutbox {
             Notice::Knowledge(knowledge) => self[group].knowledge = knowledge,
             Notice::Unwanted(true) if self.groups().contains(group) => self.switch_back.wanted.insert(group),
             Notice::Unwanted(_) => self.switch_back.wanted.remove(group),
-            other => debug_assert!(matches!(other, Notice::History { .. }), "no arm takes {other:?}"),
+            other => debug_assert!(matches!(other, Notice::Alone(_)), "no arm takes {other:?}"),
         }
     }
 }

@@ -210,8 +210,7 @@ impl RaftOutbox {
 
     /// False if a Raft log would drop a QoS 0 message. The message then bypasses the logs, and may arrive out of order.
     pub(crate) fn can_order_through_log(&self, message: &MessageRef<'_>, groups: SessionGroups) -> bool {
-        self.has_version_3
-            && !self.is_switching_back()
+        !self.is_switching_back()
             && !self.needs_backpressure(groups)
             && self.refusal_reason(groups, message.topic).is_none()
     }

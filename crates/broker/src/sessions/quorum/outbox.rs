@@ -70,7 +70,6 @@ pub struct RaftOutbox {
     pub(super) void: Vec<(SessionGroups, Range<u64>)>,
     /// The number of the last closed batch of any group.
     pub(super) last: u64,
-    pub(crate) has_version_3: bool,
     pub(crate) is_alone: bool,
     pub(super) staged: StagedMessage,
     /// Number of messages and records that have been staged or awaited so far.

@@ -161,7 +161,7 @@ impl Shard {
                     _ if waits => return false,
                     None if !unknown.is_empty() => {
                         let other = unknown.without(source.into()).iter().next();
-                        let Some(target) = other.filter(|_| offer.has_version_4) else { return false };
+                        let Some(target) = other else { return false };
                         let (history, position) = (history_of(&next.item), next.item.position);
                         self.sessions
                             .outbox

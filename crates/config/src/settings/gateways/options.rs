@@ -95,9 +95,9 @@ settings! {
         /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
         publish_qos: u8 = choice_converter([0, 1]), ["lwm2m.publish_qos": OneOf["0", "1"] = "0"];
         /// Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a
-        /// mismatch, and `warn` raises an alarm. `auto` is `warn` in a cluster whose data is older than this setting, and else `on`.
-        check_identity: IdentityCheck = choice_converter([IdentityCheck::Auto, IdentityCheck::On, IdentityCheck::Warn, IdentityCheck::Off]),
-            ["lwm2m.check_identity": OneOf["auto", "on", "warn", "off"] = "auto"];
+        /// mismatch, and `warn` raises an alarm. `auto` means `on`.
+        check_identity: IdentityCheck = choice_converter([IdentityCheck::On, IdentityCheck::Warn, IdentityCheck::Off, IdentityCheck::On]),
+            ["lwm2m.check_identity": OneOf["on", "warn", "off", "auto"] = "on"];
         /// Memory on each node for the stored registrations of the whole cluster. Further registrations end with their gateway.
         /// 0 stores none.
         max_stored_bytes: usize = size, ["lwm2m.max_stored_bytes": ByteSize = "512MB"];
@@ -129,8 +129,6 @@ pub enum AutoObserve {
 /// The reaction to an endpoint name that differs from the name in the DTLS credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdentityCheck {
-    /// The check acts as `On` in a new installation, and as `Warn` in an upgraded installation.
-    Auto,
     On,
     Warn,
     Off,

@@ -12,7 +12,7 @@ import { bestViews, SessionGroups } from "./groups.js";
 /**
  * @typedef {{ name: string, messages: number, bytes: number, bytes_max: number, refuses: boolean, age_ms: number }} Queue
  * @typedef {{ queued_bytes: number, largest_queues: Queue[], oldest_queue: Queue | null, disk_free_bytes: number | null }} Sizes
- * @typedef {{ snapshot_total_bytes: number | null, unfit_snapshot_bytes: number | null, import: { done: number, total: number } | null, is_alone: boolean, has_old_rules: boolean }} Progress
+ * @typedef {{ snapshot_total_bytes: number | null, unfit_snapshot_bytes: number | null, import: { done: number, total: number } | null, is_alone: boolean }} Progress
  * @typedef {Sizes & Progress & { role: "leader" | "voter" | "learner" | "guest" | "waiting", groups?: import("./groups.js").Group[], division?: string, has_quorum: boolean, unheard: string[], copies: string[], copies_wanted: number, lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
  * @typedef {{ node: string, enabled: boolean, sessions: number, log_bytes: number, waiting: number, waiting_ms: number, replica?: Replica | null }} NodeDurable
  */
@@ -141,12 +141,10 @@ export function DurableSessions() {
           : number(one.waiting),
     },
   ];
-  const hasOldRules = nodes.some((one) => one.replica?.has_old_rules);
   return html`
     <${Card} title=${t("Sessions on disk")} wide>
       <${Silent} silent=${state.meta?.silent} />
       <${Table} caption=${t("Sessions on disk")} rows=${nodes} columns=${columns} />
-      ${hasOldRules && html`<p>${t("Some functions of the sessions are off until all members run this release.")}</p>`}
     <//>
     <${SessionGroups} groups=${bestViews(nodes.flatMap((one) => one.replica?.groups ?? []))} />
     <${Queues} nodes=${nodes} />

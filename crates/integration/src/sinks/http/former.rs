@@ -1,6 +1,6 @@
 //! Request parameters that have legacy names, or are set in the resource. EMQ X 4.x merges the resource into the action.
 //!
-//! A value from the resource applies only if the action has none. Actions saved by release 0.3 contain their defaults, so
+//! A value from the resource applies only if the action has none. Early stored actions contain their defaults, so
 //! their requests do not change.
 
 use std::collections::BTreeSet;

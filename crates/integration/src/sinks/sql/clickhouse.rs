@@ -157,7 +157,7 @@ pub(super) fn with_deduplication_token(rows: &Rows<'_>, body: &[u8]) -> Vec<u8> 
     let mut hash = Xxh3::new();
     rows.ids.iter().for_each(|id| hash.update(id));
     hash.update(body);
-    // Records of release 0.3 have no id. They get a random token, because a duplicate is better than a skipped insert.
+    // Early stored records have no id. They get a random token, because a duplicate is better than a skipped insert.
     if rows.ids.len() < rows.count() {
         hash.update(&platform::random::bytes::<16>());
     }

@@ -22,8 +22,8 @@ const CAUSE_CHARACTERS_MAX: usize = 400;
 const OTHER_PLACEHOLDERS: &str = "the present statement of the action cannot be used, as it has other placeholders, and a record \
     has only the values of its own. The earlier statement runs again. If that still fails, give the action a statement with the \
     earlier placeholders in their order, resend, and change it back";
-/// The two bytes that precede the record id in a ClickHouse record. The first is no valid parameter kind, so that release
-/// 0.3 stops reading the row there. The second is the format version; versions other than 1 are ignored.
+/// The two bytes that precede the record id in a ClickHouse record. The first is no valid parameter kind, so that the row
+/// ends there. The second is the format version; versions other than 1 are ignored.
 pub(super) const ID_HEAD: [u8; 2] = [0xff, 1];
 
 /// The connections to a database.

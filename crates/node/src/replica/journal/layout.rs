@@ -2,13 +2,13 @@
 //!
 //! | in `data/replica` | one group | twelve groups |
 //! |---|---|---|
-//! | `checkpoint-a`, `checkpoint-b` | its checkpoint | only the number of the format, which release 0.3 refuses |
+//! | `checkpoint-a`, `checkpoint-b` | its checkpoint | only the number of the format, so that no program opens it as one journal |
 //! | `log-…`, `packed-…` | its records | none |
 //! | `groups/NN/`, `groups/NN.stamp` | none | the journal of each group of which the node has a replica |
 //! | `moved/NN/` | none | while the node leaves: the journals of replicas that have moved away, for its backup |
-//! | `0000000003-0/` | none | an empty directory, which release 0.2 fails to read as a file |
+//! | `0000000003-0/` | none | an empty directory, which a reader of format 1 fails to read as a file |
 //!
-//! The rename of `checkpoint-a` commits a division, for this release and for 0.3 alike.
+//! The rename of `checkpoint-a` commits a division.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

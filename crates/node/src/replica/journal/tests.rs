@@ -83,7 +83,6 @@ fn a_later_format_is_refused_and_left_alone() {
     assert!(has_record(data.path(), SessionGroup::FIRST));
 }
 
-/// Release 0.3 reads `data/replica` as one journal, in this way.
 #[test]
 fn a_divided_directory_does_not_open_as_one_journal() {
     let data = tempfile::tempdir().unwrap();

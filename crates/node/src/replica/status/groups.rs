@@ -63,7 +63,6 @@ pub(super) fn combine(all: &[ReplicaStatus]) -> Option<ReplicaStatus> {
         largest_queues,
         oldest_queue: all.iter().filter_map(|it| it.oldest_queue.clone()).max_by_key(|queue| queue.age_ms),
         queues_high: sum(|it| it.queues_high),
-        has_old_rules: false,
         ..worst.clone()
     })
 }

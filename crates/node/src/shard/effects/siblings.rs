@@ -122,7 +122,7 @@ mod tests {
             session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
             stores_sessions: false,
             has_replicated_sessions: Arc::default(),
-            has_current_log: false.into(),
+            has_raft_log: false.into(),
             is_divided: false.into(),
             disk,
             memory: Arc::new(MemoryGauge::new(MemoryLimit::Off)),

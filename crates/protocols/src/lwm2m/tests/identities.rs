@@ -1,22 +1,14 @@
 //! The comparison of endpoint names with DTLS credentials.
 
-use config::gateways::IdentityCheck::{Auto, Off, On, Warn};
+use config::gateways::IdentityCheck::{Off, On, Warn};
 
 use super::store::Cluster;
 use super::*;
 
 #[test]
-fn the_setting_and_the_origin_of_the_cluster_decide_about_a_mismatch() {
-    for (check_identity, is_new, code, alarms) in [
-        (Auto, Some(true), BAD_REQUEST, 0),
-        (Auto, Some(false), CREATED, 1),
-        (Auto, None, UNAVAILABLE, 0),
-        (On, Some(false), BAD_REQUEST, 0),
-        (Warn, Some(true), CREATED, 1),
-        (Off, Some(true), CREATED, 0),
-    ] {
+fn the_setting_decides_about_a_mismatch() {
+    for (check_identity, code, alarms) in [(On, BAD_REQUEST, 0), (Warn, CREATED, 1), (Off, CREATED, 0)] {
         let cluster = Cluster::default();
-        cluster.state().is_new_installation = is_new;
         let mut world = cluster.start(1, Lwm2m { check_identity, ..Lwm2m::default() });
         world.shake_hands("b");
         assert_eq!([world.post("rd?ep=b&lwm2m=1", ""), world.post("rd?ep=a&lwm2m=1", "")], [CREATED, code]);

@@ -12,7 +12,6 @@ pub struct State {
     pub writes: u64,
     /// No write ends while this is set.
     pub is_slow: bool,
-    pub is_new_installation: Option<bool>,
     pub mismatches: Vec<String>,
 }
 
@@ -68,10 +67,6 @@ impl Store for Node {
 
     fn is_busy(&self) -> bool {
         self.unwritten >= 3
-    }
-
-    fn is_new_installation(&self) -> Option<bool> {
-        self.cluster.state().is_new_installation
     }
 
     fn report_identity_mismatch(&mut self, endpoint: &str, identity: &str) {

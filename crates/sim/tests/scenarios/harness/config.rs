@@ -46,7 +46,7 @@ pub struct Config {
 
 impl Config {
     /// The values of `release/etc/emqx.conf`, with two shards and delayed messages.
-    pub(super) fn shipped() -> Config {
+    pub fn shipped() -> Config {
         let zone = Zone {
             name: "external".into(),
             session_durability: SessionDurability::Quorum,

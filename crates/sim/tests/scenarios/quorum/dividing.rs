@@ -581,16 +581,3 @@ fn one_of_two_nodes_ends_a_division_only_when_the_other_is_back_or_removed() {
         gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
     }
 }
-
-#[test]
-fn a_division_is_refused_until_the_last_member_is_upgraded() {
-    let nodes = quorum_with(3, |config| (config.session_groups, config.machine_version) = (1, 3));
-    for node in nodes.iter() {
-        assert_eq!(nodes[0].divide(), Err(DivisionRefusal::OldRelease));
-        node.stop();
-        node.configure(|config| config.machine_version = 4);
-        node.start();
-        nodes.is_healthy();
-    }
-    nodes[0].divide().unwrap();
-}

@@ -6,8 +6,8 @@ use consensus::{Event, Role};
 use super::*;
 use crate::harness::Connect;
 
-/// `mqtt.session_alone_after` of release 0.3.
-const OLD_ALONE_MS: u64 = 10_000;
+/// A long `mqtt.session_alone_after`.
+const LONG_ALONE_MS: u64 = 10_000;
 
 /// Devices with wills on one node: two publishers of MQTT 3.1.1, and a consumer of their messages.
 struct Fleet<'a> {
@@ -75,7 +75,7 @@ fn goes_on_alone(node: &Node) {
 
 #[test]
 fn the_death_of_the_other_node_is_a_pause_below_three_seconds() {
-    for (dead, alone_ms) in [(0, None), (1, None), (0, Some(OLD_ALONE_MS)), (1, Some(OLD_ALONE_MS))] {
+    for (dead, alone_ms) in [(0, None), (1, None), (0, Some(LONG_ALONE_MS)), (1, Some(LONG_ALONE_MS))] {
         let nodes = pair_with(|config| config.alone_after_ms = alone_ms.or(config.alone_after_ms));
         let mut fleet = Fleet::on(&nodes, 1 - dead);
         nodes[dead].kill();
@@ -145,7 +145,7 @@ fn the_silence_of_the_other_node_is_a_pause_below_six_seconds() {
 
 #[test]
 fn nobody_is_refused_while_a_longer_setting_lets_the_node_wait() {
-    for (silent, alone_ms) in [(0, OLD_ALONE_MS), (1, OLD_ALONE_MS), (1, 25_000)] {
+    for (silent, alone_ms) in [(0, LONG_ALONE_MS), (1, LONG_ALONE_MS), (1, 25_000)] {
         let nodes = pair_with(|config| config.alone_after_ms = Some(alone_ms));
         let mut fleet = Fleet::on(&nodes, 1 - silent);
         nodes[silent].freeze();

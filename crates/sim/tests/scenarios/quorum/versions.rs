@@ -1,52 +1,30 @@
-//! The version of the state machine follows the oldest release among the members, during an upgrade and on the way back.
+//! A Raft log with an early version of the state machine serves nobody, until a leader of today has raised that version.
 
 use broker::replica::Sessions;
 
 use super::*;
 
-const VERSION_OF_0_5: u8 = 4;
-
-/// Tells for each voter on the running nodes whether it applies version 5.
-fn voters_with_version_5(nodes: &Cluster) -> Vec<bool> {
-    let mut all = Vec::new();
-    for node in nodes.iter() {
-        for group in node.groups().iter().filter(|group| node.participant(*group).group.voters.contains(&node.key())) {
-            all.extend(node.inspect(|replicas| Some(replicas.participant(group)?.sessions().has_version_5())));
-        }
-    }
-    all
-}
-
-#[track_caller]
-fn start_with_version(nodes: &Cluster, node: &Node, version: u8) {
-    node.configure(|config| config.machine_version = version);
-    node.start();
-    nodes.is_healthy();
-}
-
 #[test]
-fn version_5_applies_only_while_no_member_has_release_0_5() {
-    // In the divided cluster, each node is only a guest of some groups.
-    for (count, session_groups) in [(3, 1), (4, SessionGroup::SUBGROUPS)] {
-        let nodes = quorum_with(count, |config| {
-            (config.session_groups, config.machine_version) = (session_groups, VERSION_OF_0_5);
-        });
-        absent(&nodes[0], "device", "t", 1);
-        publish(&nodes[0], 1..=3);
-        for node in nodes.iter() {
-            node.stop();
-            nodes.wait(1_000);
-            assert!(!voters_with_version_5(&nodes).contains(&true), "a stopped member of 0.5 counts too");
-            start_with_version(&nodes, node, Sessions::MACHINE_VERSION);
-        }
-        nodes.until("version 5 applies", || !voters_with_version_5(&nodes).contains(&false));
-        assert!(voters_with_version_5(&nodes).contains(&true));
-        publish(&nodes[0], 4..=6);
-
-        nodes[1].stop();
-        publish(&nodes[0], 7..=9);
-        start_with_version(&nodes, &nodes[1], VERSION_OF_0_5);
-        nodes.until("version 4 applies again", || !voters_with_version_5(&nodes).contains(&true));
-        gets(&nodes[0], &mut resumed(&nodes[1], "device"), 1..=9);
+fn an_old_log_serves_once_its_version_is_raised_and_a_stopped_old_member_does_not_hold_that_back() {
+    let nodes = Cluster::with(3, Config::in_memory);
+    for node in nodes.iter() {
+        node.kill();
+        node.configure(|config| *config = Config { machine_version: 4, session_groups: 1, ..Config::shipped() });
     }
+    nodes.start_all();
+    nodes.until("the log has three voters", || nodes.iter().all(|node| node.replica().group.voters.len() == 3));
+    nodes.wait(5_000);
+    assert!(nodes.iter().all(|node| node.replica().is_waiting));
+
+    for node in nodes.iter() {
+        node.kill();
+        node.configure(|config| config.machine_version = Sessions::MACHINE_VERSION);
+    }
+    nodes.start_together(&[0, 1]);
+    nodes.until("two nodes serve", || nodes[..2].iter().all(|node| !node.replica().is_waiting));
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[1], 1..=3);
+    nodes[2].start();
+    nodes.is_healthy();
+    gets(&nodes[0], &mut resumed(&nodes[2], "device"), 1..=3);
 }

@@ -94,7 +94,7 @@ impl ShardSessions {
         let subscriptions = Vec::from_iter(client.subscriptions().iter().copied().filter(|own| own.group().is_none()));
         let is_wanted = client.expiry > 0 && client.zone.mqueue_store_qos0 && !subscriptions.is_empty();
         let stays = client.durability.0 == (Durability::Quorum { wants_copies: false }) && !outbox.is_switching_back();
-        let is_possible = outbox.has_version_3 && outbox[group].is_ready() && !outbox.paths.has_stand_in(&id);
+        let is_possible = outbox[group].is_ready() && !outbox.paths.has_stand_in(&id);
         let Some(own) = outbox.attachment_mut(slot).filter(|_| is_wanted && stays && is_possible) else { return };
         let feed = own.feed.as_deref_mut().map(std::mem::take).unwrap_or_default();
         let step = feed.overlap.as_ref().map(|overlap| overlap.step);

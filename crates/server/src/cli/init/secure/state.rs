@@ -20,7 +20,7 @@ pub(super) struct State {
     pub ipv6: bool,
     #[serde(default)]
     pub rsa: bool,
-    /// `strict_mode` of the node and of the zone `external`. A cluster from release 0.5 has neither.
+    /// `strict_mode` of the node and of the zone `external`. An early state file has neither.
     #[serde(default)]
     pub strict_mode: [bool; 2],
     /// True if the certificates that clients see come from `--cert`.
