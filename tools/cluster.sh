@@ -14,7 +14,7 @@ no_emqx_variables
 node() {
 	local n=$1 to=$dir/$1
 	if [[ ! -d $to ]]; then
-		AS_SHIPPED=1 make_node "$to" "emqx$n@127.0.0.1" node.cookie="$(cat $dir/cookie)" \
+		AS_SHIPPED=1 make_node "$to" "emqx$n@127.0.0.1" \
 			listener.tcp.external="127.0.0.1:1883$n" listener.ssl.external="127.0.0.1:1884$n" \
 			listener.ws.external="127.0.0.1:1885$n" listener.wss.external="127.0.0.1:1886$n"
 		set_key "$to/etc/plugins/emqx_management.conf" management.listener.http "127.0.0.1:1808$n"
@@ -28,7 +28,6 @@ node() {
 start() {
 	[[ -x $INSTALLATION/bin/emqx ]] || die "there is no program yet: make cluster"
 	mkdir -p $dir
-	[[ -s $dir/cookie ]] || (umask 077; od -An -N16 -tx1 /dev/urandom | tr -d ' \n' >$dir/cookie)
 	local n fd_sub fd_pub got
 	for n in "${nodes[@]}"; do node "$n"; done
 	for n in "${nodes[@]}"; do

@@ -53,6 +53,7 @@ mod http_proxy;
 mod import;
 mod import_mosquitto;
 mod imported_access;
+mod invitations;
 mod large_messages;
 mod limits;
 mod listeners;

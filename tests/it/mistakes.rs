@@ -13,28 +13,6 @@ use crate::rest_of_4_4::ask;
 const NOT_AUTHORIZED: u8 = 0x87;
 
 #[test]
-fn the_shipped_cookie_on_a_reachable_port_is_reported_and_changes_no_exit_status() {
-    let (mut node, mut other) = (Node::new(), Node::new());
-    let text = "node.cookie has the shipped cookie, and the cluster port listens on 0.0.0.0";
-    [&node, &other].iter().for_each(|node| node.set("node.cookie", "emqxsecretcookie"));
-    other.set("node.dist_use_interface", "127.0.0.1");
-    node.emqx(&["check_conf"]).has(&format!("WARNING: {text}")).ok();
-    assert!(!other.emqx(&["check_conf"]).ok().contains("cookie"));
-    node.start().logs(text);
-    other.start().join(&node);
-    until("the alarm is raised", || has_alarm(&node, "open_access/cookie"));
-    assert!(!has_alarm(&other, "open_access/cookie"));
-    for asked in [&node, &other] {
-        until("the doctor only warns", || {
-            let said = asked.ctl(&["cluster", "doctor"]);
-            said.code == 0 && said.out.contains(text) && !said.out.contains("Nothing is wrong.")
-        });
-    }
-    node.ctl(&["alarms", "deactivate", "open_access/cookie"]).ok();
-    node.ctl(&["cluster", "doctor", "--json"]).has(r#""result":"warning""#);
-}
-
-#[test]
 fn a_plugin_that_opens_a_closed_node_says_so_everywhere() {
     const TEXT: &str = "STOMP admits everybody";
     const ALARM: &str = "open_access/emqx_stomp";

@@ -2,6 +2,7 @@
 # Test: discovery by a real DNS server: A, AAAA and SRV records, changes at run time, a missing name, no answer, a truncated answer.
 # Takes: 30 s
 set -euo pipefail
+COOKIE=
 . "$(dirname "$0")/lib.sh"
 command -v named >/dev/null || [[ -x /usr/sbin/named ]] || skip "needs the program named"
 export DNS_DIR=$TARGET_DIR/lab/dns$$ IN=svc

@@ -2,6 +2,7 @@
 # Test: discovery by a real etcd: v3 and v2, leases, a crashed and a stopped node, fail-over between servers, TLS and logins.
 # Takes: 55 s
 set -euo pipefail
+COOKIE=
 . "$(dirname "$0")/lib.sh"
 command -v etcd >/dev/null || skip "needs the program etcd"
 export ETCD_DIR=$TARGET_DIR/lab/etcd$$

@@ -2,6 +2,7 @@
 # Test: discovery by a Kubernetes API server: EndpointSlices and Endpoints, watched; tokens that rotate; rights, faults, the three kinds of names.
 # Takes: 60 s
 set -euo pipefail
+COOKIE=
 . "$(dirname "$0")/lib.sh"
 export K8S_DIR=$TARGET_DIR/lab/k8s$$ IN=svc
 lab 3

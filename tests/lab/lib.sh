@@ -17,6 +17,8 @@ IN_MEMORY=(mqtt.session_durability=memory zone.external.max_mqueue_len=1000 zone
 
 skip() { echo "$*"; exit 77; }
 
+# The cookie of each node. A test that sets `COOKIE=` before this file has nodes without one.
+: "${COOKIE=cookie-of-the-lab}"
 # With SESSION_GROUPS=12 each node gets `mqtt.session_groups = 12`.
 : "${SESSION_GROUPS:=1}"
 # needs_one_group REASON : skips a test of something that a divided cluster does not do.
@@ -62,7 +64,7 @@ node() {
 	# A new node would wait for a cluster that knows its name. Only tests of a replaced machine need that.
 	[[ $* == *cluster.discovery* || $* == *cluster.join_wait* ]] || set -- "$@" cluster.join_wait=1ms
 	((SESSION_GROUPS == 1)) || set -- mqtt.session_groups="$SESSION_GROUPS" "$@"
-	make_node "$DIR/$h" "$name" node.cookie=cookie-of-the-lab log.level=info "$@"
+	make_node "$DIR/$h" "$name" ${COOKIE:+node.cookie="$COOKIE"} log.level=info "$@"
 }
 
 # rack_of HOST : prints the rack of the host. The hosts take turns with RACKS of them.

@@ -2,6 +2,7 @@
 # Test: nodes find one another by multicast, only those with the same cluster.name and cookie.
 # Takes: 35 s
 set -euo pipefail
+COOKIE=
 . "$(dirname "$0")/lib.sh"
 lab 5
 for h in s1 s2 s3 s4 s5; do $NET firewall $h allow 1883 4370 udp/4369; done

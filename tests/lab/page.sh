@@ -2,6 +2,7 @@
 # Test: the page "create a cluster", statement by statement, with its exact texts, on hosts with only their ports open.
 # Takes: 35 s
 set -euo pipefail
+COOKIE=
 . "$(dirname "$0")/lib.sh"
 lab 5
 # A firewall has to allow MQTT and one port between nodes, which is 4371 for names that end in 1.

@@ -2,6 +2,7 @@
 # Test: nodes with a static list of seeds form one cluster, in any start order, with unreachable seeds in the list.
 # Takes: 35 s
 set -euo pipefail
+COOKIE=
 . "$(dirname "$0")/lib.sh"
 lab 3
 for h in s1 s2 s3; do $NET firewall $h allow 1883 4370; done

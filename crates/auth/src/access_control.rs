@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use config::{NamedSource, Secret, Settings};
+use config::{NamedSource, Settings};
 use parking_lot::RwLock;
 
 use crate::acl_file::{self, RuleFile};
@@ -41,8 +41,8 @@ pub struct AccessControl {
     pub(crate) workers: WorkerPool,
     /// The thread for requests to back ends. It starts when the first back end is opened.
     pub(crate) thread: OnceLock<BackEndThread>,
-    /// The secret that the nodes of the cluster share.
-    pub(crate) cookie: Secret,
+    /// A secret that the nodes of the cluster share. It is random until [`AccessControl::set_cluster_key`].
+    pub(crate) cluster_key: RwLock<Vec<u8>>,
 }
 
 impl AccessControl {
@@ -62,21 +62,26 @@ impl AccessControl {
         check_ban_file(settings)?;
         let key = LoginKey::from_settings(settings).inspect_err(|why| tracing::warn!("{why}"));
         let none = Sources { lists, verified: Arc::new(VerifiedPasswords::new(key)), version, ..Sources::default() };
-        let access = AccessControl::new(none, settings.node.cookie.clone());
+        let access = AccessControl::new(none);
         access.install_sources(access.prepare_rules(settings)?);
         access.install_sources(access.prepare_back_ends(settings, back_ends)?);
         Ok(access)
     }
 
-    pub(crate) fn new(sources: Sources, cookie: Secret) -> AccessControl {
+    pub(crate) fn new(sources: Sources) -> AccessControl {
         AccessControl {
             lists: sources.lists.clone(),
             verified: sources.verified.clone(),
             sources: ArcSwap::from_pointee(sources),
             workers: WorkerPool::default(),
             thread: OnceLock::new(),
-            cookie,
+            cluster_key: RwLock::new(platform::random::bytes::<32>().to_vec()),
         }
+    }
+
+    /// Sets the cookie or the secret of the cluster, so that all nodes show an unknown user the same SCRAM salt.
+    pub fn set_cluster_key(&self, key: &[u8]) {
+        *self.cluster_key.write() = key.to_vec();
     }
 
     /// Returns new auth sources with the files of ACL rules reloaded. They take effect only with [`AccessControl::install_sources`].

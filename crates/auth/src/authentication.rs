@@ -493,7 +493,7 @@ pub(crate) mod tests {
 
     /// Decides with all slow checks done. Returns their number too.
     fn decide(sources: &Sources, request: &LoginRequest<'_>, zone: &Zone) -> (Result<(), Denial>, usize) {
-        let access = AccessControl::new(Sources::default(), config::Secret::default());
+        let access = AccessControl::new(Sources::default());
         let (mut earlier, mut slow) = (None, 0);
         loop {
             match sources.decide(request, zone, earlier) {
@@ -584,7 +584,7 @@ pub(crate) mod tests {
         };
         let (sources, request, zone) = (access(&[deny_later]), request(Some(b"x")), zone(AnonymousPolicy::Deny));
         for is_used in [true, false] {
-            let control = AccessControl::new(Sources::default(), config::Secret::default());
+            let control = AccessControl::new(Sources::default());
             let Decision::Later(check) = sources.decide(&request, &zone, None) else { panic!("the check is slow") };
             let (connection, (sender, answers)) = (Arc::new(()), mpsc::channel());
             let (attempt, done) = (LoginAttempt::new(request.peer, "c", None), move |it| _ = sender.send(it));

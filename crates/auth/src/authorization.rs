@@ -317,7 +317,7 @@ mod tests {
     }
 
     fn access(table: Arc<Table>, refuses_on_error: bool) -> Arc<AccessControl> {
-        let access = AccessControl::new(crate::Sources::default(), config::Secret::default());
+        let access = AccessControl::new(crate::Sources::default());
         access.install_sources(crate::Sources {
             acl_sources: vec![
                 ("mnesia", AclSource::BuiltIn),

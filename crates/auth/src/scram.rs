@@ -134,8 +134,8 @@ impl ScramKeys {
 
     /// Returns dummy keys for an unknown user, which match no password. The salt is derived from the cluster's `secret`, so
     /// it is the same in every attempt, like the salt of a real user.
-    pub(crate) fn dummy(username: &str, secret: &str) -> ScramKeys {
-        let salt = Mechanism::Sha256.mac(secret.as_bytes(), format!("scram {username}").as_bytes());
+    pub(crate) fn dummy(username: &str, secret: &[u8]) -> ScramKeys {
+        let salt = Mechanism::Sha256.mac(secret, format!("scram {username}").as_bytes());
         let none = || KeyPair { stored: String::new(), server: String::new() };
         ScramKeys { salt: BASE64_STANDARD.encode(&salt[..16]), rounds: ROUNDS, sha256: none(), sha512: none() }
     }
@@ -281,7 +281,7 @@ mod tests {
             assert_eq!(exchange.finish(&changed), None, "byte {at}");
             assert_eq!(exchange.finish(&SECOND.as_bytes()[..at]), None, "length {at}");
         }
-        let keys = |name: &str| ScramKeys::dummy(name, "secret");
+        let keys = |name: &str| ScramKeys::dummy(name, b"secret");
         let begin = |message: &[u8]| ScramExchange::begin(Mechanism::Sha512, message, keys);
         for at in 0..FIRST.len() - 19 {
             assert!(begin(&FIRST[..at]).is_none(), "length {at}");
@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn an_unknown_user_looks_like_a_known_one_and_never_gets_in() {
         let begin = |secret: &str| {
-            let keys = |name: &str| ScramKeys::dummy(name, secret);
+            let keys = |name: &str| ScramKeys::dummy(name, str::as_bytes(secret));
             ScramExchange::begin_with_nonce(Mechanism::Sha256, FIRST, keys, NONCE).expect("a valid message")
         };
         let (exchange, answer) = begin("one");

@@ -29,7 +29,7 @@ impl AccessControl {
     pub fn begin_scram(&self, request: ScramRequest<'_>, message: &[u8]) -> Option<(ScramExchange, String)> {
         let (sources, mut usage, mut membership) = (self.sources.load(), None, None);
         let (mut exchange, reply) = ScramExchange::begin(request.mechanism, message, |name| {
-            let mut dummy = ScramKeys::dummy(name, self.cookie.reveal());
+            let mut dummy = ScramKeys::dummy(name, &self.cluster_key.read());
             let user = match sources.look_up_scram(request, name) {
                 Some(found) => {
                     (usage, dummy.rounds) = (sources.login_usage.get(found.source).cloned(), found.rounds);

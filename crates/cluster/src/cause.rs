@@ -34,6 +34,10 @@ pub enum Cause {
     NoCapacity = 13,
     /// The other node does not know this kind of request.
     NotSupported = 14,
+    /// This node lacks the secret of the other node's cluster, and needs an invitation there.
+    NotInvited = 15,
+    /// The other node lacks the secret of this cluster, and needs an invitation here.
+    PeerNotInvited = 16,
 }
 
 impl Cause {
@@ -54,6 +58,8 @@ impl Cause {
             Self::NodeNotInCluster => "node_not_in_cluster",
             Self::NoCapacity => "no_room",
             Self::NotSupported => "not_supported",
+            Self::NotInvited => "not_invited",
+            Self::PeerNotInvited => "peer_not_invited",
         }
     }
 
@@ -74,6 +80,7 @@ impl Cause {
             NodeNotInCluster,
             NoCapacity,
             NotSupported,
+            NotInvited,
         ]
         .into_iter()
         .find(|cause| *cause as u8 == byte)

@@ -128,6 +128,8 @@ pub enum Command {
     Leave,
     /// Remove another node permanently.
     ForceLeave(NodeName),
+    /// Let the node of that name join once, from the address of its name.
+    Invite(NodeName),
     /// Merge the sides of a healed partition, if autoheal is off.
     Heal,
     /// Allow automatic discovery to join a cluster again after a leave.
@@ -141,7 +143,7 @@ pub enum Command {
 pub enum Outcome {
     /// The command has succeeded.
     Done,
-    /// Nothing to do: the command names this node itself.
+    /// Nothing to do: the command names this node itself, or invites a member.
     Ignored,
     /// Failed, with the reason.
     Failed(Cause),
@@ -240,6 +242,10 @@ pub enum Event {
     Quiet(NodeId),
     /// The identity of this node has changed: handshakes must use the new [`crate::Machine::identity`].
     Identity,
+    /// The cluster has got a [`crate::Machine::secret`] after an upgrade, which handshakes must use.
+    Secret,
+    /// A guest of that name has asked to join, and was refused.
+    NotInvited(NodeName),
     /// The copy of a table differs from its owner's and is fetched again.
     Repair {
         /// The node that owns the table.

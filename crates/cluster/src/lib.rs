@@ -32,7 +32,8 @@ pub use effects::{
 };
 pub use id::{ClusterId, ClusterRank, Incarnation, NodeId, RankFactors};
 pub use machine::{
-    DiscoveryMode, Identity, LinkState, Machine, MemberLink, ReplacedMember, Setup, StartError, Status, TableDigest,
+    Admission, Circumstances, DiscoveryMode, Identity, LinkState, Listing, Machine, MemberLink, ReplacedMember, Setup,
+    StartError, Status, TableDigest,
 };
 pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use now::{Now, earlier};

@@ -21,7 +21,9 @@ mod phase;
 mod repairs;
 mod replaced_member;
 mod request;
+mod secret;
 mod state;
+mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,6 +51,7 @@ use phase::{AfterWipe, MembershipPhase};
 use state::LocalState;
 pub use state::ReplacedMember;
 pub use state::{DiscoveryMode, StartError};
+pub use trust::{Admission, Circumstances, Listing};
 
 /// Interval of the periodic checks (silent peers, heartbeats), in milliseconds.
 const TICK: u64 = 200;
@@ -132,6 +135,8 @@ pub struct Machine {
     autoheal: bool,
     now: Now,
     rng: StdRng,
+    /// [`Setup::seed`], from which a new secret is derived.
+    seed: [u8; 32],
     clock: HybridClock,
     peers: BTreeMap<NodeId, Peer>,
     links: BTreeMap<LinkId, NodeId>,
@@ -223,6 +228,7 @@ impl Machine {
             autoheal: setup.autoheal,
             now,
             rng,
+            seed: setup.seed,
             clock,
             peers: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -259,6 +265,7 @@ impl Machine {
             repairs: Default::default(),
         };
         this.autoclean_at = now.at + this.autoclean.unwrap_or(0) / 4;
+        this.make_secret_if_due();
         if has_left {
             // The process ended after it had announced its leave and before its data was wiped.
             this.wipe(WipeReason::Leave, AfterWipe::Alone(None), fx);
@@ -444,6 +451,10 @@ impl Machine {
             Command::JoinDryRun(name) => self.join(id, name, JoinMode::DryRun, fx),
             Command::Leave => self.leave(id, fx),
             Command::ForceLeave(name) => self.force_leave(id, &name, fx),
+            Command::Invite(name) => {
+                let outcome = self.invite(name);
+                fx.report_command_outcome(id, outcome);
+            }
             Command::Heal => {
                 self.heal_partition();
                 fx.report_command_outcome(id, Outcome::Done);
@@ -489,6 +500,7 @@ impl Machine {
         if self.digests_at <= now.at {
             self.digests_at = now.at + DIGEST_INTERVAL;
             self.update_cluster_age(fx);
+            self.spread_secret(fx);
             self.send_digests(fx);
             self.purge_tombstones(fx);
         }
@@ -592,7 +604,8 @@ impl Machine {
 
     /// Whether that peer is a member of this cluster, and itself reports this cluster as its own.
     fn is_cluster_peer(&self, id: NodeId) -> bool {
-        self.local.members.is_member(id) && self.peers.get(&id).is_some_and(|peer| peer.cluster == self.local.cluster)
+        let belongs = |peer: &Peer| peer.cluster == self.local.cluster && !peer.is_guest;
+        self.local.members.is_member(id) && self.peers.get(&id).is_some_and(belongs)
     }
 
     fn cluster_peers(&self) -> BTreeSet<NodeId> {
@@ -621,3 +634,6 @@ mod tests_repair;
 #[cfg(test)]
 #[path = "machine/tests_replaced_member.rs"]
 mod tests_replaced_member;
+#[cfg(test)]
+#[path = "machine/tests_trust.rs"]
+mod tests_trust;

@@ -219,8 +219,18 @@ fn an_empty_file_gives_the_defaults() {
     assert_eq!(settings.cluster.autoclean, Some(Duration::from_secs(300)));
     assert_eq!(Installation::with("cluster.autoclean = off").settings(&[]).cluster.autoclean, None);
     assert_eq!(settings.broker.shared_strategy, SharedStrategy::Random);
-    assert_eq!(settings.node.cookie.reveal(), "emqxsecretcookie");
-    assert_eq!(format!("{:?}", settings.node.cookie), "******");
+    assert_eq!(settings.node.cookie, None);
+    for (line, shown) in [("node.cookie = emqxsecretcookie", "None"), ("node.cookie = own", "Some(******)")] {
+        assert_eq!(format!("{:?}", Installation::with(line).settings(&[]).node.cookie), shown);
+    }
+    for (conf, address) in [
+        ("node.name = a@127.0.0.2", "127.0.0.2"),
+        ("node.name = a@localhost", "127.0.0.1"),
+        ("node.name = a@10.0.0.1", "0.0.0.0"),
+        ("node.name = a@127.0.0.1\nnode.dist_use_interface = 0.0.0.0", "0.0.0.0"),
+    ] {
+        assert_eq!(Installation::with(conf).settings(&[]).node.dist_use_interface.to_string(), address, "{conf}");
+    }
     assert_eq!(settings.listeners.len(), 0);
     assert_eq!(settings.zones[""].max_packet_size, Some(1 << 20));
     assert_eq!(settings.node.max_memory, MemoryLimit::Share);
@@ -329,9 +339,9 @@ fn a_secret_may_be_in_a_file() {
     let settings = installation.settings(&listener);
     assert_eq!(settings.values.entry("listener.ssl.external.key_password").unwrap().0, "two");
     assert!(!settings.warnings.iter().any(|line| line.contains("KEY_PASSWORD_FILE")), "{:?}", settings.warnings);
-    assert_eq!(settings.node.cookie.reveal(), "one");
+    assert_eq!(settings.node.cookie.as_ref().unwrap().reveal(), "one");
     let short = installation.load(&[("EMQX_NODE_COOKIE_FILE", "secrets/key")]).unwrap();
-    assert_eq!(short.node.cookie.reveal(), "two");
+    assert_eq!(short.node.cookie.unwrap().reveal(), "two");
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The HMAC covers everything before it. Its key is the cookie, which is never sent. A PONG repeats the nonce of the PING, so
-//! that recorded answers cannot be replayed.
+//! that recorded answers cannot be replayed. Without a cookie the HMAC is a mere checksum, and a name gets no right by it.
 
 use cluster::NodeName;
 use hmac::{Hmac, Mac};

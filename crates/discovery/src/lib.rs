@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::discovery::{Candidate, Decision, decide_join, decide_replacement};
-use cluster::{Cause, DiscoveryMode, NodeName, Outcome, RankFactors};
+use cluster::{Cause, DiscoveryMode, Listing, NodeName, Outcome, RankFactors};
 use config::{Cluster, Discovery, ProtoDist};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -59,6 +59,8 @@ pub struct DiscoveryHandle {
     start_round: Notify,
     may_found: AtomicBool,
     finders: Mutex<Finders>,
+    /// The names of the last answer, and the standing that they have by it.
+    listed: Mutex<(Vec<String>, Listing)>,
     is_automatic: bool,
     cluster_name: String,
 }
@@ -87,6 +89,22 @@ impl DiscoveryHandle {
         if self.is_automatic && self.finders.lock().add(name, Instant::now()) {
             self.start_round();
         }
+    }
+
+    /// Returns the entry of a name in the last answer of the strategy.
+    pub fn listing_of(&self, name: &NodeName) -> Listing {
+        let (names, listing) = &*self.listed.lock();
+        if names.iter().any(|it| it == name.as_str()) { *listing } else { Listing::Unlisted }
+    }
+
+    /// Starts a round for a node that may be new in the list. Returns false if there is no list, or if it is fresh.
+    pub fn refresh_listing(&self) -> bool {
+        let is_stale = self.last.lock().as_ref().is_some_and(|(_, at)| at.elapsed() > FIRST_JOIN_PAUSE);
+        let is_due = is_stale && self.listed.lock().1 != Listing::Unlisted;
+        if is_due {
+            self.start_round();
+        }
+        is_due
     }
 
     /// Starts a round now.
@@ -191,6 +209,14 @@ impl Strategy {
             Strategy::Dns(dns) => dns.discover_nodes().await,
             Strategy::Etcd(etcd) => etcd.discover_nodes().await,
             Strategy::K8s(k8s) => k8s.discover_nodes().await,
+        }
+    }
+
+    fn listing(&self) -> Listing {
+        match self {
+            Strategy::Mcast(_) => Listing::Unlisted,
+            Strategy::Static(_) | Strategy::Dns(_) => Listing::Written,
+            Strategy::Etcd(_) | Strategy::K8s(_) => Listing::Registered,
         }
     }
 
@@ -304,6 +330,7 @@ impl<N: Node> Discoverer<N> {
         let Some(here) = self.node.state().await else { return RETRY_PAUSE };
         if here.mode != DiscoveryMode::On {
             *self.handle.finders.lock() = Finders::default();
+            *self.handle.listed.lock() = Default::default();
             self.awaited = AwaitedNodes::default();
             self.node.report_needed_join(None);
             self.strategy.stop_advertising().await;
@@ -322,6 +349,7 @@ impl<N: Node> Discoverer<N> {
             Ok(names) => (names, None),
             Err(why) => (Vec::new(), Some(why)),
         };
+        *self.handle.listed.lock() = (names.clone(), self.strategy.listing());
         // An empty DNS answer counts as complete: the DNS name may get its first record only when a node is ready.
         let has_all_names = error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
         let mut finders = self.handle.finders.lock().names(Instant::now());
@@ -371,7 +399,7 @@ impl<N: Node> Discoverer<N> {
             round.set_join_outcome(&target, outcome);
         }
         self.strategy.finish_round().await;
-        round.set_remark(self.strategy.diagnostic_text());
+        round.set_remark(self.strategy.diagnostic_text(), &self.own);
         self.log_round(&round);
         self.warn_if_alone(&round);
         self.handle

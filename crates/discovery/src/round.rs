@@ -92,6 +92,8 @@ impl fmt::Display for CandidateOutcome {
             }
             CandidateOutcome::Joined => f.write_str("joined"),
             CandidateOutcome::JoinFailed(cause) => write!(f, "not joined: {}", cause.name()),
+            CandidateOutcome::Silent(Cause::NotInvited) => f.write_str("not joined: it has not invited this node"),
+            CandidateOutcome::Silent(Cause::PeerNotInvited) => f.write_str("not joined: this node has not invited it"),
             CandidateOutcome::Silent(cause) => write!(f, "not joined: no answer ({})", cause.name()),
             CandidateOutcome::NoName => f.write_str("not joined: this is no name of a node"),
         }
@@ -147,9 +149,17 @@ impl RoundResult {
         RoundResult { query, error, remark, is_alone, outcomes }
     }
 
-    /// Replaces the remark with a newer one.
-    pub fn set_remark(&mut self, remark: String) {
+    /// Replaces the remark with a newer one, and adds the command that this node needs if it was refused.
+    pub fn set_remark(&mut self, remark: String, own: &NodeName) {
         self.remark = remark;
+        if self.needs_invitation() {
+            let separator = if self.remark.is_empty() { "" } else { "; " };
+            self.remark += &format!("{separator}to let this node in, run `emqx_ctl cluster invite {own}` there");
+        }
+    }
+
+    fn needs_invitation(&self) -> bool {
+        self.outcomes.iter().any(|(_, outcome)| *outcome == CandidateOutcome::Silent(Cause::NotInvited))
     }
 
     /// Records the result of joining the cluster of `target`.
@@ -162,9 +172,13 @@ impl RoundResult {
         self.is_alone &= outcome != CandidateOutcome::Joined;
     }
 
-    /// True if this node tried to join a cluster and failed.
+    /// True if this node tried to join a cluster and failed, or was refused by a node that may admit it in a moment.
     pub fn join_failed(&self) -> bool {
-        self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::JoinFailed(_)))
+        use CandidateOutcome::{JoinFailed, Silent};
+        let is_refused = |outcome| matches!(outcome, Silent(Cause::NotInvited | Cause::JoinInProgress));
+        self.outcomes
+            .iter()
+            .any(|(_, outcome)| matches!(outcome, JoinFailed(_)) || (self.is_alone && is_refused(*outcome)))
     }
 
     /// True if another candidate is a member of this cluster.
@@ -179,7 +193,7 @@ impl RoundResult {
         let has_company = self.has_company();
         self.outcomes.iter().all(|(_, outcome)| match outcome {
             CandidateOutcome::JoinFailed(_) => false,
-            CandidateOutcome::Silent(cause) => has_company || *cause == Cause::NodeDown,
+            CandidateOutcome::Silent(cause) => has_company || matches!(cause, Cause::NodeDown | Cause::PeerNotInvited),
             _ => true,
         })
     }

@@ -5,6 +5,7 @@ pub mod dtls;
 pub mod fill_buffer;
 pub mod grpc;
 pub mod http;
+pub mod interfaces;
 pub mod listen;
 mod pieces;
 pub mod pipe;

@@ -40,3 +40,4 @@ pub use endpoint::{
     TlsFiles, client_config, crypto_provider, install_provider, server_config, server_config_for_full_chains,
 };
 pub use error::TlsError;
+pub use link::self_made_configs;

@@ -270,26 +270,14 @@ pub fn broadcast(socket: &UdpSocket, datagram: &[u8]) -> io::Result<()> {
 
 /// Returns each IPv4 address of the host that has a broadcast address, together with that broadcast address.
 fn broadcast_networks() -> io::Result<Vec<(Ipv4Addr, Ipv4Addr)>> {
-    let (mut first, mut networks) = (std::ptr::null_mut(), Vec::new());
-    let wanted = (libc::IFF_UP | libc::IFF_BROADCAST) as u32;
-    // SAFETY: the list is valid until it is freed. Each address is null, or has the type that its family names.
-    unsafe {
-        check_syscall_result(libc::getifaddrs(&raw mut first))?;
-        let address = |name: *mut libc::sockaddr| {
-            let is_ipv4 = i32::from(name.as_ref()?.sa_family) == libc::AF_INET;
-            is_ipv4.then(|| ipv4(name.cast::<libc::sockaddr_in>().read_unaligned().sin_addr))
-        };
-        for interface in std::iter::successors(first.as_ref(), |interface| interface.ifa_next.as_ref()) {
-            // Compute the broadcast address from the netmask, because an address that was added without `brd` does not name
-            // it.
-            let network = address(interface.ifa_addr).zip(address(interface.ifa_netmask));
-            let network =
-                network.filter(|(_, mask)| interface.ifa_flags & wanted == wanted && mask.to_bits().count_zeros() > 1);
-            networks.extend(network.map(|(own, mask)| (own, own | !mask)));
+    // Compute the broadcast address from the netmask, because an address that was added without `brd` does not name it.
+    let broadcast = |network: crate::interfaces::Network| match (network.address, network.mask) {
+        (IpAddr::V4(own), IpAddr::V4(mask)) if network.has_broadcast && mask.to_bits().count_zeros() > 1 => {
+            Some((own, own | !mask))
         }
-        libc::freeifaddrs(first);
-    }
-    Ok(networks)
+        _ => None,
+    };
+    Ok(crate::interfaces::networks()?.into_iter().filter_map(broadcast).collect())
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub struct LocalNode {
     pub ekka_port: fn(&str) -> u16,
     /// True if links use IPv6 (`cluster.proto_dist = inet6_tcp`).
     pub ipv6: bool,
-    /// True if links use TLS (`cluster.proto_dist = inet_tls`).
+    /// True if links use the certificates of an operator (`cluster.proto_dist = inet_tls`).
     pub tls: bool,
     /// Supported versions of the protocol between nodes.
     pub protocol: RangeInclusive<u16>,
@@ -72,6 +72,8 @@ pub struct PeerInfo {
     pub clock_ms: u64,
     /// This node's clock at the same time.
     pub own_clock_ms: u64,
+    /// False for a node of release 0.6, which encrypts only with the certificates of an operator.
+    pub makes_keys: bool,
     /// Expiry of the node's certificate. `None` without TLS.
     pub certificate_until_ms: Option<u64>,
 }
@@ -91,6 +93,8 @@ pub enum ProbeError {
     Version(RangeInclusive<u16>),
     /// The cookies differ.
     Cookie,
+    /// The node does not admit this one, which lacks the secret of its cluster.
+    NotInvited,
     /// The node that answered has a different name, which the string contains.
     Name(String),
 }
@@ -197,6 +201,9 @@ async fn examine_node<P: Probe>(own: &LocalNode, probe: &P, target: &str, report
     }
     match timeout(CONNECT_BACK_TIMEOUT, probe.connect_back(address, target)).await {
         Ok(Ok(())) => report.add_passed("way back", format!("{target} reaches this node")),
+        Ok(Err(error)) if error == cluster::Cause::NotInvited.name() => {
+            report.add_failed("way back", "this node has not invited it", &invitation_advice(target, &own.name));
+        }
         Ok(Err(error)) => report.add_failed(
             "way back",
             format!("{target} does not reach this node: {error}"),
@@ -292,7 +299,7 @@ fn report_handshake(own: &LocalNode, target: &str, answer: &Result<PeerInfo, Pro
         Err(ProbeError::OnlyPeerUsesTls | ProbeError::OnlyWeUseTls) => 1,
         Err(ProbeError::Certificate(_)) => 2,
         Err(ProbeError::Version(_)) => 3,
-        Err(ProbeError::Cookie) => 4,
+        Err(ProbeError::Cookie | ProbeError::NotInvited) => 4,
         Err(ProbeError::Name(_)) => 5,
     };
     let passed = [
@@ -300,10 +307,14 @@ fn report_handshake(own: &LocalNode, target: &str, answer: &Result<PeerInfo, Pro
             "a node answers{}",
             answer.as_ref().map_or(String::new(), |peer| format!(", version {}", peer.version))
         ),
-        if own.tls { "both use TLS".into() } else { "neither uses TLS".into() },
+        match answer {
+            _ if own.tls => "both use TLS".into(),
+            Ok(PeerInfo { makes_keys: false, .. }) => "none until it is upgraded".into(),
+            _ => "the nodes make their own keys".into(),
+        },
         if own.tls { "each trusts the other's certificate".into() } else { "none needed".into() },
         "the two have a version of the protocol in common".into(),
-        "the cookies fit".into(),
+        "it admits this node".into(),
         format!("it is {target}"),
     ];
     for (step, found) in STEPS.iter().zip(passed).take(failed_at) {
@@ -372,11 +383,17 @@ fn explain_probe_error(own: &LocalNode, target: &str, error: &ProbeError) -> (St
             "the cookies differ".into(),
             "set node.cookie to the same on both (or node.cookie_accept while changing it) and restart".into(),
         ),
+        ProbeError::NotInvited => ("it has not invited this node".into(), invitation_advice(&own.name, target)),
         ProbeError::Name(other) => (
             format!("the node there is called {other}, not {target}"),
             "use that name, or correct node.name there: the number at the end of a name decides its port".into(),
         ),
     }
+}
+
+/// Returns the advice for a `joiner` that a `member` has refused.
+pub fn invitation_advice(joiner: &str, member: &str) -> String {
+    format!("run `emqx_ctl cluster invite {joiner}` on {member}, and connect from the address of that name")
 }
 
 fn report_certificate(report: &mut Report, check: &str, until_ms: u64) {

@@ -6,7 +6,7 @@ use config::{Listener, SessionOwner, Settings};
 
 use crate::Setup;
 use crate::ports::{self, ClientPort, deciding_key};
-use crate::report::{Finding, Port, Service};
+use crate::report::{Finding, Port};
 
 pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[Port]) -> Vec<Finding> {
     let mut all = Merged::default();
@@ -21,8 +21,9 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
     // No client can trust a test certificate, so a port for clients has no remedy until the node has a certificate of its own.
     let has_certificate = crate::secrets::has_own_certificate(setup.settings);
     let exposed = clients.iter().map(|(_, port)| port).chain(others).filter(|port| !port.is_local);
-    for port in exposed.filter(|port| has_certificate || port.service == Service::Cluster) {
-        check_transport(setup.settings, port, &mut all);
+    for port in exposed.filter(|port| has_certificate && !port.tls) {
+        let remedy = "use a listener with TLS, and remove this one or bind it to 127.0.0.1";
+        all.add("no_tls", &port.name, "the traffic is not encrypted", remedy);
     }
     let mut all = all.into_findings();
     all.extend(unused_sources(setup).into_iter().chain(hidden_file(setup)));
@@ -130,21 +131,6 @@ fn check_topics(Setup { settings, .. }: Setup<'_>, listener: &Listener, port: &P
     }
     if !zone.enable_ban {
         all.add("no_bans", &port.name, "banned clients can log in", format!("set {} = on", key("enable_ban")));
-    }
-}
-
-fn check_transport(settings: &Settings, port: &Port, all: &mut Merged) {
-    let is_cluster = port.service == Service::Cluster;
-    let verifies_servers = || ports::cluster_tls(settings).is_some_and(|tls| tls.client.verify_peer);
-    if !port.tls {
-        let remedy = match is_cluster {
-            true => "set cluster.proto_dist = inet_tls",
-            false => "use a listener with TLS, and remove this one or bind it to 127.0.0.1",
-        };
-        all.add("no_tls", &port.name, "the traffic is not encrypted", remedy);
-    } else if is_cluster && !(port.login.needs_key && verifies_servers()) {
-        let remedy = "in node.ssl_dist_optfile, give both sides verify_peer and the server fail_if_no_peer_cert";
-        all.add("unverified_peers", &port.name, "the nodes do not verify each other's certificates", remedy);
     }
 }
 

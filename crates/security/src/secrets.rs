@@ -1,9 +1,9 @@
-//! Shipped cookies, passwords and certificates that are still in use.
+//! Shipped passwords and certificates that are still in use.
 
 use std::path::PathBuf;
 
 use auth::AccountKind;
-use config::{BackEndSettings, SHIPPED_COOKIE, Secret, Settings};
+use config::{BackEndSettings, Settings};
 use net::tls::installation::{AUTHORITY, read_certificate_info};
 
 use crate::findings::Merged;
@@ -15,28 +15,7 @@ const EMQX_AUTHORITY: &str = "O=EMQ, CN=RootCA";
 
 pub(crate) fn findings(Setup { settings, public_accounts, .. }: Setup<'_>) -> Vec<Finding> {
     let passwords = public_accounts.iter().filter_map(|(kind, name)| default_password(settings, *kind, name));
-    cookie(settings)
-        .into_iter()
-        .chain(jwt_secret(settings))
-        .chain(passwords)
-        .chain(test_certificates(settings))
-        .collect()
-}
-
-fn cookie(settings: &Settings) -> Option<Finding> {
-    let node = &settings.node;
-    let is_shipped = |cookie: &Secret| cookie.reveal() == SHIPPED_COOKIE;
-    let key = if is_shipped(&node.cookie) {
-        "node.cookie"
-    } else {
-        node.cookie_accept.iter().any(is_shipped).then_some("node.cookie_accept")?
-    };
-    let address = Some(node.dist_use_interface).filter(|address| !address.to_canonical().is_loopback())?;
-    let text = format!(
-        "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the cluster"
-    );
-    let remedy = "choose a random cookie, or set node.dist_use_interface = 127.0.0.1 for a single node";
-    Some(Finding::new("cookie", vec!["cluster".to_owned()], text, remedy).with_alarm("cookie"))
+    jwt_secret(settings).into_iter().chain(passwords).chain(test_certificates(settings)).collect()
 }
 
 fn jwt_secret(settings: &Settings) -> Option<Finding> {

@@ -4,7 +4,7 @@ use config::Environment;
 
 use super::*;
 
-/// Examines the shipped files with a cookie of their own, and with variables that lack their `EMQX_`.
+/// Examines the shipped files, with variables that lack their `EMQX_`.
 fn findings(variables: &str) -> Vec<Finding> {
     net::tls::install_provider();
     let root = tempfile::tempdir().unwrap();
@@ -22,10 +22,7 @@ fn only_probable_mistakes_raise_alarms() {
         "LISTENER__TCP__INTERNAL=11883 LISTENER__TCP__INTERNAL__ZONE=internal ZONE__INTERNAL__ALLOW_ANONYMOUS=true";
     for (variables, expected) in [
         ("", ""),
-        ("NODE__COOKIE=emqxsecretcookie", "cookie"),
-        ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=10.0.0.1", "cookie"),
-        ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=127.0.0.1", ""),
-        ("NODE__COOKIE_ACCEPT=old,emqxsecretcookie", "cookie"),
+        ("NODE__NAME=emqx@10.0.0.1 NODE__COOKIE=emqxsecretcookie", ""),
         ("LOADED_PLUGINS=emqx_stomp", ""),
         ("LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=true ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_stomp"),
         ("LOADED_PLUGINS=emqx_coap ALLOW_ANONYMOUS=true ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_coap"),

@@ -242,7 +242,7 @@ fn a_node_in_the_foreground_prints_its_start_on_the_console() {
     assert!(child.wait().expect("the process ends").success());
     let mut err = String::new();
     child.stderr.take().expect("there is a pipe").read_to_string(&mut err).expect("the pipe can be read");
-    assert!(err.starts_with("!!!!!!\nWARNING: Default (insecure) Erlang cookie is in use.\n"), "{err}");
+    assert!(!err.contains("cookie"), "{err}");
 }
 
 fn a_node_in_the_background_logs_to_its_files() {

@@ -24,6 +24,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/cluster/join" join_progress, "Returns how much a joining node has received so far." -> JoinProgress;
     POST "/api/v4/cluster/leave" leave, "Leaves the cluster." -> ClusterChange;
     POST "/api/v4/cluster/force-leave" force_leave, "Removes another member permanently. Fields: node." (TargetBody) -> ClusterChange;
+    POST "/api/v4/cluster/invite" invite, "Lets a node without the secret of the cluster join once, within a day, from the address of its name. Fields: node." (TargetBody) -> ClusterChange;
     POST "/api/v4/cluster/heal" heal, "Merges the sides of a partition if autoheal is off." -> ClusterChange;
     GET "/api/v4/cluster/discovery" discovery, "Returns the state of automatic discovery." -> Discovery;
     PUT "/api/v4/cluster/discovery" switch_discovery, "Switches automatic discovery on or off. Fields: enabled." (SwitchBody) -> Discovery;
@@ -53,7 +54,7 @@ pub struct ClusterReport {
     pub problems: Option<Vec<Problem>>,
 }
 
-/// The answer to a join, a leave, a force-leave or a heal.
+/// The answer to a join, a leave, a force-leave, an invitation or a heal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterChange {
     /// `ok`, or `ignored` if there was nothing to do.
@@ -186,7 +187,7 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
     let plan = match node.change_membership(Command::JoinDryRun(target.clone())).await {
         Outcome::WouldJoin(plan) => plan,
         Outcome::Ignored => return Ok(JoinAnswer::Change(ClusterChange::ignored())),
-        Outcome::Failed(cause) => return Err(membership_refusal(cause, Some(target.as_str()))),
+        Outcome::Failed(cause) => return Err(target_refusal(cause, target.as_str(), node.name())),
         Outcome::Done => return Err(node_failure(Some(target.as_str()))),
     };
     let stats = admin.metrics.stats().await;
@@ -221,6 +222,19 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
 async fn force_leave(admin: &Admin, request: Request) -> Result<Answer> {
     let target = request.body::<TargetBody>()?.full_name(admin.node.name())?;
     Answer::data(&change_membership(&admin.node, target, Command::ForceLeave).await?)
+}
+
+async fn invite(admin: &Admin, request: Request) -> Result<Answer> {
+    let (node, body) = (&admin.node, request.body::<TargetBody>()?);
+    let name = body.full_name(node.name()).map_err(|_| Refusal::bad_parameter("that is not a node name"))?;
+    if node.settings().node.cookie.is_some() {
+        return Err(Refusal::bad_parameter("this cluster has a node.cookie, and admits each node that has the same"));
+    }
+    match node.change_membership(Command::Invite(name)).await {
+        Outcome::Done => Answer::data(&ClusterChange::done(node.cluster_status().await, Vec::new())),
+        Outcome::Ignored => Answer::data(&ClusterChange::ignored()),
+        _ => Err(node_failure(None)),
+    }
 }
 
 async fn heal(admin: &Admin, _: Request) -> Result<Answer> {
@@ -271,7 +285,7 @@ async fn change_membership(node: &Node, target: NodeName, command: fn(NodeName) 
         Outcome::Ignored => Ok(ClusterChange::ignored()),
         // As in 4.4 this error does not name the node.
         Outcome::Failed(Cause::NodeNotInCluster) => Err(membership_refusal(Cause::NodeNotInCluster, None)),
-        Outcome::Failed(cause) => Err(membership_refusal(cause, Some(target.as_str()))),
+        Outcome::Failed(cause) => Err(target_refusal(cause, target.as_str(), node.name())),
         Outcome::WouldJoin(_) => Err(node_failure(Some(target.as_str()))),
     }
 }
@@ -291,12 +305,22 @@ async fn wait_for_membership_change(node: &Node, former: ClusterId) -> ClusterCh
     }
 }
 
+/// Like [`membership_refusal`], with the command that this node needs if the target has not invited it.
+fn target_refusal(cause: Cause, target: &str, own: &str) -> Refusal {
+    let mut refusal = membership_refusal(cause, Some(target));
+    if cause == Cause::NotInvited {
+        refusal.message = format!("{}: {}", refusal.message, node::doctor::invitation_advice(own, target));
+    }
+    refusal
+}
+
 /// Turns a failed membership change into an API error. `other` is the node that `cause` is about; `None` is this node.
 fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
     let node = other.unwrap_or("this node");
     let (mut code, mut error) = (Code::Unknown, cause.name());
     let message = match cause {
         Cause::BadCookie => format!("{node} has another cookie (node.cookie)"),
+        Cause::NotInvited | Cause::PeerNotInvited => format!("{node} lets a new node in only by invitation"),
         Cause::AlreadyInCluster => format!("{node} is already in the cluster"),
         Cause::NameMismatch => {
             format!("{node} is the name of another running node, or another node answers there")

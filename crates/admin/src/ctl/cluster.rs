@@ -24,6 +24,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster status" => status, "Cluster status";
     "cluster join <Node> --dry-run" => show_join_plan, "Show what a join would do, and do nothing";
     "cluster join --dry-run <Node>" => show_join_plan, "";
+    "cluster invite <Node>" => invite, "Let a new node join a cluster that has logins";
     "cluster doctor" => run_doctor, "Check the connections to all members, and list their problems";
     "cluster doctor <Node>" => run_doctor, "Check the connection to a node, member or not";
     "cluster discovery" => show_discovery, "Show whether automatic discovery acts";
@@ -94,6 +95,12 @@ pub(crate) fn force_leave(call: &mut CommandCall<'_>, status_text: StatusText) -
         &done,
         "Failed to remove the node from cluster",
     )
+}
+
+fn invite(call: &mut CommandCall<'_>) -> Outcome {
+    let target = json!({"node": call.arg(0)});
+    let done = "Invite the node successfully. It may join once, within a day.";
+    request_membership_change(call, "invite", Some(target), cluster_status, done, "Failed to invite the node")
 }
 
 fn heal(call: &mut CommandCall<'_>) -> Outcome {
@@ -170,7 +177,7 @@ fn format_membership_failure(failed: &str, failure: Failure) -> Failure {
         }
     };
     let Refused { error, message, node, .. } = refused;
-    let advice = if error == "incompatible_version" {
+    let advice = if error == "incompatible_version" || error == "not_invited" {
         format!("{}.\n", escape_control_characters(&message))
     } else {
         String::new()

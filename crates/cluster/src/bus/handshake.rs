@@ -4,13 +4,14 @@
 //! ```text
 //! dialler  → magic HELLO   versions, identity, purpose, the dialled name, a random challenge
 //! acceptor → magic HELLO   versions, identity, a random challenge
+//! both                     start TLS, if both have the capability [`ENCRYPTS`] and the connection has none
 //! dialler  → PROOF         HMAC-SHA256 over both hellos, one with each cookie it holds
 //! acceptor → ACCEPT        HMAC-SHA256 over both hellos with the matching cookie; or REFUSE
 //! ```
 //!
 //! The cookie itself is never sent. A proof binds both challenges, both identities, the lane and the role, so it can be
 //! neither replayed nor reflected. The dialler proves first, so an unverified peer learns nothing that helps to guess the
-//! cookie. Confidentiality is left to TLS; [`Handshake::bind_to_tls_channel`] binds the proofs to its channel.
+//! cookie. It also binds the capabilities and the TLS channel, so a man in the middle can neither relay it nor remove TLS.
 //!
 //! Nodes before release 0.6 announce the same protocol version, but lack a capability, and are refused.
 
@@ -39,6 +40,10 @@ pub const COOKIES_MAX: usize = 8;
 
 /// The capability that each node has since release 0.6. A probe before a start announces none in any release.
 pub const REQUIRED_CAPABILITY: u64 = 1 << 5;
+/// The capability of a node that encrypts its links, and keeps the secret of its cluster. Release 0.6 lacks it.
+pub const ENCRYPTS: u64 = 1 << 6;
+/// The last cookie of a node without `node.cookie`, and the shipped one of release 0.6. Everybody knows it, so it proves nothing.
+pub const NO_COOKIE: &[u8] = b"emqxsecretcookie";
 
 const HELLO: u8 = 1;
 const PROOF: u8 = 2;
@@ -105,13 +110,34 @@ pub struct HandshakeIdentity {
 }
 
 impl HandshakeIdentity {
+    /// Sets the cookies from those of the settings. With [`NO_COOKIE`] among them, the cluster's secret comes first, and that one last.
+    pub fn set_cookies(&mut self, configured: &[Vec<u8>], secret: Option<&[u8]>) {
+        self.cookies = configured.iter().filter(|cookie| *cookie != NO_COOKIE).cloned().collect();
+        if self.cookies.len() < configured.len() {
+            self.cookies.splice(..0, secret.map(<[u8]>::to_vec));
+            self.cookies.truncate(COOKIES_MAX - 1);
+            self.cookies.push(NO_COOKIE.to_vec());
+        }
+    }
+
     /// Returns the rank of this node's cluster, which decides who joins whom when two clusters meet.
     pub fn rank(&self) -> ClusterRank {
         ClusterRank { standing: self.standing, cluster: self.cluster }
     }
 }
 
-/// The authenticated node at the other end.
+/// The standing of the node at the other end (ADR 0159).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trust {
+    /// The peer has proved a cookie, or the secret of the cluster.
+    Proved,
+    /// The peer has shown only [`NO_COOKIE`], and the driver has found that [`crate::Machine::admission_of`] lets it in.
+    Admitted,
+    /// The peer has shown only [`NO_COOKIE`]. This node may join it or tell it of a leave, and gives it no data.
+    Guest,
+}
+
+/// The node at the other end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     /// The identity of the peer.
@@ -132,9 +158,17 @@ pub struct Peer {
     pub version: u16,
     /// True if the proof used an additional cookie and not the first cookie of both sides, as during a cookie rotation.
     pub by_further_cookie: bool,
+    /// The handshake yields [`Trust::Proved`] or [`Trust::Guest`].
+    pub trust: Trust,
 }
 
 impl Peer {
+    fn record_proof(&mut self, cookie: &[u8], is_further: bool) {
+        if cookie != NO_COOKIE {
+            (self.trust, self.by_further_cookie) = (Trust::Proved, is_further);
+        }
+    }
+
     /// Returns the rank of the peer's cluster, which decides who joins whom when two clusters meet.
     pub fn rank(&self) -> ClusterRank {
         ClusterRank { standing: self.standing, cluster: self.cluster }
@@ -146,6 +180,8 @@ impl Peer {
 pub enum HandshakeProgress {
     /// More bytes are needed.
     More,
+    /// Write the output, start TLS with the dialler as its client, and call [`Handshake::bind_to_tls_channel`] when that is done.
+    Encrypt,
     /// The handshake has succeeded. The first `used` bytes of the last input belonged to it; the rest is the lane's.
     Done {
         /// The node at the other end.
@@ -161,7 +197,13 @@ pub enum HandshakeProgress {
 enum HandshakeStep {
     /// Waiting for the other side's HELLO.
     Hello,
-    /// Both HELLOs are exchanged; waiting for the other side's proof.
+    /// Both HELLOs are exchanged; waiting for TLS.
+    Tls {
+        peer: Peer,
+        dialled_name: Option<NodeName>,
+        hello: Vec<u8>,
+    },
+    /// Waiting for the other side's proof.
     Proof {
         peer: Peer,
         dialled_name: Option<NodeName>,
@@ -250,9 +292,20 @@ impl Handshake {
     }
 
     /// Binds the proofs to the underlying TLS channel by its keying material. That differs for each channel, so a man in the
-    /// middle cannot relay proofs. To be called before the first [`Self::receive`].
-    pub fn bind_to_tls_channel(&mut self, material: &[u8]) {
+    /// middle cannot relay proofs. To be called before [`Self::receive`] gets bytes of that channel.
+    pub fn bind_to_tls_channel(&mut self, material: &[u8], out: &mut Vec<u8>) {
         self.binding = material.to_vec();
+        match std::mem::replace(&mut self.step, HandshakeStep::Hello) {
+            HandshakeStep::Tls { peer, dialled_name, hello } => self.begin_proofs(peer, dialled_name, &hello, out),
+            step => self.step = step,
+        }
+    }
+
+    /// Returns the message that an acceptor sends in place of its last output, if it does not admit the peer after all.
+    pub fn refusal(cause: Cause) -> Vec<u8> {
+        let mut out = Vec::new();
+        write_frame(&mut out, REFUSE, |out| put_cause(out, cause));
+        out
     }
 
     /// Processes bytes from the socket. Appends the bytes to write to `out`.
@@ -277,6 +330,7 @@ impl Handshake {
                     return HandshakeProgress::Done { peer, used };
                 }
                 Ok(None) if fed < bytes.len() => {}
+                Ok(None) if matches!(self.step, HandshakeStep::Tls { .. }) => return HandshakeProgress::Encrypt,
                 Ok(None) => return HandshakeProgress::More,
                 Err(cause) => {
                     self.step = HandshakeStep::Over(cause);
@@ -318,6 +372,10 @@ impl Handshake {
     /// Processes all complete messages in `partial`.
     fn process_buffered_messages(&mut self, out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
         loop {
+            // Bytes from before TLS must not count as bytes of its channel.
+            if matches!(self.step, HandshakeStep::Tls { .. }) && !self.partial.is_empty() {
+                return Err(Cause::NotAPeer);
+            }
             if !self.magic_seen {
                 let length = self.partial.len().min(MAGIC.len());
                 if self.partial[..length] != MAGIC[..length] {
@@ -350,17 +408,17 @@ impl Handshake {
         match std::mem::replace(&mut self.step, HandshakeStep::Over(Cause::NotAPeer)) {
             HandshakeStep::Hello if kind == HELLO => {
                 let (peer, dialled_name) = self.read_hello(body).map_err(|cause| write_refusal(out, cause))?;
-                let transcript = self.transcript_hash(body);
-                if self.dialled_name.is_some() {
-                    // An old node must not get a link. A probe may reach a node of any cluster, so it checks the cookie first.
-                    if self.purpose != ConnectionPurpose::Probe {
-                        self.refuse_if_old(&peer, out)?;
-                    }
-                    self.write_proof(&transcript, out);
-                } else {
+                if self.dialled_name.is_none() {
                     self.write_hello(out);
+                } else if self.purpose != ConnectionPurpose::Probe {
+                    // An old node must not get a link. A probe may reach a node of any cluster, so it checks the cookie first.
+                    self.refuse_if_old(&peer, out)?;
                 }
-                self.step = HandshakeStep::Proof { peer, dialled_name, transcript };
+                if peer.capabilities & ENCRYPTS != 0 && self.binding.is_empty() {
+                    self.step = HandshakeStep::Tls { peer, dialled_name, hello: body.to_vec() };
+                } else {
+                    self.begin_proofs(peer, dialled_name, body, out);
+                }
                 Ok(None)
             }
             HandshakeStep::Proof { peer, dialled_name, transcript } if kind == PROOF && self.dialled_name.is_none() => {
@@ -374,6 +432,14 @@ impl Handshake {
             }
             _ => Err(Cause::NotAPeer),
         }
+    }
+
+    fn begin_proofs(&mut self, peer: Peer, dialled_name: Option<NodeName>, hello: &[u8], out: &mut Vec<u8>) {
+        let transcript = self.transcript_hash(hello);
+        if self.dialled_name.is_some() {
+            self.write_proof(&transcript, out);
+        }
+        self.step = HandshakeStep::Proof { peer, dialled_name, transcript };
     }
 
     fn write_hello(&self, out: &mut Vec<u8>) {
@@ -430,6 +496,7 @@ impl Handshake {
             standing,
             version: u16::try_from(version).unwrap_or(VERSION_MAX),
             by_further_cookie: false,
+            trust: Trust::Guest,
         };
         Ok((peer, dialled_name))
     }
@@ -485,7 +552,7 @@ impl Handshake {
                     put(out, 1, &mac(cookie, b"acceptor", transcript).finalize().into_bytes());
                     put_u64(out, 2, shown);
                 });
-                peer.by_further_cookie = index > 0 || shown > 0;
+                peer.record_proof(cookie, index > 0 || shown > 0);
                 return Ok(peer);
             }
             shown += 1;
@@ -511,7 +578,7 @@ impl Handshake {
         {
             return Err(Cause::NameMismatch);
         }
-        peer.by_further_cookie = index > 0;
+        peer.record_proof(cookie, index > 0);
         Ok(peer)
     }
 }

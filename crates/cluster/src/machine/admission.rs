@@ -79,7 +79,7 @@ impl Machine {
         }
     }
 
-    fn refuse_join(&mut self, joiner: NodeId, cause: Cause) {
+    pub(super) fn refuse_join(&mut self, joiner: NodeId, cause: Cause) {
         // If the lane is full, the joiner's time limit ends the join.
         let _ = self.send(joiner, frame::JOIN_REFUSE, &[cause as u8]);
     }
@@ -135,6 +135,7 @@ impl Machine {
         self.set_member_state(record, State::Member, None, fx);
         let mut body = Vec::new();
         self.encode_members(&mut body);
+        self.encode_trust(from, &mut body);
         let _ = self.send(from, frame::JOINED, &body);
     }
 }

@@ -68,7 +68,10 @@ impl Machine {
     }
 
     fn dispatch(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
+        let is_guest = self.is_guest(from);
         match kind {
+            frame::JOIN_REQUEST | frame::JOIN_COMMIT if is_guest => self.turn_guest_away(from, fx),
+            _ if is_guest && !self.heeds_guest(kind) => {}
             frame::MEMBERS => self.handle_members(from, body, fx),
             frame::MEMBER_LIST => self.handle_member_list(from, body, fx),
             frame::JOIN_REQUEST => self.handle_join_request(from, body, fx),

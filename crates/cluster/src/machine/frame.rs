@@ -1,6 +1,7 @@
 //! The kinds of frames on a control lane. Nodes skip kinds and fields that they do not know.
 
-/// The member set. Fields: 1 cluster, 2 a record (repeated), 3 milliseconds for which the cluster has run.
+/// The member set. Fields: 1 cluster, 2 a record (repeated), 3 milliseconds for which the cluster has run, 5 the secret
+/// (empty before there is one), 6 an invitation (repeated). Only members with an encrypted link get 5 and 6.
 pub const MEMBERS: u8 = 16;
 /// A message of the failure detector.
 pub const SWIM: u8 = 17;

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::harness_driver::{Driver, RETAINED, ROUTES, TestMap};
 use super::*;
-use crate::bus::handshake::{self, ConnectionPurpose, Handshake, HandshakeIdentity, HandshakeProgress};
+use crate::bus::handshake::{self, ConnectionPurpose, Handshake, HandshakeIdentity, HandshakeProgress, Trust};
 use crate::discovery::{Candidate, Decision, decide_join, decide_replacement};
 use crate::effects::Records;
 use crate::id::ClusterRank;
@@ -15,6 +15,12 @@ pub(crate) struct Host {
     pub node: Option<Machine>,
     pub driver: Driver,
     pub cookie: &'static str,
+    /// The node acts as release 0.6 in handshakes.
+    pub is_old: bool,
+    /// The circumstances of each peer without a proof, as this node sees them.
+    pub circumstances: Circumstances,
+    /// The node connects from the address of its name.
+    pub has_own_address: bool,
     pub autoheal: bool,
     pub discovers: bool,
     pub autoclean: Option<Duration>,
@@ -91,6 +97,9 @@ impl Harness {
             node: None,
             driver: Driver::default(),
             cookie: "s",
+            is_old: false,
+            circumstances: Circumstances::default(),
+            has_own_address: true,
             autoheal: true,
             discovers: false,
             autoclean: None,
@@ -287,26 +296,59 @@ impl Harness {
     fn local(&self, i: usize) -> Option<HandshakeIdentity> {
         let host = &self.hosts[i];
         let Identity { id, name, incarnation, cluster } = host.node.as_ref()?.identity();
-        let cookies = vec![host.cookie.as_bytes().to_vec()];
         let standing = host.node.as_ref()?.cluster_rank(self.now(i)).standing;
-        let capabilities = handshake::REQUIRED_CAPABILITY;
-        Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities, standing })
+        let capabilities = handshake::REQUIRED_CAPABILITY | if host.is_old { 0 } else { handshake::ENCRYPTS };
+        let mut local =
+            HandshakeIdentity { id, name, incarnation, cluster, cookies: Vec::new(), capabilities, standing };
+        local.set_cookies(&[host.cookie.into()], host.node.as_ref()?.secret().filter(|_| !host.is_old));
+        Some(local)
+    }
+
+    /// Runs the handshake and the checks of a real driver. Returns the acceptor as the dialler sees it, and the reverse.
+    fn shake_hands(
+        &self,
+        [from, to]: [usize; 2],
+        purpose: ConnectionPurpose,
+        nonces: [[u8; 32]; 2],
+        now: [Now; 2],
+    ) -> Result<[handshake::Peer; 2], Cause> {
+        let (ours, theirs) = self.local(from).zip(self.local(to)).ok_or(Cause::NodeDown)?;
+        let (name, mut there, mut back) = (theirs.name.clone(), Vec::new(), Vec::new());
+        let mut a = Handshake::dial(ours, name, purpose, nonces[0], now[0], &mut there);
+        let mut b = Handshake::accept(theirs, nonces[1], now[1]);
+        let mut peers = loop {
+            let of_b = b.receive(&std::mem::take(&mut there), &mut back);
+            match (a.receive(&std::mem::take(&mut back), &mut there), of_b) {
+                (HandshakeProgress::Done { peer: b, .. }, HandshakeProgress::Done { peer: a, .. }) => break [b, a],
+                (HandshakeProgress::Close(cause), _) => return Err(cause),
+                (HandshakeProgress::Encrypt, _) => {
+                    a.bind_to_tls_channel(b"channel", &mut there);
+                    b.bind_to_tls_channel(b"channel", &mut back);
+                }
+                _ => {}
+            }
+        };
+        for (peer, by) in peers.iter_mut().zip([from, to]).filter(|(peer, _)| peer.trust == Trust::Guest) {
+            match self.node(by).admission_of(peer, self.hosts[by].circumstances) {
+                _ if self.hosts[by].is_old => peer.trust = Trust::Admitted,
+                Admission::Granted => peer.trust = Trust::Admitted,
+                Admission::FromOwnAddress if by == from || self.hosts[from].has_own_address => {
+                    peer.trust = Trust::Admitted;
+                }
+                admission
+                    if purpose == ConnectionPurpose::Control && (by == from || admission == Admission::AsGuest) => {}
+                Admission::Refused(cause) => return Err(cause),
+                _ => return Err(Cause::NotInvited),
+            }
+        }
+        Ok(peers)
     }
 
     /// The rank of a node as another one learns it in a handshake.
     fn rank_seen(&self, by: usize, of: usize) -> Option<ClusterRank> {
-        let (ours, theirs) = (self.local(by)?, self.local(of)?);
-        let (name, mut there, mut back) = (theirs.name.clone(), Vec::new(), Vec::new());
-        let mut a = Handshake::dial(ours, name, ConnectionPurpose::Probe, [1; 32], self.now(by), &mut there);
-        let mut b = Handshake::accept(theirs, [2; 32], self.now(of));
-        loop {
-            b.receive(&std::mem::take(&mut there), &mut back);
-            match a.receive(&std::mem::take(&mut back), &mut there) {
-                HandshakeProgress::More => {}
-                HandshakeProgress::Done { peer, .. } => return Some(peer.rank()),
-                HandshakeProgress::Close(_) => return None,
-            }
-        }
+        let peers =
+            self.shake_hands([by, of], ConnectionPurpose::Probe, [[1; 32], [2; 32]], [self.now(by), self.now(of)]);
+        peers.ok().map(|[peer, _]| peer.rank())
     }
 
     /// Runs a whole handshake at once, with the real state machine.
@@ -320,34 +362,21 @@ impl Harness {
         }
         let ours = self.local(from).expect("the dialling node runs");
         let owns = [ours.id, theirs.id];
-        let (mut there, mut back) = (Vec::new(), Vec::new());
-        let (now, nonces): (_, [[u8; 32]; 2]) = (Now::new(self.at, 0), self.rng.random());
-        let mut a = Handshake::dial(ours, name.clone(), ConnectionPurpose::Control, nonces[0], now, &mut there);
-        let mut b = Handshake::accept(theirs, nonces[1], now);
-        let mut b_progress = b.receive(&there, &mut back);
-        loop {
-            there.clear();
-            let a_progress = a.receive(&std::mem::take(&mut back), &mut there);
-            match (a_progress, &b_progress) {
-                (HandshakeProgress::Done { peer: b_seen, .. }, HandshakeProgress::Done { peer: a_seen, .. }) => {
-                    self.serial += 1;
-                    let link = LinkId(self.serial);
-                    let mut pending = |dial, peer: handshake::Peer, own| {
-                        // Usually reported at once; sometimes the thread is busy.
-                        let longest = self.overload + if self.rng.random_ratio(1, 8) { 60 } else { 2 };
-                        Some(PendingHandshake { at: self.at + self.rng.random_range(0..longest), dial, peer, own })
-                    };
-                    let pending = [pending(Some(dial), b_seen, owns[0]), pending(None, a_seen.clone(), owns[1])];
-                    let ends = [(from, link), (to, link)];
-                    self.connections.push(Connection { ends, in_flight: Default::default(), pending });
-                    return;
-                }
-                (HandshakeProgress::Close(cause), _) => {
-                    return self.input(from, |node, now, fx| node.dial_failed(dial, cause, now, fx));
-                }
-                _ => b_progress = b.receive(&there, &mut back),
-            }
-        }
+        let (now, nonces) = (Now::new(self.at, 0), self.rng.random());
+        let [b_seen, a_seen] = match self.shake_hands([from, to], ConnectionPurpose::Control, nonces, [now; 2]) {
+            Ok(peers) => peers,
+            Err(cause) => return self.input(from, |node, now, fx| node.dial_failed(dial, cause, now, fx)),
+        };
+        self.serial += 1;
+        let link = LinkId(self.serial);
+        let mut pending = |dial, peer: handshake::Peer, own| {
+            // Usually reported at once; sometimes the thread is busy.
+            let longest = self.overload + if self.rng.random_ratio(1, 8) { 60 } else { 2 };
+            Some(PendingHandshake { at: self.at + self.rng.random_range(0..longest), dial, peer, own })
+        };
+        let pending = [pending(Some(dial), b_seen, owns[0]), pending(None, a_seen, owns[1])];
+        let ends = [(from, link), (to, link)];
+        self.connections.push(Connection { ends, in_flight: Default::default(), pending });
     }
 
     /// Advances the time, one millisecond at a time.

@@ -210,8 +210,10 @@ impl Machine {
         self.set_replaced_member(None);
         self.merge_cluster_running_time(body);
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.cluster = cluster;
+            (peer.cluster, peer.is_guest) = (cluster, false);
         }
+        self.local.secret = None;
+        self.merge_trust(from, body);
         // Close the other links, which this node has made as a member of its former cluster. They are dialled again.
         let others: Vec<_> = self.peers.keys().copied().filter(|id| *id != from).collect();
         for id in others {

@@ -100,7 +100,7 @@ impl Machine {
     pub(super) fn handle_leave_notice(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let Some((cluster, records)) = read_members(body) else { return };
         let own = self.local.id;
-        if cluster == self.local.cluster {
+        if cluster == self.local.cluster && !self.is_guest(from) {
             for record in records.into_iter().filter(|r| r.state.is_final() && r.id != own) {
                 self.merge_member(record, None, fx);
             }

@@ -129,7 +129,9 @@ impl Machine {
             *entry = DialState { next_at: now.at + pause, pause: entry.pause, ..DialState::default() };
             self.handle_reused_address(peer, fx);
         }
-        if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id {
+        let is_guest = peer.trust == handshake::Trust::Guest;
+        let is_impostor = is_guest && self.local.members.find(peer.id).is_some_and(|m| !m.state.is_final());
+        if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id || is_impostor {
             fx.close(link);
             return;
         }
@@ -141,6 +143,8 @@ impl Machine {
         let epoch = self.new_lane_epoch();
         let known = self.peers.entry(peer.id).or_insert_with(|| Peer::new(peer, epoch, now.at));
         known.name = peer.name.clone();
+        (known.is_guest, known.encrypts) = (is_guest, peer.capabilities & handshake::ENCRYPTS != 0);
+        (known.told_secret, known.has_told_secret) = (None, false);
         // A node that this node has admitted stays a member, even if its handshake began earlier and shows its former
         // cluster.
         if known.cluster != self.local.cluster {
@@ -249,11 +253,17 @@ impl Machine {
     pub fn dial_failed(&mut self, dial: DialId, cause: Cause, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         let jitter = self.rng.random_range(0..=50);
-        let Some((name, entry)) = self.find_dial(Some(dial)) else { return };
+        let Some((name, _)) = self.find_dial(Some(dial)) else { return };
+        let is_member = self.local.members.find_by_name(&name).is_some();
+        let Some(entry) = self.dials.get_mut(&name) else { return };
         // The wait for an answer counts as pause. The last SYN is 2 s old by now, and a split has to heal within 3 s.
         let from = entry.in_flight.take().filter(|_| cause == Cause::TimedOut).map_or(now.at, |(_, since)| since);
         entry.pause = (entry.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX).max(entry.pause_min);
-        let pause = if cause == Cause::NameMismatch { PAUSE_NAME_MISMATCH } else { entry.pause };
+        let pause = match cause {
+            Cause::NameMismatch => PAUSE_NAME_MISMATCH,
+            Cause::NotInvited if !is_member => PAUSE_RARE,
+            _ => entry.pause,
+        };
         entry.next_at = (from + pause + pause * jitter / 200).max(now.at + PAUSE_MIN);
         let is_new_cause = entry.cause.replace(cause) != Some(cause);
         if let Some(id) = self.local.members.find_by_name(&name).map(|m| m.id) {

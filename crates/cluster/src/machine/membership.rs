@@ -46,6 +46,11 @@ impl Machine {
                 }
             }
             (false, true) => {
+                if self.is_guest(id) {
+                    // The new member proves the secret on its next link.
+                    self.close_link(id, fx);
+                    self.peers.remove(&id);
+                }
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.is_greeted = false;
                     // Reset the lane, so that the returning node learns that its one-way messages were dropped, and resends
@@ -93,6 +98,7 @@ impl Machine {
         if self.peers.get(&id).is_some_and(|peer| peer.cluster == self.local.cluster && !peer.is_apart) {
             let mut body = Vec::new();
             self.encode_members(&mut body);
+            self.encode_trust(id, &mut body);
             // If the lane is full, the next exchange of digests, a second later, finds the difference.
             let _ = self.send(id, frame::MEMBERS, &body);
         }
@@ -106,7 +112,7 @@ impl Machine {
 
     pub(super) fn handle_members(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let Some((cluster, records)) = read_members(body) else { return };
-        if cluster != self.local.cluster {
+        if cluster != self.local.cluster || self.is_guest(from) {
             return;
         }
         let own = self.local.id;
@@ -140,6 +146,9 @@ impl Machine {
         self.merge_cluster_running_time(body);
         for record in records {
             self.merge_member(record, None, fx);
+        }
+        if self.is_cluster_peer(from) && self.merge_trust(from, body) {
+            fx.report_event(Event::Secret);
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::flapping::FlapDetector;
+use super::secret::Secret;
 use crate::bus::handshake;
 use crate::bus::lane::{Lane, LaneLimits};
 use crate::effects::{DownReason, LinkId, MapId};
@@ -50,6 +51,13 @@ pub(crate) struct Peer {
     pub cluster: ClusterId,
     pub lane: Lane,
     pub link: Option<Link>,
+    /// True if the last link has [`handshake::Trust::Guest`].
+    pub is_guest: bool,
+    /// True if the last link has the capability [`handshake::ENCRYPTS`].
+    pub encrypts: bool,
+    /// The secret that the peer has sent on the last link, and whether it has sent one or said that it has none.
+    pub told_secret: Option<Secret>,
+    pub has_told_secret: bool,
     /// Whether the peer is running, as far as this node knows.
     pub running: bool,
     /// True if the peer was sent the initial frames that every node gets once per connection, even if it is not a member.
@@ -105,6 +113,10 @@ impl Peer {
             cluster: peer.cluster,
             lane: Lane::new(epoch, LIMITS),
             link: None,
+            is_guest: false,
+            encrypts: false,
+            told_secret: None,
+            has_told_secret: false,
             running: false,
             is_introduced: false,
             is_greeted: false,

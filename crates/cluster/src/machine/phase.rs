@@ -117,6 +117,7 @@ impl Machine {
         self.owner = OwnedTables::new(self.local.incarnation, &self.tables);
         self.persist_due = true;
         self.topology_changed = true;
+        self.make_secret_if_due();
         fx.report_event(Event::Identity);
         match then {
             AfterWipe::Join(join) => {

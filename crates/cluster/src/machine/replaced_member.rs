@@ -43,7 +43,7 @@ impl Machine {
     }
 
     pub(super) fn send_member_list(&mut self, to: NodeId) {
-        if self.peers.get(&to).is_none_or(|peer| peer.cluster == self.local.cluster) {
+        if self.peers.get(&to).is_none_or(|peer| peer.cluster == self.local.cluster || peer.is_guest) {
             return;
         }
         let mut body = Vec::new();

@@ -6,10 +6,12 @@ use std::fmt;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use super::secret::Secret;
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::member::{Member, Members, State};
 use crate::name::NodeName;
 use crate::now::Now;
+use crate::replica::Stamp;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
 /// Maximum number of former clusters whose leave notices are kept.
@@ -118,6 +120,10 @@ pub(crate) struct LocalState {
     /// Node ids that have this node's name but that this node need not replace: its own former ids, and members that were
     /// removed or that an operator has declined to replace. The oldest is first.
     pub disowned: Vec<NodeId>,
+    /// See [`super::Machine::secret`].
+    pub secret: Option<Secret>,
+    /// The time of the last invitation of each name. A later record of that name has used it up.
+    pub invitations: BTreeMap<NodeName, Stamp>,
 }
 
 impl LocalState {
@@ -142,6 +148,8 @@ impl LocalState {
             ran_for: Some(0),
             replaced_member: None,
             disowned: Vec::new(),
+            secret: None,
+            invitations: BTreeMap::new(),
         }
     }
 
@@ -176,13 +184,22 @@ impl LocalState {
             });
         }
         self.disowned.iter().for_each(|id| put(&mut out, 11, &id.0));
+        self.secret.iter().for_each(|secret| put(&mut out, 12, &secret.0));
+        self.encode_invitations(13, &mut out);
         // Release 66cae53 reads only field 7. All releases write it after the required fields, so a cut record lacks it.
         put_u64(&mut out, 7, u64::from(self.discovery != DiscoveryMode::On));
         put_u64(&mut out, 8, u64::from(self.discovery == DiscoveryMode::Off));
         out
     }
 
+    pub fn encode_invitations(&self, number: u8, out: &mut Vec<u8>) {
+        for (name, stamp) in &self.invitations {
+            put(out, number, &[&stamp.encode(), name.as_str().as_bytes()].concat());
+        }
+    }
+
     pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut secret, mut invitations) = (None, BTreeMap::new());
         let (mut id, mut name, mut incarnation, mut cluster) = (None, None, None, None);
         let (mut members, mut leave_notices) = (Members::default(), Vec::new());
         let (mut stays_out, mut is_off) = (None, None);
@@ -203,6 +220,8 @@ impl LocalState {
                 9 => ran_for = as_u64(content),
                 10 => replaced_member = Some(decode_replaced_member(content)?),
                 11 => disowned.push(NodeId::from_slice(content)?),
+                12 => secret = Some(Secret::decode(content)?),
+                13 => invitations.extend(decode_invitation(content)),
                 _ => {}
             }
         }
@@ -227,6 +246,8 @@ impl LocalState {
             ran_for,
             replaced_member,
             disowned,
+            secret,
+            invitations,
         };
         sound.then_some(local)
     }
@@ -301,6 +322,11 @@ impl LocalState {
 
 fn read_name(content: &[u8]) -> Option<NodeName> {
     std::str::from_utf8(content).ok().and_then(|text| NodeName::parse(text).ok())
+}
+
+pub(super) fn decode_invitation(content: &[u8]) -> Option<(NodeName, Stamp)> {
+    let (stamp, name) = content.split_at_checked(16)?;
+    read_name(name).zip(Stamp::decode(stamp))
 }
 
 fn decode_replaced_member(content: &[u8]) -> Option<ReplacedMember> {

@@ -943,6 +943,7 @@ fn a_duplicate_member_is_reported_once_and_a_restart_is_not() {
         standing: Default::default(),
         version: 1,
         by_further_cookie: false,
+        trust: handshake::Trust::Proved,
     };
     let twins = |harness: &Harness| {
         harness.hosts[0].driver.events.iter().filter(|event| **event == Event::DuplicateNode(name.clone())).count()

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::problem::Phase;
-use crate::reader::{Setting, bytes, duration, flag, list, number, optional, path, positive_number, secret, string};
+use crate::reader::{
+    Setting, bytes, duration, flag, list, nonempty_secret, number, optional, path, positive_number, string,
+};
 use crate::ssl_dist;
 use crate::table::{NO_ERLANG, Row, rows, settings};
 use crate::value::{self, Secret, check_between};
@@ -19,8 +21,9 @@ settings! {
         name: String = read_node_name, ["node.name": Text = "emqx@127.0.0.1"];
         /// File of Erlang terms that names the certificates for TLS between nodes.
         ssl_dist_optfile: Option<PathBuf> = |it| tls_file(it, transport), ["node.ssl_dist_optfile": Text];
-        /// Secret that the nodes of a cluster share. Nodes never send it; they prove that they know it.
-        cookie: Secret = secret, ["node.cookie": Text = "emqxsecretcookie"];
+        /// Secret that the nodes of a cluster share. Each node that proves it may join. Without it, or with `emqxsecretcookie`, the
+        /// cluster makes its own secret, and new nodes need `cluster invite` once it has a login.
+        cookie: Option<Secret> = |it| nonempty_secret(it).filter(|it| it.reveal() != crate::SHIPPED_COOKIE), ["node.cookie": Text];
         /// Additional cookies that peers may have, separated by commas. They allow a change of the cookie node by node.
         cookie_accept: Vec<Secret> = |it| list(it).into_iter().map(Secret::new).collect(), ["node.cookie_accept": Text];
         /// File with at least 32 random bytes, the same on all nodes. With it, built-in users need no slow hash after a restart or on
@@ -54,8 +57,8 @@ settings! {
         /// Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait
         /// for it. With `0s` the stopping node publishes them at once.
         stop_will_delay: Duration = read_stop_duration, ["node.stop_will_delay": DurationOr["0s"] = "10s" @ AtOnce];
-        /// Address on which this node listens for its peers.
-        dist_use_interface: IpAddr = |it| read_interface_address(it, transport), ["node.dist_use_interface": Text where check_ip_address];
+        /// Address on which this node listens for its peers. Without this line: all addresses, or only a loopback address in `node.name`.
+        dist_use_interface: IpAddr = |it| read_interface_address(it, transport, &name), ["node.dist_use_interface": Text where check_ip_address];
         /// First and last port for peers in epmd mode.
         dist_listen: (u16, u16) = port_range, {
             /// First port that this node tries for its peers, if `WITH_EPMD` is set.
@@ -170,9 +173,14 @@ fn memory_limit(setting: &Setting) -> MemoryLimit {
     }
 }
 
-fn read_interface_address(setting: &Setting, transport: Option<&str>) -> IpAddr {
-    let address = string(setting).parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    // The shipped file has 0.0.0.0. A node that uses IPv6 between nodes listens on all IPv6 addresses instead.
+fn read_interface_address(setting: &Setting, transport: Option<&str>, name: &str) -> IpAddr {
+    let loopback = match name.split_once('@').map_or("", |(_, host)| host) {
+        "localhost" if transport == Some("inet6_tcp") => Some(Ipv6Addr::LOCALHOST.into()),
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        host => host.parse().ok().filter(IpAddr::is_loopback),
+    };
+    let address = string(setting).parse().ok().or(loopback).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    // The file of EMQ X has 0.0.0.0. A node that uses IPv6 between nodes listens on all IPv6 addresses instead.
     if address.is_unspecified() && transport == Some("inet6_tcp") { Ipv6Addr::UNSPECIFIED.into() } else { address }
 }
 

@@ -58,8 +58,8 @@ export const descriptions = {
   "Maximum number of routers that a datagram may cross; 255 is no limit.": "数据报最多经过的路由器数；255 表示不限。",
   "Delivers the datagrams to nodes on the same host too.": "数据报也发给同一主机上的节点。",
   "DNS name whose records list the nodes.": "其记录列出各节点的 DNS 名称。",
-  "Transport between nodes: TCP over IPv4, TCP over IPv6, or TLS. All nodes of a cluster need the same.":
-    "节点间的传输方式：IPv4 TCP、IPv6 TCP 或 TLS。集群内必须一致。",
+  "Transport between nodes: IPv4 or IPv6 with keys that the nodes make, or TLS with your certificates. All nodes of a cluster need the same.":
+    "节点之间的传输方式：IPv4 或 IPv6（使用节点自行生成的密钥），或使用你的证书的 TLS。集群的所有节点必须一致。",
   "Part before `@` of the node names that are made from the records.": "由记录生成的节点名中 `@` 之前的部分。",
   "Type of the DNS records.": "DNS 记录类型。",
   "URLs of the etcd servers, separated by commas.": "etcd 服务器的 URL，以逗号分隔。",
@@ -82,8 +82,8 @@ export const descriptions = {
   "Name of this node, `Name@Host`. Host is an address or a host name that the other nodes can reach. The name cannot change while the node is a member of a cluster.":
     "本节点名称 `Name@Host`。Host 是其他节点可访问的地址或主机名。节点属于集群期间不能改名。",
   "File of Erlang terms that names the certificates for TLS between nodes.": "指定节点间 TLS 证书的 Erlang 项式文件。",
-  "Secret that the nodes of a cluster share. Nodes never send it; they prove that they know it.":
-    "集群节点共享的密钥。节点从不发送它，只证明自己知道它。",
+  "Secret that the nodes of a cluster share. Each node that proves it may join. Without it, or with `emqxsecretcookie`, the cluster makes its own secret, and new nodes need `cluster invite` once it has a login.":
+    "集群各节点共用的密钥，能证明它的节点都可以加入。未设置或为 `emqxsecretcookie` 时，集群自行生成密钥；集群有了登录方式之后，新节点需要 `cluster invite`。",
   "Additional cookies that peers may have, separated by commas. They allow a change of the cookie node by node.":
     "额外接受的 cookie，以逗号分隔。用于逐个节点更换 cookie。",
   "File with at least 32 random bytes, the same on all nodes. With it, built-in users need no slow hash after a restart or on another node. Keep it apart from data and backups: with both, passwords can be guessed quickly.":
@@ -106,7 +106,8 @@ export const descriptions = {
   "Number of threads that serve clients; 0 is one for each core.": "服务客户端的线程数；0 表示每核一个。",
   "Interval of the backups in `data/backup`, such as `1d`.": "备份到 `data/backup` 的间隔，如 `1d`。",
   "Number of these backups that are kept.": "保留的定时备份数量。",
-  "Address on which this node listens for its peers.": "本节点监听其他节点的地址。",
+  "Address on which this node listens for its peers. Without this line: all addresses, or only a loopback address in `node.name`.":
+    "本节点监听其他节点的地址。未设置时为所有地址；`node.name` 为回环地址时只监听该地址。",
   "First port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的起始端口。",
   "Last port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的结束端口。",
   "Destination of log messages. A node in the background (`emqx start`) has no console and writes to files.":
@@ -1105,6 +1106,8 @@ export const descriptions = {
   "Returns how much a joining node has received so far.": "返回正在加入的节点目前已接收的数据量。",
   "Leaves the cluster.": "离开集群。",
   "Removes another member permanently. Fields: node.": "永久移除另一成员。字段：node。",
+  "Lets a node without the secret of the cluster join once, within a day, from the address of its name. Fields: node.":
+    "允许没有集群密钥的节点在一天之内从其名字的地址加入一次。字段：node。",
   "Merges the sides of a partition if autoheal is off.": "autoheal 关闭时合并网络分区。",
   "Returns the state of automatic discovery.": "返回自动发现的状态。",
   "Switches automatic discovery on or off. Fields: enabled.": "开启或关闭自动发现。字段：enabled。",

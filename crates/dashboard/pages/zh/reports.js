@@ -539,11 +539,17 @@ export const reports = {
   "a node answers": "有节点响应",
   "a node answers, version {version}": "有节点响应，版本 {version}",
   "both use TLS": "双方都使用 TLS",
-  "neither uses TLS": "双方都不使用 TLS",
+  "the nodes make their own keys": "节点自行生成密钥",
+  "none until it is upgraded": "升级之前没有",
   "each trusts the other's certificate": "双方互相信任证书",
   "none needed": "不需要",
   "the two have a version of the protocol in common": "双方有共同的协议版本",
-  "the cookies fit": "cookie 一致",
+  "it admits this node": "对方接纳本节点",
+  "it has not invited this node": "对方没有邀请本节点",
+  "this node has not invited it": "本节点没有邀请对方",
+  "run `emqx_ctl cluster invite {joiner}` on {member}, and connect from the address of that name":
+    "请在 {member} 上执行 `emqx_ctl cluster invite {joiner}`，并从该名字的地址连接",
+  "It lacks the secret of the cluster, and has not invited this node.": "它没有集群的密钥，也没有邀请本节点。",
   "it is {name}@{host}": "对方是 {name}@{host}",
   "the clocks are {n} s apart": "时钟相差 {n} 秒",
   "let both machines keep their time by NTP; the later write wins, by these clocks":
@@ -669,10 +675,6 @@ export const reports = {
 
   // The security report.
   "{+text}. Remedy: {+remedy}": "{+text}。解决办法：{+remedy}",
-  "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the cluster":
-    "{key} 仍是出厂 cookie，而集群端口监听在 {address}。任何能访问该端口的人都可以加入集群",
-  "choose a random cookie, or set node.dist_use_interface = 127.0.0.1 for a single node":
-    "请使用随机的 cookie；单节点可设置 node.dist_use_interface = 127.0.0.1",
   "change auth.jwt.secret": "请修改 auth.jwt.secret",
   "change management.default_application.secret": "请修改 management.default_application.secret",
   "dashboard user": "Dashboard 用户",
@@ -724,9 +726,6 @@ export const reports = {
   "the traffic is not encrypted": "流量未加密",
   "use a listener with TLS, and remove this one or bind it to 127.0.0.1":
     "请使用 TLS 监听器，并删除此监听器或将其绑定到 127.0.0.1",
-  "in node.ssl_dist_optfile, give both sides verify_peer and the server fail_if_no_peer_cert":
-    "请在 node.ssl_dist_optfile 中为双方设置 verify_peer，并为服务端设置 fail_if_no_peer_cert",
-  "the nodes do not verify each other's certificates": "节点之间不验证对方的证书",
   "{name} is not in effect, as the rules of {file} come first and decide everything":
     "{name} 未生效，因为 {file} 的规则排在前面并决定了一切",
   "change the order, or remove the last rule of that file": "请调整顺序，或删除该文件的最后一条规则",

@@ -2,14 +2,33 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsRawFd, RawFd};
+use std::sync::Arc;
 
-use rustls::Connection;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::{ClientConfig, Connection, ServerConfig};
 
+use super::{TlsError, TlsFiles, client_config};
 use crate::socket::Socket;
 use crate::wire::retry_on_interrupt;
 
 /// Maximum bytes of plain text that TLS buffers. The link limits its own queue.
 const WAITING_BYTES_MAX: usize = 64 << 10;
+
+/// Returns both sides of TLS 1.3 with a new key that nobody verifies. The nodes bind their proofs to the channel instead.
+pub fn self_made_configs() -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), TlsError> {
+    let made = rcgen::generate_simple_self_signed(Vec::new()).map_err(TlsError::config)?;
+    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let cipher_suites = vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256];
+    let provider = CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() };
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(TlsError::config)?
+        .with_no_client_auth();
+    let mut server = builder.with_single_cert(vec![made.cert.der().clone()], key.into()).map_err(TlsError::config)?;
+    server.send_tls13_tickets = 0;
+    Ok((Arc::new(server), client_config(&TlsFiles::default())?))
+}
 
 pub struct LinkTls {
     socket: Socket,

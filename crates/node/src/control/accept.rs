@@ -11,6 +11,7 @@ use platform::Clock;
 use tokio::task::JoinHandle;
 
 use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
+use super::gate::Gate;
 use super::message::{ControlHandle, ControlMessage};
 use super::probe;
 use crate::shard::message::OutgoingLaneConnection;
@@ -46,11 +47,11 @@ pub async fn accept_peers(
         {
             oldest.abort();
         }
-        let (settings, local, clock, control, discovery) =
-            (settings.clone(), local.clone(), clock.clone(), control.clone(), discovery.clone());
+        let (settings, local, clock) = (settings.clone(), local.clone(), clock.clone());
+        let gate = Gate { control: control.clone(), discovery: discovery.clone() };
         handshakes.push_back(platform::task::spawn_local(async move {
-            if let Some(message) = handshake_incoming(tcp, &settings, local(), clock, &discovery, &control).await {
-                control.sender.send(message);
+            if let Some(message) = handshake_incoming(tcp, &settings, local(), clock, &gate).await {
+                gate.control.sender.send(message);
             }
         }));
     }
@@ -63,10 +64,9 @@ async fn handshake_incoming(
     settings: &BusSettings,
     local: HandshakeIdentity,
     clock: Arc<Clock>,
-    discovery: &DiscoveryHandle,
-    control: &ControlHandle,
+    gate: &Gate,
 ) -> Option<ControlMessage> {
-    let from = tcp.peer_addr().ok();
+    let (from, Gate { control, discovery }) = (tcp.peer_addr().ok()?, gate);
     set_socket_options(&tcp);
     let tcp = mio::net::TcpStream::from_std(tcp.into_std().ok()?);
     let wire = match settings.tls_server_config() {
@@ -79,11 +79,11 @@ async fn handshake_incoming(
     };
     let own = local.id;
     let handshake = Handshake::accept(local.clone(), platform::random::bytes(), clock.cluster_now());
-    let PeerConnection { peer, wire, rest } =
-        match run_handshake(wire, handshake, Vec::new(), &settings.old_nodes).await {
+    let PeerConnection { peer, address, wire, rest } =
+        match run_handshake(wire, from.ip(), handshake, Vec::new(), Some(gate), &settings.old_nodes).await {
             Ok(connection) => connection,
             Err(cause) => {
-                tracing::info!(?from, %cause, "a connection to the cluster port was refused");
+                tracing::info!(%from, %cause, "a connection to the cluster port was refused");
                 return None;
             }
         };
@@ -106,7 +106,7 @@ async fn handshake_incoming(
                 discovery.start_round();
             }
             probe::answer_probe(
-                PeerConnection { peer, wire, rest },
+                PeerConnection { peer, address, wire, rest },
                 settings.clone(),
                 local,
                 clock,

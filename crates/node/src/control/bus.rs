@@ -1,18 +1,20 @@
 //! Connections between nodes: their settings, their sockets, and the handshake that authenticates both sides.
 
 use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use cluster::Cause;
-use cluster::bus::handshake::{Handshake, HandshakeProgress, Peer};
+use cluster::bus::handshake::{Handshake, HandshakeProgress, Peer, Trust};
 use config::ssl_dist;
 use net::tls::expiry::Expiry;
 use net::tls::installation::Certificate;
 use net::tls::{self, TlsFiles};
 use net::wire::Wire;
 
+use super::gate::Gate;
 use super::old_nodes::OldNodes;
 use super::wire::AsyncWire;
 
@@ -26,9 +28,10 @@ pub struct BusSettings {
     pub ipv6: bool,
     /// Port of epmd on every host, in epmd mode. Otherwise the number in a node's name determines its port.
     pub epmd: Option<u16>,
-    /// With TLS: the path of the file that lists the certificates, and the base directory for relative paths in that file.
+    /// With the certificates of an operator: the path of the file that lists the certificates, and the base directory for relative paths in that file.
     pub tls: Option<(PathBuf, PathBuf)>,
-    /// The cookie of this node, followed by additional cookies that are accepted from peers.
+    /// The cookie of this node, followed by additional cookies that are accepted from peers. A node without a cookie has
+    /// [`cluster::bus::handshake::NO_COOKIE`] in its place.
     pub cookies: Vec<Vec<u8>>,
     /// The nodes that handshakes have refused because of their release.
     pub old_nodes: OldNodes,
@@ -93,6 +96,7 @@ fn tls_files(side: &ssl_dist::DistTlsOptions) -> TlsFiles {
 /// A connection to a peer whose handshake has succeeded.
 pub struct PeerConnection {
     pub peer: Peer,
+    pub address: IpAddr,
     pub wire: Wire,
     /// Bytes that were received after the end of the handshake.
     pub rest: Vec<u8>,
@@ -109,68 +113,17 @@ pub(super) fn set_socket_options(tcp: &tokio::net::TcpStream) {
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
 }
 
-/// Runs a handshake until it ends or times out. `out` holds the first bytes to send.
+/// Runs a handshake until it ends or times out. The dialling side has its first bytes in `out`, and the accepting side a `gate`.
 pub(super) async fn run_handshake(
     wire: Wire,
+    address: IpAddr,
     mut handshake: Handshake,
-    mut out: Vec<u8>,
+    out: Vec<u8>,
+    gate: Option<&Gate>,
     old_nodes: &OldNodes,
 ) -> Result<PeerConnection, Cause> {
     let limit = Duration::from_millis(cluster::bus::handshake::TIME_LIMIT);
-    let running = async {
-        let encrypted = wire.is_tls();
-        let broken = |e: io::Error| {
-            if encrypted && e.kind() == io::ErrorKind::InvalidData { Cause::BadCertificate } else { Cause::Closed }
-        };
-        let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
-        let mut buffer = [0; 4096];
-        let mut end = None;
-        loop {
-            while !out.is_empty() {
-                match wire.try_write(&out) {
-                    Ok(count) => drop(out.drain(..count)),
-                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
-                    Err(e) => return Err(broken(e)),
-                }
-            }
-            let pushed = wire.try_flush().map_err(broken)?;
-            // Flush the last message, even if it is a refusal, before ending the handshake.
-            if out.is_empty()
-                && pushed
-                && let Some(end) = end.take()
-            {
-                return match end {
-                    Ok((peer, rest)) => Ok(PeerConnection { peer, wire: wire.into_wire(), rest }),
-                    Err(cause) => Err(cause),
-                };
-            }
-            if end.is_none() {
-                match wire.try_read(&mut buffer) {
-                    Ok(0) => return Err(Cause::Closed),
-                    Ok(count) => {
-                        // Data can only be read after the TLS handshake is complete, so the keying material is available
-                        // now.
-                        if let Some(material) = wire.keying_material() {
-                            handshake.bind_to_tls_channel(&material);
-                        } else if encrypted {
-                            return Err(Cause::BadCertificate);
-                        }
-                        match handshake.receive(&buffer[..count], &mut out) {
-                            HandshakeProgress::More => {}
-                            HandshakeProgress::Done { peer, used } => {
-                                end = Some(Ok((peer, buffer[used..count].to_vec())))
-                            }
-                            HandshakeProgress::Close(cause) => end = Some(Err(cause)),
-                        }
-                        continue;
-                    }
-                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                    Err(e) => return Err(broken(e)),
-                }
-            }
-            wire.ready(!out.is_empty() || !pushed).await.map_err(|_| Cause::Closed)?;
-        }
-    };
+    let running = exchange(wire, address.to_canonical(), &mut handshake, out, gate);
     let result = tokio::time::timeout(limit, running).await.unwrap_or(Err(Cause::TimedOut));
     if let Some(name) = handshake.refused_old_peer() {
         old_nodes.record(name);
@@ -178,4 +131,71 @@ pub(super) async fn run_handshake(
         old_nodes.forget(&connection.peer.name);
     }
     result
+}
+
+async fn exchange(
+    wire: Wire,
+    address: IpAddr,
+    handshake: &mut Handshake,
+    mut out: Vec<u8>,
+    gate: Option<&Gate>,
+) -> Result<PeerConnection, Cause> {
+    let has_certificates = wire.is_tls();
+    let broken = |e: io::Error| match e.kind() {
+        io::ErrorKind::InvalidData if has_certificates => Cause::BadCertificate,
+        _ => Cause::Closed,
+    };
+    let (mut wire, mut buffer) = (AsyncWire::new(wire).map_err(broken)?, [0; 4096]);
+    let end = loop {
+        wire.write_all(&std::mem::take(&mut out)).await.map_err(broken)?;
+        let read = wire.try_read(&mut buffer);
+        // A read also advances TLS, which has keying material before its first data.
+        if let Some(material) = wire.keying_material() {
+            handshake.bind_to_tls_channel(&material, &mut out);
+        } else if has_certificates && matches!(read, Ok(1..)) {
+            return Err(Cause::BadCertificate);
+        }
+        match read {
+            Ok(0) => return Err(Cause::Closed),
+            Ok(count) => match handshake.receive(&buffer[..count], &mut out) {
+                HandshakeProgress::More => {}
+                HandshakeProgress::Encrypt => {
+                    wire.write_all(&std::mem::take(&mut out)).await.map_err(broken)?;
+                    wire = AsyncWire::new(start_tls(wire.into_wire(), gate.is_some())?).map_err(broken)?;
+                }
+                HandshakeProgress::Done { mut peer, used } => {
+                    if let Some(gate) = gate.filter(|_| peer.trust == Trust::Guest)
+                        && let Err(cause) = gate.check_caller(&mut peer, address).await
+                    {
+                        out = Handshake::refusal(cause);
+                        break Err(cause);
+                    }
+                    break Ok((peer, buffer[used..count].to_vec()));
+                }
+                HandshakeProgress::Close(cause) => break Err(cause),
+            },
+            Err(e) if e.kind() != io::ErrorKind::WouldBlock => return Err(broken(e)),
+            Err(_) if out.is_empty() => {
+                let is_flushed = wire.try_flush().map_err(broken)?;
+                wire.ready(!is_flushed).await.map_err(broken)?;
+            }
+            Err(_) => {}
+        }
+    };
+    // The last message goes out also if it is a refusal.
+    wire.write_all(&out).await.map_err(broken)?;
+    end.map(|(peer, rest)| PeerConnection { peer, address, wire: wire.into_wire(), rest })
+}
+
+/// Starts TLS on a plain connection, with a key that lives as long as this process (ADR 0160).
+fn start_tls(wire: Wire, is_server: bool) -> Result<Wire, Cause> {
+    static CONFIGS: LazyLock<Option<(Arc<rustls::ServerConfig>, Arc<rustls::ClientConfig>)>> = LazyLock::new(|| {
+        tls::self_made_configs().inspect_err(|error| tracing::error!(%error, "TLS between nodes cannot be used")).ok()
+    });
+    let (Wire::Plain(socket), Some((server, client))) = (wire, CONFIGS.clone()) else { return Err(Cause::Closed) };
+    let wire = match is_server {
+        true => Wire::accept_link_tls(socket, server),
+        false => Wire::connect_link_tls(socket, client, IpAddr::V4(Ipv4Addr::UNSPECIFIED).into()),
+    };
+    wire.map_err(|_| Cause::Closed)
 }

@@ -29,6 +29,7 @@ impl Control {
                 self.machine.driver_mut().commands.insert(id, reply);
                 self.machine.input(|node, now, fx| node.run_command(id, command, now, fx));
             }
+            ControlCommand::Admission { peer, is_near, reply } => send_reply(reply, self.admission_of(&peer, is_near)),
             ControlCommand::DiscoveryState(reply) => {
                 let status = self.machine.node.status();
                 let is_removed = |it: &&Member| matches!(it.state, State::Left | State::ForcedOut);

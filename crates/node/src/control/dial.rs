@@ -5,14 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, NO_COOKIE};
 use cluster::{Cause, DialId, NodeId, NodeName};
 use net::wire::Wire;
 use parking_lot::RwLock;
 use platform::Clock;
 use rustls::pki_types::ServerName;
+use tokio::net::TcpSocket;
 
 use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
+use super::gate::Gate;
 use super::message::ControlMessage;
 use crate::shard::message::OutgoingLaneConnection;
 
@@ -26,6 +28,7 @@ pub struct Dialer {
     /// This node as it presents itself in handshakes; `None` before it has an identity.
     pub local: Arc<RwLock<Option<HandshakeIdentity>>>,
     pub clock: Arc<Clock>,
+    pub(super) gate: Gate,
 }
 
 impl Dialer {
@@ -37,9 +40,13 @@ impl Dialer {
         self.local.read().clone().ok_or(Cause::Closed)
     }
 
-    /// Connects to the node of that name.
+    /// Connects to the node of that name, which must have proved a cookie or be admitted.
     pub(super) async fn dial(&self, name: NodeName, purpose: ConnectionPurpose) -> Result<PeerConnection, Cause> {
-        dial(&self.bus, self.local_identity()?, name, purpose, &self.clock).await
+        let mut made = dial(&self.bus, self.local_identity()?, name.clone(), purpose, &self.clock).await?;
+        if made.peer.name != name {
+            return Err(Cause::NameMismatch);
+        }
+        self.gate.check_dialled(&mut made.peer, made.address).await.map(|()| made)
     }
 
     /// Connects to a node at an address that is known already.
@@ -50,7 +57,7 @@ impl Dialer {
         purpose: ConnectionPurpose,
     ) -> Result<PeerConnection, Cause> {
         let local = self.local_identity()?;
-        let tcp = connect(address).await?;
+        let tcp = connect(address, &local).await?;
         handshake_outgoing(&self.bus, local, name, tcp, purpose, &self.clock).await
     }
 
@@ -64,7 +71,9 @@ impl Dialer {
             Err(cause) => Err(cause),
         };
         match dialled {
-            Ok(PeerConnection { peer, wire, rest }) => {
+            Ok(PeerConnection { mut peer, address, wire, rest }) => {
+                // A peer that is not admitted stays a guest.
+                let _ = self.gate.check_dialled(&mut peer, address).await;
                 ControlMessage::LinkUp { dial: Some(dial_id), own, peer: Box::new(peer), wire: Box::new(wire), rest }
             }
             Err(cause) => ControlMessage::DialFailed { dial: dial_id, cause },
@@ -75,7 +84,7 @@ impl Dialer {
     pub(super) async fn dial_lane(self, node: NodeId, name: NodeName, shard: usize) -> ControlMessage {
         let dialled = self.dial(name, ConnectionPurpose::Data(shard as u16)).await;
         let made = dialled.ok().filter(|connection| connection.peer.id == node);
-        let made = made.map(|PeerConnection { peer, wire, rest }| {
+        let made = made.map(|PeerConnection { peer, wire, rest, .. }| {
             Box::new(OutgoingLaneConnection { incarnation: peer.incarnation, wire, rest })
         });
         ControlMessage::LaneOut { node, shard, made }
@@ -84,10 +93,8 @@ impl Dialer {
     /// Makes the connection for a data lane of a peer that cannot connect to this node. `None` if this node cannot connect
     /// either.
     pub(super) async fn dial_reverse_lane(self, name: NodeName, lane: u16) -> Option<ControlMessage> {
-        let local = self.local_identity().ok()?;
-        let own = local.id;
-        let dialled = dial(&self.bus, local, name, ConnectionPurpose::Reverse(lane), &self.clock).await;
-        let PeerConnection { peer, wire, rest } = dialled.ok()?;
+        let own = self.local_identity().ok()?.id;
+        let PeerConnection { peer, wire, rest, .. } = self.dial(name, ConnectionPurpose::Reverse(lane)).await.ok()?;
         Some(ControlMessage::LaneIn { own, peer: Box::new(peer), lane, wire: Box::new(wire), rest })
     }
 }
@@ -103,7 +110,7 @@ pub(super) async fn dial(
     let mut tcp = Err(Cause::TimedOut);
     for ip in resolve(name.host(), settings).await? {
         tcp = match lookup_peer_port(settings, ip, &name).await {
-            Ok(port) => connect(SocketAddr::new(ip, port)).await,
+            Ok(port) => connect(SocketAddr::new(ip, port), &local).await,
             Err(cause) => Err(cause),
         };
         if tcp.is_ok() {
@@ -125,10 +132,11 @@ async fn handshake_outgoing(
     purpose: ConnectionPurpose,
     clock: &Clock,
 ) -> Result<PeerConnection, Cause> {
+    let address = tcp.peer_addr().map_err(|_| Cause::Closed)?.ip();
     let wire = wrap_in_tls_if_enabled(settings, tcp, &name)?;
     let mut out = Vec::new();
     let handshake = Handshake::dial(local, name, purpose, platform::random::bytes(), clock.cluster_now(), &mut out);
-    run_handshake(wire, handshake, out, &settings.old_nodes).await
+    run_handshake(wire, address, handshake, out, None, &settings.old_nodes).await
 }
 
 /// Returns the port on which a node listens for peers.
@@ -154,8 +162,16 @@ async fn resolve(host: &str, settings: &BusSettings) -> Result<Vec<IpAddr>, Caus
     if found.is_empty() { Err(Cause::TimedOut) } else { Ok(found) }
 }
 
-async fn connect(address: SocketAddr) -> Result<mio::net::TcpStream, Cause> {
-    let connecting = tokio::time::timeout(CONNECT_LIMIT, tokio::net::TcpStream::connect(address));
+async fn connect(address: SocketAddr, local: &HandshakeIdentity) -> Result<mio::net::TcpStream, Cause> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let socket = socket.map_err(|_| Cause::TimedOut)?;
+    // Without a cookie the address may have to vouch for the name, and the kernel may choose another address of this host.
+    let own = local.name.host().parse::<IpAddr>().ok().filter(|own| !own.is_loopback() && !address.ip().is_loopback());
+    if let Some(own) = own.filter(|_| local.cookies.iter().any(|cookie| cookie == NO_COOKIE)) {
+        // This fails behind a NAT, which then sets the address.
+        let _ = socket.bind(SocketAddr::new(own, 0));
+    }
+    let connecting = tokio::time::timeout(CONNECT_LIMIT, socket.connect(address));
     let tcp = match connecting.await {
         Ok(Ok(tcp)) => tcp,
         Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => return Err(Cause::NodeDown),

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use broker::routing::routes::{Change, Interest};
-use cluster::bus::handshake::HandshakeIdentity;
-use cluster::{CommandId, Identity, IncomingRequest, MapId, Outcome, RankFactors, Records};
+use cluster::bus::handshake::{ENCRYPTS, HandshakeIdentity, NO_COOKIE};
+use cluster::{CommandId, Identity, IncomingRequest, Machine, MapId, Outcome, RankFactors, Records};
 use control::wire_ids::CAPABILITIES;
 use control::{Effect, HandoffStatus, RouteVersions};
 use discovery::DiscoveryHandle;
@@ -40,17 +40,24 @@ pub(super) struct ControlIo {
 
 impl ControlIo {
     /// Sets the identity of this node in handshakes and stamps.
-    pub(super) fn set_identity(&self, identity: &Identity) {
-        self.shared.clock.set_node(identity.id);
-        *self.dialer.local.write() = Some(HandshakeIdentity {
-            id: identity.id,
-            name: identity.name.clone(),
-            incarnation: identity.incarnation,
-            cluster: identity.cluster,
-            cookies: self.dialer.bus.cookies.clone(),
-            capabilities: CAPABILITIES,
-            standing: RankFactors { is_blank: true, ..RankFactors::default() },
-        });
+    pub(super) fn set_identity(&self, node: &Machine) {
+        let Identity { id, name, incarnation, cluster } = node.identity();
+        self.shared.clock.set_node(id);
+        let (cookies, capabilities) = (Vec::new(), CAPABILITIES | ENCRYPTS);
+        let standing = RankFactors { is_blank: true, ..RankFactors::default() };
+        *self.dialer.local.write() =
+            Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities, standing });
+        self.set_secret(node);
+    }
+
+    /// Sets the cookies of this node's handshakes, and the key that all members share.
+    pub(super) fn set_secret(&self, node: &Machine) {
+        if let Some(local) = self.dialer.local.write().as_mut() {
+            local.set_cookies(&self.dialer.bus.cookies, node.secret());
+            if let Some(shared) = local.cookies.first().filter(|cookie| *cookie != NO_COOKIE) {
+                self.shared.access_control.set_cluster_key(shared);
+            }
+        }
     }
 
     /// Sets the factors of the cluster's rank that this node presents in handshakes.

@@ -49,7 +49,8 @@ impl Control {
             self.shared.watchers.notify(NodeEvent::MembersChanged);
         }
         match event {
-            Event::Identity => self.io().set_identity(&self.machine.node.identity()),
+            Event::Identity => self.io().set_identity(&self.machine.node),
+            Event::Secret => self.io().set_secret(&self.machine.node),
             Event::Partition(names) => {
                 let first = names.first().map(ToString::to_string).unwrap_or_default();
                 let message = format!("Partition occurs at node {first}");
@@ -113,6 +114,10 @@ fn log_cluster_event(event: &Event) {
         Event::Repair { node, table } => {
             tracing::warn!(%node, table = table.0, "the copy of a member's table differs and is fetched again");
         }
+        Event::Secret => {
+            tracing::warn!(target: NOTICE, "the upgrade has ended, and the cluster has a secret of its own")
+        }
+        Event::NotInvited(name) => super::gate::log_refusal(name, None),
         Event::FurtherCookie(peer) => {
             tracing::info!(node = %peer.name, "a peer was accepted by a further cookie");
         }

@@ -45,6 +45,7 @@ fn disconnection_reason(link: &MemberLink) -> Option<&'static str> {
     }
     Some(match (link.failure, link.down) {
         (Some(Cause::BadCookie), _) => "Its cookie is another one (node.cookie).",
+        (Some(Cause::NotInvited), _) => "It lacks the secret of the cluster, and has not invited this node.",
         (Some(Cause::BadCertificate), _) => {
             "TLS fails: one of the two nodes does not accept the certificate of the other."
         }

@@ -60,6 +60,12 @@ pub enum ControlCommand {
     },
     /// Runs a membership command such as join, leave or heal. The reply is sent when the command has finished.
     Cluster(Command, Reply<Outcome>),
+    /// Decides about a peer that has proved nothing. See [`cluster::Circumstances::is_near`].
+    Admission {
+        peer: Box<Peer>,
+        is_near: bool,
+        reply: Reply<cluster::Admission>,
+    },
     /// The state that discovery needs to begin a round.
     DiscoveryState(Reply<discovery::NodeState>),
     /// Returns whether automatic discovery is switched on or off.

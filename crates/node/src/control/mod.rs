@@ -11,6 +11,7 @@ mod dial;
 mod discoverable;
 mod driver;
 mod events;
+mod gate;
 mod lane_alarms;
 mod links;
 mod member_alarms;
@@ -109,7 +110,8 @@ impl Control {
         let member_alarms = MemberAlarms::new(&setup, shared.clock.now().0);
         let data = data::NodeData::new(&shared, parts.access, parts.registrations, parts.data_dir);
         let (local, links, commands, api_requests) = Default::default();
-        let (dialer, started) = (Dialer { bus, local, clock: shared.clock.clone() }, Instant::now());
+        let gate = gate::Gate { control: shared.control.clone(), discovery: discovery.clone() };
+        let (dialer, started) = (Dialer { bus, local, clock: shared.clock.clone(), gate }, Instant::now());
         let io = ControlIo {
             shared: shared.clone(),
             shards,
@@ -125,7 +127,7 @@ impl Control {
         let mut machine =
             control::Control::new(setup, count, io).map_err(|error| format!("{name} cannot start: {error}"))?;
         parts.loaded.iter().for_each(|stamp| machine.node.observe_stamp(*stamp));
-        machine.driver().set_identity(&machine.node.identity());
+        machine.driver().set_identity(&machine.node);
         let mut control = Control {
             machine,
             command_serial: 0,

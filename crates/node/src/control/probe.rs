@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::bus::handshake::{ConnectionPurpose, HandshakeIdentity, MAGIC, Peer};
+use cluster::bus::handshake::{ConnectionPurpose, ENCRYPTS, HandshakeIdentity, MAGIC, Peer};
 use cluster::{Cause, NodeName};
 use discovery::{DiscoveryHandle, JoinFacts, JoinPolicy};
 use platform::Clock;
@@ -50,8 +50,7 @@ impl Dialer {
     /// # Errors
     /// Fails if no node with that name answers.
     pub async fn probe_identity(&self, name: NodeName) -> Result<Peer, Cause> {
-        let peer = self.dial(name.clone(), ConnectionPurpose::Probe).await?.peer;
-        if peer.name == name { Ok(peer) } else { Err(Cause::NameMismatch) }
+        self.dial(name, ConnectionPurpose::Probe).await.map(|made| made.peer)
     }
 
     /// See [`discovery::Node::introduce`].
@@ -64,8 +63,8 @@ impl Dialer {
         Some(facts)
     }
 
-    /// Sends one probe request to the node at an address. Returns the node's name and its answer.
-    async fn send_probe(&self, address: SocketAddr, name: &str, query: u8) -> Result<(String, ProbeAnswer), Cause> {
+    /// Sends one probe request to the node at an address. Returns the node and its answer.
+    async fn send_probe(&self, address: SocketAddr, name: &str, query: u8) -> Result<(Peer, ProbeAnswer), Cause> {
         let name = NodeName::parse(name).map_err(|_| Cause::NameMismatch)?;
         ask(self.dial_address(address, name, ConnectionPurpose::Probe).await?, query).await
     }
@@ -74,6 +73,7 @@ impl Dialer {
     async fn diagnose_probe_failure(&self, cause: Cause, address: SocketAddr) -> ProbeError {
         match cause {
             Cause::BadCookie => ProbeError::Cookie,
+            Cause::NotInvited => ProbeError::NotInvited,
             Cause::IncompatibleVersion => ProbeError::Version(0..=0),
             Cause::NameMismatch => ProbeError::Name("by another name".into()),
             Cause::BadCertificate | Cause::NotAPeer | Cause::Closed => {
@@ -96,10 +96,11 @@ impl Dialer {
 impl Probe for Dialer {
     async fn handshake(&self, address: SocketAddr, name: &str) -> Result<PeerInfo, ProbeError> {
         let before = Clock::epoch().0;
-        let (is, facts) = match self.send_probe(address, name, ASK_FACTS).await {
+        let (peer, facts) = match self.send_probe(address, name, ASK_FACTS).await {
             Ok(answer) => answer,
             Err(cause) => return Err(self.diagnose_probe_failure(cause, address).await),
         };
+        let is = peer.name.to_string();
         if is != name {
             return Err(ProbeError::Name(is));
         }
@@ -109,6 +110,7 @@ impl Probe for Dialer {
             version: facts.version,
             clock_ms: facts.clock_ms,
             own_clock_ms,
+            makes_keys: peer.capabilities & ENCRYPTS != 0,
             certificate_until_ms: facts.certificate_until_ms,
         })
     }
@@ -122,15 +124,15 @@ impl Probe for Dialer {
     }
 }
 
-async fn ask(PeerConnection { peer, wire, rest }: PeerConnection, query: u8) -> Result<(String, ProbeAnswer), Cause> {
+async fn ask(PeerConnection { peer, wire, rest, .. }: PeerConnection, query: u8) -> Result<(Peer, ProbeAnswer), Cause> {
     let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
     let answer = tokio::time::timeout(ANSWER_LIMIT, async {
-        write_and_flush(&mut wire, &[query]).await?;
+        wire.write_all(&[query]).await?;
         read_to_end(&mut wire, rest).await
     });
     let answer = answer.await.map_err(|_| Cause::TimedOut)?.map_err(|_| Cause::Closed)?;
     let facts = serde_json::from_slice(&answer).map_err(|_| Cause::IncompatibleVersion)?;
-    Ok((peer.name.to_string(), facts))
+    Ok((peer, facts))
 }
 
 /// Answers the request of a probe.
@@ -142,7 +144,7 @@ pub(super) async fn answer_probe(
     discovery: &DiscoveryHandle,
     control: &ControlHandle,
 ) {
-    let PeerConnection { peer: caller, wire, rest } = connection;
+    let PeerConnection { peer: caller, wire, rest, .. } = connection;
     let Ok(mut wire) = AsyncWire::new(wire) else { return };
     let mut query = rest.first().copied();
     let served = tokio::time::timeout(ANSWER_LIMIT, async {
@@ -170,7 +172,7 @@ pub(super) async fn answer_probe(
             certificate_until_ms: settings.certificate().map(|certificate| certificate.not_after),
             trouble,
         };
-        write_and_flush(&mut wire, &serde_json::to_vec(&facts).unwrap_or_default()).await
+        wire.write_all(&serde_json::to_vec(&facts).unwrap_or_default()).await
     });
     // Ignore errors: the caller has its own timeout and reports a missing answer itself.
     let _ = served.await;
@@ -232,26 +234,6 @@ fn tls_hello() -> Option<Vec<u8>> {
 /// Returns an invalid cluster handshake message, to which a node without TLS replies with a recognizable refusal.
 fn invalid_hello() -> Vec<u8> {
     [&MAGIC[..], &[0, 1, 1]].concat()
-}
-
-async fn write_and_flush(wire: &mut AsyncWire, mut bytes: &[u8]) -> io::Result<()> {
-    loop {
-        if bytes.is_empty() {
-            if wire.try_flush()? {
-                return Ok(());
-            }
-        } else {
-            match wire.try_write(bytes) {
-                Ok(count) => {
-                    bytes = &bytes[count..];
-                    continue;
-                }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) => return Err(e),
-            }
-        }
-        wire.ready(true).await?;
-    }
 }
 
 /// Reads until the other side closes the connection. `all` are the bytes that were read already.

@@ -47,6 +47,21 @@ impl AsyncWire {
         self.0.get_ref().keying_material()
     }
 
+    /// Writes these bytes, and all that TLS has buffered.
+    pub async fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match self.try_write(bytes) {
+                Ok(count) => bytes = &bytes[count..],
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.ready(true).await?,
+                Err(e) => return Err(e),
+            }
+        }
+        while !self.try_flush()? {
+            self.ready(true).await?;
+        }
+        Ok(())
+    }
+
     /// Writes the bytes that are still in the TLS buffer. Returns `true` if none are left.
     pub fn try_flush(&mut self) -> io::Result<bool> {
         self.0.get_mut().flush_unsent()

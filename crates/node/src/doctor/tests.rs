@@ -52,6 +52,7 @@ fn good() -> PeerInfo {
         version: "1.2.3".into(),
         clock_ms: 1_500,
         own_clock_ms: 1_000,
+        makes_keys: true,
         certificate_until_ms: None,
     }
 }
@@ -88,6 +89,7 @@ async fn a_failed_step_is_named_and_the_following_steps_are_skipped() {
         (ProbeError::OnlyWeUseTls, "Wrong tls: this node uses TLS, it does not"),
         (ProbeError::Certificate("unknown issuer".into()), "Wrong certificate: unknown issuer"),
         (ProbeError::Version(4..=5), "Wrong version: it speaks versions 4 to 5 of the protocol, this node 1 to 2"),
+        (ProbeError::NotInvited, "Wrong cookie: it has not invited this node"),
         (ProbeError::Cookie, "Wrong cookie: the cookies differ"),
         (ProbeError::Name("b@h".into()), "Wrong name: the node there is called b@h"),
     ];

@@ -16,7 +16,7 @@ use super::{
     Installation, NOT_RUNNING_YET, PRODUCT, RunNodeFn, StartError, StartupReporter, VERSION, full_disk, texts,
 };
 use crate::stop_progress::{self, ProgressReader};
-use config::{SHIPPED_COOKIE, Settings, shipped};
+use config::{Settings, shipped};
 
 /// The hidden command that starts the background process of the node.
 pub(super) const SERVE: &str = "__serve";
@@ -182,10 +182,6 @@ pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn, ready: 
 
 /// Prints warnings on standard error before the node runs.
 fn print_warnings(settings: &Settings) {
-    // `flockmq` leaves this to the security report, which knows whether other machines reach the port.
-    if settings.node.cookie.reveal() == SHIPPED_COOKIE && !settings.layers.environment.prefers_loopback {
-        super::warn(&texts::default_cookie_warning(&settings.root));
-    }
     if let Some(text) = texts::ulimit_warning(raise_open_file_limit()) {
         super::warn(&text);
     }

@@ -177,18 +177,6 @@ pub(super) fn file_locations(settings: &Settings) -> String {
     )
 }
 
-/// The framed warning about the default cookie, which is public.
-pub(super) fn default_cookie_warning(root: &Path) -> String {
-    format!(
-        "!!!!!!\n\
-         WARNING: Default (insecure) Erlang cookie is in use.\n         \
-         Configure node.cookie in {}/etc/emqx.conf or override from environment variable EMQX_NODE_COOKIE\n         \
-         Use the same config value for all nodes in the cluster.\n\
-         !!!!!!",
-        root.display()
-    )
-}
-
 /// The warning about a low limit of open files; `None` if the limit is high enough.
 pub fn ulimit_warning(files_max: u64) -> Option<String> {
     (files_max < 1024).then(|| format!("!!!! WARNING: ulimit -n is {files_max}; 1024 is the recommended minimum."))

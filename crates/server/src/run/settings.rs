@@ -1,6 +1,7 @@
 //! The settings of each part of a node, derived from the configuration.
 
 use cluster::NodeName;
+use cluster::bus::handshake::NO_COOKIE;
 use config::Settings;
 
 use node::control::{BusSettings, SavedState, wire_ids};
@@ -15,7 +16,8 @@ pub(super) fn shard_count(settings: &Settings) -> usize {
 }
 
 pub(super) fn bus_settings(settings: &Settings) -> BusSettings {
-    let cookies = std::iter::once(&settings.node.cookie).chain(&settings.node.cookie_accept);
+    let own = settings.node.cookie.as_ref().map_or(NO_COOKIE, |cookie| cookie.reveal().as_bytes());
+    let further = settings.node.cookie_accept.iter().map(|cookie| cookie.reveal().as_bytes());
     BusSettings {
         ipv6: settings.cluster.proto_dist == config::ProtoDist::Inet6Tcp,
         epmd: settings.node.epmd,
@@ -23,7 +25,7 @@ pub(super) fn bus_settings(settings: &Settings) -> BusSettings {
             .then(|| settings.node.ssl_dist_optfile.clone())
             .flatten()
             .map(|path| (path, settings.root.clone())),
-        cookies: cookies.map(|cookie| cookie.reveal().as_bytes().to_vec()).collect(),
+        cookies: std::iter::once(own).chain(further).map(<[u8]>::to_vec).collect(),
         old_nodes: Default::default(),
     }
 }

@@ -148,8 +148,8 @@ fn a_proof_is_invalid_on_another_tls_channel() {
         let mut dialler =
             Handshake::dial(local("a@h", 1, &["s"]), name("b@h"), ConnectionPurpose::Control, [1; 32], now, &mut sent);
         let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], now);
-        dialler.bind_to_tls_channel(b"channel");
-        acceptor.bind_to_tls_channel(theirs.as_bytes());
+        dialler.bind_to_tls_channel(b"channel", &mut sent);
+        acceptor.bind_to_tls_channel(theirs.as_bytes(), &mut answer);
         acceptor.receive(&sent, &mut answer);
         sent.clear();
         dialler.receive(&answer, &mut sent);
@@ -277,4 +277,58 @@ fn bytes_after_the_handshake_are_left_to_the_lane() {
     proof.extend_from_slice(&[7; 20_000]);
     let HandshakeProgress::Done { used, .. } = acceptor.receive(&proof, &mut answer) else { panic!("not done") };
     assert_eq!(used, length);
+}
+
+/// Returns both sides after their HELLOs, which `alter` may change on the way.
+fn after_hellos(cookie: &str, alter: impl Fn(&mut Vec<u8>)) -> [(Handshake, HandshakeProgress, Vec<u8>); 2] {
+    let new = |name, byte| HandshakeIdentity { capabilities: 0b11_1111 | ENCRYPTS, ..local(name, byte, &[cookie]) };
+    let (mut to_a, mut to_b, mut proof, now) = (Vec::new(), Vec::new(), Vec::new(), Now::default());
+    let mut a = Handshake::dial(new("a@h", 1), name("b@h"), ConnectionPurpose::Control, [1; 32], now, &mut to_b);
+    let mut b = Handshake::accept(new("b@h", 2), [2; 32], now);
+    alter(&mut to_b);
+    let of_b = b.receive(&to_b, &mut to_a);
+    alter(&mut to_a);
+    let of_a = a.receive(&to_a, &mut proof);
+    [(a, of_a, proof), (b, of_b, Vec::new())]
+}
+
+#[test]
+fn the_proofs_wait_for_tls_and_fit_only_its_channel() {
+    for (cookie, trust) in [("s", Trust::Proved), ("emqxsecretcookie", Trust::Guest)] {
+        for channel in ["channel", "channel of a relay"] {
+            let [(mut a, of_a, mut proof), (mut b, of_b, mut answer)] = after_hellos(cookie, |_| {});
+            assert_eq!((of_a, of_b, proof.len()), (HandshakeProgress::Encrypt, HandshakeProgress::Encrypt, 0));
+            a.bind_to_tls_channel(b"channel", &mut proof);
+            b.bind_to_tls_channel(channel.as_bytes(), &mut answer);
+            for end in [b.receive(&proof, &mut answer), a.receive(&answer, &mut Vec::new())] {
+                match end {
+                    HandshakeProgress::Done { peer, .. } => assert_eq!((channel, peer.trust), ("channel", trust)),
+                    end => assert!(channel != "channel" && end == HandshakeProgress::Close(Cause::BadCookie)),
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn tls_cannot_be_removed_or_preceded_by_other_bytes() {
+    let [(_, of_a, proof), (mut b, ..)] = after_hellos("s", |hello| {
+        let at = hello.windows(13).position(|it| it == [7, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0x7F]);
+        hello[at.expect("the capabilities") + 12] = 0x3F;
+    });
+    assert_eq!(of_a, HandshakeProgress::More);
+    assert_eq!(b.receive(&proof, &mut Vec::new()), HandshakeProgress::Close(Cause::BadCookie));
+    let [_, (_, of_b, _)] = after_hellos("s", |hello| hello.push(0));
+    assert_eq!(of_b, HandshakeProgress::Close(Cause::NotAPeer));
+}
+
+#[test]
+fn only_a_node_without_a_cookie_uses_the_secret() {
+    let cookies = |configured: &[&str]| {
+        let mut it = local("a@h", 1, configured);
+        it.set_cookies(&it.cookies.clone(), Some(b"secret"));
+        it.cookies.into_iter().map(|it| String::from_utf8(it).expect("a text")).collect::<Vec<_>>()
+    };
+    assert_eq!(cookies(&["own", "old"]), ["own", "old"]);
+    assert_eq!(cookies(&["emqxsecretcookie", "new"]), ["secret", "new", "emqxsecretcookie"]);
 }
