@@ -57,7 +57,7 @@ pub struct RecordStore {
     records: BTreeMap<Bytes, Record>,
     /// The tombstones of the records that only operators remove.
     removed: Tombstones,
-    /// Those of bans, digests and the records of sessions. Clients can cause any number, which must not push out the others.
+    /// The tombstones of bans, digests and the records of sessions. Clients can cause many, which must not push out the others.
     removed_by_clients: Tombstones,
     buckets: BucketDigests,
     lists: Arc<RwLock<Lists>>,

@@ -1,4 +1,4 @@
-//! The versions of the state machine. Those before 5 remain for the stored entries that name them. Version 0 is that of a new state,
+//! The versions of the state machine. Versions before 5 remain for the stored entries that name them. Version 0 is that of a new state,
 //! and of release 0.2. Version 2 adds the [`Extension`]s, windows, byte limits and work queues.
 //! Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay in flight, gives
 //! offline sessions new limits and read rules, slices the fan-out of wills, releases sessions into memory, and queues ordered
