@@ -391,10 +391,16 @@ fn clients_with_revoked_certificates_are_refused() {
     assert_eq!(come(&node, 2), [true, false]);
     assert!(tls(connected(&node, 4), &clients[0]).is_ok());
     let mut early = Wire::on(over_tls(&node, 2, &clients[0])).login("early");
+    let mut web = Wire::on(Web::upgrade(over_tls(&node, 4, &clients[0]))).login("web");
+    let other = config(Path::new(authority.file()), &authority.issue("other", &[]));
+    let mut other = Wire::on(over_tls(&node, 2, &other)).login("other");
     std::fs::write(&list, authority.revoke(&[71, 72])).unwrap();
     assert_eq!(node.ctl(&["pem_cache", "clean", "all"]).ok(), "PEM cache clean OK");
     assert_eq!(come(&node, 2), [false, false]);
-    early.alive();
+    early.ends();
+    web.ends();
+    node.logs("its certificate is revoked");
+    other.alive();
     // The list of a stranger replaces no list. If it is the first one, the issuer has none, and its certificates are refused.
     std::fs::write(&list, Authority::new(&node.root, "stranger").revoke(&[1])).unwrap();
     node.ctl(&["pem_cache", "clean", "all"]).has("it has no list of a CA in cacertfile").fails();
@@ -444,7 +450,9 @@ fn revocation_lists_are_fetched_regularly() {
     node.start();
     let clients = numbered(&authority);
     assert!(can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1]));
+    let mut connected = Wire::on(over_tls(&node, 2, &clients[0])).login("connected");
     *document.lock().unwrap() = list(&[71]);
+    connected.ends();
     until("the new list counts", || !can_connect(&node, 2, &clients[0]) && can_connect(&node, 2, &clients[1]));
     // An invalid answer leaves the previous list in force.
     *document.lock().unwrap() = "not found".into();

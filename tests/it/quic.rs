@@ -321,6 +321,26 @@ fn a_client_certificate_is_required_and_provides_the_names() {
 }
 
 #[test]
+fn a_client_is_disconnected_when_its_certificate_is_revoked() {
+    let (mut node, authority, at) = node(&[]);
+    node.stop();
+    let list = node.root.join("etc/revoked.pem");
+    std::fs::write(&list, authority.revoke(&[1])).unwrap();
+    for (key, value) in [("cacertfile", authority.file()), ("verify", "verify_peer"), ("crlfile", "etc/revoked.pem")] {
+        node.set(&format!("listener.quic.external.{key}"), value);
+    }
+    node.start();
+    let [mut revoked, mut other] = [7_u64, 8].map(|serial| {
+        let name = format!("truck-{serial}");
+        let own = authority.issue_with(&name, &[], |params| params.serial_number = Some(serial.into()));
+        QuicClient::new(Path::new(authority.file()), Some(&own)).login(at, &name)
+    });
+    std::fs::write(&list, authority.revoke(&[1, 7])).unwrap();
+    revoked.ends();
+    other.alive();
+}
+
+#[test]
 fn a_stopped_quic_listener_refuses_new_clients_and_keeps_the_others() {
     let (node, authority, at) = node(&[]);
     let client = QuicClient::new(&authority.file, None);

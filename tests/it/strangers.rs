@@ -41,7 +41,8 @@ fn another_host_needs_a_login_and_is_told_how_to_get_one() {
         assert!(reason >= 0x80 && text.contains("flockmq users add"), "{reason} {text}");
     }
     node.logs("flockmq users add");
-    node.ctl(&["users", "add", "ann", "secret"]).ok();
+    node.ctl(&["users", "add", "ann", "secret"]).has("each new client needs a login, also on this host").ok();
+    assert_eq!(node.ctl(&["users", "add", "bob", "secret"]).err, "");
     assert_eq!(answer_from(&node, "192.168.0.9", Some(("ann", "secret"))), (0, String::new()));
     let refusals = ["ann", "nobody"].map(|name| answer_from(&node, "192.168.0.9", Some((name, "wrong"))));
     assert_eq!(refusals[0], refusals[1], "the refusal does not tell whether a user exists");
@@ -90,4 +91,20 @@ fn one_user_with_one_rule_leaves_only_the_test_certificate_to_report() {
     let report = node.json(&["security"]);
     let ids = Vec::from_iter(report["findings"].as_array().unwrap().iter().map(|it| it["id"].as_str().unwrap()));
     assert_eq!(ids, ["test_certificate"], "{report:#}");
+}
+
+#[test]
+fn an_import_whose_settings_fail_imports_nothing() {
+    let mut old = Node::new();
+    old.start();
+    let (cert, moved) = (old.root.join("etc/certs/cert.pem"), old.root.join("etc/plant.pem"));
+    std::fs::copy(cert, &moved).unwrap();
+    let listener = format!("listener.ssl.external.certfile={}", moved.display());
+    old.ctl(&["conf", "set", "allow_anonymous=false", &listener]).ok();
+    old.ctl(&["users", "add", "ann", "secret"]).ok();
+    let file = old.root.join("data/backup").join(old.json(&["data", "export"])["filename"].as_str().unwrap());
+    std::fs::remove_file(moved).unwrap();
+    let mut new = Node::new();
+    new.start().ctl(&["data", "import", file.to_str().unwrap()]).has("nothing is imported").has("plant.pem").fails();
+    assert_eq!(new.ctl(&["users", "list"]).ok(), "");
 }

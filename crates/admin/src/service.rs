@@ -114,6 +114,7 @@ impl Service {
             boxed_local(crate::rule_engine::declared::run(admin.clone())),
             boxed_local(crate::v5::cluster_files::run(admin.clone())),
             boxed_local(crate::access::people::end_outdated_sessions(admin.clone())),
+            boxed_local(crate::access::removed_users::start(node.clone())),
             boxed_local(crate::access::latches::run(node.clone())),
             boxed_local(crate::access::shipped_acl::run(node.clone())),
             boxed_local(crate::api::login_keys::write_learned_digests(admin.clone())),

@@ -329,9 +329,10 @@ impl Lists {
             }
             (USER, [] | [_]) if rest != [""] => {
                 let group = rest.first().copied().unwrap_or_default();
+                let is_removed = value.is_none() && self.stored_user(group, kind, name).is_some();
                 self.users.set(group, kind, key, shared);
                 self.review_digest(group, kind, name);
-                None
+                is_removed.then(|| ListChange::UserRemoved(kind, (*name).to_owned()))
             }
             (DIGEST, [] | [_]) if rest != [""] => {
                 self.set_digest(key, value);
@@ -361,6 +362,8 @@ impl Lists {
 pub enum ListChange {
     /// A name was banned: connected clients with that name must be disconnected.
     Banned(Kind, String),
+    /// A user was removed: its connected clients must be disconnected.
+    UserRemoved(Kind, String),
     /// The permissions of all clients must be checked again.
     Acl,
     /// The digest of a password has changed. Cached permissions stay valid.

@@ -63,6 +63,8 @@ struct PipeState {
     input: VecDeque<u8>,
     output: Vec<u8>,
     backlog: Option<Box<Backlog>>,
+    /// The certificates of a client whose TLS ends before the pipe.
+    peer_chain: Box<[Vec<u8>]>,
     has_input_ended: bool,
     has_output_ended: bool,
     /// One end was dropped.
@@ -125,6 +127,10 @@ impl PipeState {
 }
 
 impl ClientEnd {
+    pub fn set_peer_chain(&self, chain: Box<[Vec<u8>]>) {
+        self.0.lock().peer_chain = chain;
+    }
+
     /// Sends all bytes. Waits while the server does not read.
     pub async fn send(&self, mut bytes: &[u8]) -> Result<(), Closed> {
         self.wait_until(|state| {
@@ -248,6 +254,10 @@ impl Drop for NonBlockingClientEnd {
 }
 
 impl ServerEnd {
+    pub fn peer_chain(&self) -> Vec<Vec<u8>> {
+        self.0.lock().peer_chain.to_vec()
+    }
+
     /// Calls `on_ready` now, and whenever a read or write may make progress. After each call, [`Self::rearm_ready_callback`]
     /// must enable the next call.
     pub fn set_ready_callback(&self, on_ready: impl Fn() + Send + 'static) {

@@ -80,6 +80,15 @@ impl Stream {
         tls.peer_certificate()
     }
 
+    /// Returns the certificates that the client has sent, as DER, its own one first.
+    pub fn peer_chain(&mut self) -> Vec<Vec<u8>> {
+        if let Stream::Pipe(pipe) = self {
+            return pipe.peer_chain();
+        }
+        let Some(Wire::Client(tls)) = self.wire() else { return Vec::new() };
+        tls.peer_chain()
+    }
+
     /// Returns the identity of the client's pre-shared key, after the TLS handshake.
     pub fn psk_identity(&mut self) -> Option<&[u8]> {
         let Wire::Client(tls) = self.wire()? else { return None };

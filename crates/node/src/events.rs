@@ -22,6 +22,8 @@ pub enum NodeEvent<'a> {
     RecordsChanged { kind: &'a str },
     /// All records were deleted, or those of a joined cluster have arrived.
     RecordsReplaced,
+    /// Built-in users were removed.
+    UsersRemoved(&'a [(auth::Kind, String)]),
     /// A peer has failed. `clients` are the client ids that it owned.
     PeerFailed { name: &'a str, clients: &'a [Arc<str>] },
     /// A peer queries this node. [`crate::Node::answer_member`] answers it.

@@ -7,6 +7,7 @@ pub(crate) mod distribution_points;
 mod entry;
 mod gateway;
 mod quic;
+mod revoked;
 mod settings;
 mod tls;
 mod upkeep;

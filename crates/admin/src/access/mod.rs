@@ -9,6 +9,7 @@ pub mod latches;
 pub(crate) mod moved_users;
 pub mod people;
 pub mod records;
+pub mod removed_users;
 pub mod shipped_acl;
 pub mod tenant_state;
 pub mod user_import;

@@ -280,15 +280,7 @@ async fn import_chosen(
     let accounts = if requester.is_api_key { Accounts::Excluded } else { Accounts::Included };
     let done = match admin.transfer.spawn(move |transfer| transfer.import(source, accounts, &choice)).await? {
         ImportStep::Read(content) => crate::v5::restore::restore(admin, *content, requester).await?,
-        ImportStep::Stored(mut done, settings) => {
-            if let count @ 1.. = settings.len() as u64 {
-                match changes::import(admin, settings, requester).await {
-                    Ok(()) => done.imported.extend([("settings".to_owned(), count)]),
-                    Err(faults) => done.skipped.extend([("settings".to_owned(), faults)]),
-                }
-            }
-            done
-        }
+        ImportStep::Stored(done) => done,
     };
     if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
         // The error is ignored: the query fails only while this node stops, and the imported records are already on disk.

@@ -1,6 +1,5 @@
 //! The endpoints of `flockmq apply` and `flockmq dump` (ADR 0154).
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::access::records;
+use crate::access::removed_users::disconnect_users;
 use crate::manifest::entries::Manifest;
 use crate::manifest::plan::Report;
 use crate::manifest::progress::{self, Progress};
@@ -17,14 +17,11 @@ use crate::manifest::run::{self, Run};
 use crate::rest::answer::Done;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
-use crate::tenants::suspension::disconnect_matching;
 
 /// A node writes a random number under its name after a run. Peers get writes in their order, so they then have all.
 const MARKS: RecordKind = RecordKind("apply_mark1");
 const MARK_WAIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
-/// A login may be decided before its user is removed, and complete after that. So the search for its clients is repeated.
-const RESCAN_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// Size of the names in one query. A single name may be longer.
 const NAMES_BYTES_MAX: usize = 16 << 10;
 
@@ -90,33 +87,4 @@ async fn await_mark(node: &Node, writer: &str, mark: u64) -> bool {
         }
     };
     timeout(MARK_WAIT, arrival).await.is_ok()
-}
-
-/// Ends the connections of users on this node. Their persistent sessions stay.
-async fn disconnect_users(node: &Arc<Node>, mut users: Vec<(Kind, String)>) -> bool {
-    let is_done = disconnect_once(node, &users).await;
-    let node = node.clone();
-    platform::task::spawn(async move {
-        for pause in RESCAN_PAUSES {
-            sleep(pause).await;
-            users.retain(|(kind, name)| {
-                let lists = node.access_control().lists();
-                lists.user_groups().all(|group| lists.stored_user(group, *kind, name).is_none())
-            });
-            if !users.is_empty() {
-                disconnect_once(&node, &users).await;
-            }
-        }
-    });
-    is_done
-}
-
-async fn disconnect_once(node: &Node, users: &[(Kind, String)]) -> bool {
-    let of_kind = |kind| HashSet::<String>::from_iter(users.iter().filter(|it| it.0 == kind).map(|it| it.1.clone()));
-    let (names, ids) = (of_kind(Kind::Username), of_kind(Kind::ClientId));
-    let done = disconnect_matching(node, move |_, client| {
-        client.identity.username.is_some_and(|name| names.contains(name))
-            || ids.contains(mqtt::tenant::device_name(client.identity.client_id))
-    });
-    done.await.is_some()
 }

@@ -47,3 +47,12 @@ pub(crate) fn warning_if_unused(admin: &Admin, change: Option<StoredChange>) -> 
         |change| security::unused_change(&admin.node.settings(), &admin.node.access_control().sources(), &change);
     change.and_then(unused)
 }
+
+/// The warning for the change that ends [`admits_local_strangers`].
+pub(crate) const FIRST_LOGIN: &str = "From now on each new client needs a login, also on this host";
+
+/// True if `allow_anonymous = auto` still admits the programs of this host.
+pub(crate) fn admits_local_strangers(admin: &Admin) -> bool {
+    admin.node.access_control().sources().has_no_logins()
+        && admin.node.settings().all_listeners().any(|it| it.zone.allow_anonymous == config::AnonymousPolicy::Auto)
+}

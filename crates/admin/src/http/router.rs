@@ -158,8 +158,10 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     // The warning names listeners and settings of the platform.
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
+    let was_open = is_change && security::admits_local_strangers(&admin);
     let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
-    let warnings = Vec::from_iter(security::warning_if_unused(&admin, stored));
+    let closed = (was_open && !security::admits_local_strangers(&admin)).then(|| security::FIRST_LOGIN.to_owned());
+    let warnings = Vec::from_iter(closed.into_iter().chain(security::warning_if_unused(&admin, stored)));
     let mut response = match outcome.map(|answer| answer.with_warnings(&warnings)) {
         Ok(Answer::Json(json)) if hides_constants => Answer::Json(concealing::conceal_json(&json)).into_response(),
         Ok(Answer::Json(json)) if is_strict && endpoint.method == Method::POST => {

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use auth::passwords::LegacyHash;
-use config::{ClusterValues, text_file};
+use config::text_file;
 use emqx4::{ExportError, ImportedData, Record};
 use emqx5::data::archive::{self, Archive, Backup};
 use mqtt::Message;
@@ -57,8 +57,8 @@ pub enum ImportContent {
 
 /// The result of [`Transfer::import`].
 pub enum ImportStep {
-    /// The records are written. The settings are left, since all nodes have to check them.
-    Stored(Imported, ClusterValues),
+    /// The source has no settings, and its records are written.
+    Stored(Imported),
     /// Nothing is written yet: the settings protect the data, so they have to be checked first.
     Read(Box<ImportContent>),
 }
@@ -73,9 +73,8 @@ impl Transfer {
         choice: &TenantChoice,
     ) -> Result<ImportStep, Failure> {
         self.run_exclusively("import", || match choice.apply(&self.node, self.read_import_source(source)?)? {
-            ImportContent::Export(mut data) if !depends_on_settings(&data) => {
-                let settings = std::mem::take(&mut data.settings);
-                Ok(ImportStep::Stored(self.write_data(*data, accounts)?, settings))
+            ImportContent::Export(data) if data.settings.is_empty() && data.setting_files.is_empty() => {
+                self.write_data(*data, accounts).map(ImportStep::Stored)
             }
             content => Ok(ImportStep::Read(Box::new(content))),
         })
@@ -206,12 +205,6 @@ impl Transfer {
             Archive::Own(text) => read_export(&ImportedData::json_of_export(&text).map_err(Failure::import)?),
         }
     }
-}
-
-/// True if a node that took the records of an export without its settings could admit clients that the export keeps out.
-fn depends_on_settings(data: &ImportedData) -> bool {
-    let is_of_source = |key: &String| key.starts_with("auth.source.") || key.starts_with("acl.source.");
-    !data.setting_files.is_empty() || data.settings.keys().any(is_of_source)
 }
 
 fn read_export(json: &Value) -> Result<ImportContent, Failure> {

@@ -165,6 +165,18 @@ impl Verifier {
         self.verified_path(own, others).map(drop)
     }
 
+    /// True if a list revokes the certificate of a connected client, or one of its CAs. The chain is in DER, and begins with that
+    /// certificate. A missing or expired list revokes nothing.
+    pub fn revokes(&self, chain: &[Vec<u8>]) -> bool {
+        let path = Vec::from_iter(chain.iter().filter_map(|der| X509::from_der(der).ok()));
+        let Some((own, others)) = path.split_first() else { return false };
+        if self.rules.crl_cache().is_some() {
+            // The cache finds a list by the issuer, which only a verified path has.
+            return self.verify(own, others.to_vec()).is_err_and(|why| why.as_raw() == sys::X509_V_ERR_CERT_REVOKED);
+        }
+        self.lists.revokes(own) || self.has_revoked_authority(path)
+    }
+
     /// Like [`Verifier::verify`]. Returns the path from the certificate to a trusted one.
     pub(super) fn verified_path(&self, own: &X509, others: Vec<X509>) -> Result<Vec<X509>, X509VerifyResult> {
         let run = || {

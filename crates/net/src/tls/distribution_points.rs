@@ -42,6 +42,8 @@ struct CacheState {
     capacity: usize,
     /// Number of downloads that have ended.
     downloads: u64,
+    /// Number of downloads that have brought a new list.
+    changes: u64,
 }
 
 /// The lists of one address, and the addresses of their delta lists.
@@ -89,6 +91,10 @@ impl CrlCache {
         self.state.lock().entries.is_empty()
     }
 
+    pub fn changes(&self) -> u64 {
+        self.state.lock().changes
+    }
+
     /// Waits until a handshake asks for a download.
     pub async fn next_request(&self) {
         self.requested.notified().await;
@@ -117,8 +123,10 @@ impl CrlCache {
         check_update(&lists, &present.lists.lists, std::slice::from_ref(&point.issuer))?;
         let der = lists[0].to_der().unwrap_or_default();
         let deltas = x509_parser::parse_x509_crl(&der).map(|(_, list)| delta_points(list.extensions(), &point.issuer));
+        let is_new = present.lists.lists.first().and_then(|list| list.to_der().ok()).as_ref() != Some(&der);
         let download = Download { lists: ListSet::new(lists), deltas: deltas.unwrap_or_default() };
         self.finish_download(point, Some((download, bytes.len())));
+        self.state.lock().changes += u64::from(is_new);
         Ok(())
     }
 

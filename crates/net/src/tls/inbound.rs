@@ -88,8 +88,8 @@ trait TlsEngine: Send + Sync {
     fn is_handshaking(&self) -> bool;
     fn is_older_than_tls_1_2(&self) -> bool;
     fn peer_certificate(&self) -> Option<Vec<u8>>;
-    /// Returns the further certificates that the client has sent.
-    fn peer_intermediates(&self) -> Vec<X509>;
+    /// Returns the further certificates that the client has sent, as DER.
+    fn peer_intermediates(&self) -> Vec<Vec<u8>>;
     fn psk_identity(&self) -> Option<&[u8]> {
         None
     }
@@ -145,6 +145,11 @@ impl InboundTls {
     /// Returns the client's certificate as DER; `None` if there is none.
     pub fn peer_certificate(&self) -> Option<Vec<u8>> {
         self.engine()?.peer_certificate()
+    }
+
+    /// Returns the client's certificate and the further ones that it has sent, as DER.
+    pub fn peer_chain(&self) -> Vec<Vec<u8>> {
+        self.peer_certificate().into_iter().chain(self.engine().into_iter().flat_map(|it| it.peer_intermediates())).collect()
     }
 
     /// Returns the identity of the client's pre-shared key.
@@ -218,7 +223,8 @@ impl InboundTls {
         };
         if pending.check.is_none() {
             let Some(own) = engine.peer_certificate() else { return Ok(()) };
-            let path = pending.verifier.verified_path(&X509::from_der(&own)?, engine.peer_intermediates());
+            let others = engine.peer_intermediates().iter().filter_map(|der| X509::from_der(der).ok()).collect();
+            let path = pending.verifier.verified_path(&X509::from_der(&own)?, others);
             pending.check = RevocationCheck::new(&path.map_err(refused)?);
         }
         let (check, cache) =

@@ -156,10 +156,14 @@ impl ListenerTls {
         candidates.find_map(|own| self.build_config_with(own, verifier.clone(), &suites, is_quic).ok())
     }
 
+    /// Returns the verifier that new clients meet.
+    pub fn current_verifier(&self) -> Option<Arc<Verifier>> {
+        self.last_valid.lock().0.as_ref()?.1.clone()
+    }
+
     fn read_verifier(&self) -> Result<Option<Arc<Verifier>>, TlsError> {
         let new = self.client_auth.as_ref().map(ClientAuth::build_verifier).transpose()?;
-        let present = self.last_valid.lock().0.as_ref().and_then(|(_, verifier)| verifier.clone());
-        new.as_ref().zip(present).map_or(Ok(()), |(new, present)| new.check_update_of(&present))?;
+        new.as_ref().zip(self.current_verifier()).map_or(Ok(()), |(new, present)| new.check_update_of(&present))?;
         Ok(new.map(Arc::new))
     }
 

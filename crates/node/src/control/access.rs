@@ -19,6 +19,10 @@ impl ControlIo {
                 shard.tell(ClientCommand::Ban { kind, who: who.clone() });
             }
         }
+        let removed = self.data.access.take_removed_users();
+        if !removed.is_empty() {
+            self.shared.watchers.notify(NodeEvent::UsersRemoved(&removed));
+        }
         for kind in self.data.access.take_changed_kinds() {
             self.shared.watchers.notify(NodeEvent::RecordsChanged { kind: &kind });
         }

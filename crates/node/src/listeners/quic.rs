@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use net::pipe::ClientEnd;
-use net::tls::identity::CertNames;
 use net::tls::listener::ServerTls;
 use parking_lot::Mutex;
 use platform::Clock;
@@ -306,15 +305,11 @@ impl QuicClient {
             .await
             .map_err(|_| "idle_timeout")?
             .map_err(|_| "tcp_closed")?;
-        let pipe =
-            self.shard.connect_via_pipe(self.listener.clone(), self.peer, self.certificate_names(&connection), None);
+        let chain = connection.peer_identity().and_then(|it| it.downcast::<Vec<CertificateDer<'static>>>().ok()).unwrap_or_default();
+        let names = chain.first().map(|der| Arc::new(self.listener.identity.names_from_certificate(der)));
+        let pipe = self.shard.connect_via_pipe(self.listener.clone(), self.peer, names, None);
+        pipe.set_peer_chain(chain.iter().map(|der| der.to_vec()).collect());
         Ok((connection, send, recv, pipe))
-    }
-
-    /// Returns the names in the client's certificate.
-    fn certificate_names(&self, connection: &Connection) -> Option<Arc<CertNames>> {
-        let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-        chain.first().map(|der| Arc::new(self.listener.identity.names_from_certificate(der)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The TLS state of one listener: its settings and the certificates in use. It is kept when other listener settings change.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use config::Protocol;
@@ -30,6 +31,8 @@ pub(super) struct ListenerTlsState {
     pub expiries: Mutex<Vec<Expiry>>,
     /// The reason why old contents of a file are still in use.
     pub reload_fault: Mutex<Option<String>>,
+    /// The number of times that the files were read.
+    loads: AtomicU64,
 }
 
 impl ListenerTlsState {
@@ -55,6 +58,7 @@ impl ListenerTlsState {
             certificates: Mutex::new(certificates(&id, &settings)),
             expiries: Mutex::default(),
             reload_fault: Mutex::default(),
+            loads: AtomicU64::new(0),
             settings,
             id,
         })))
@@ -68,6 +72,12 @@ impl ListenerTlsState {
         self.settings.client_auth.as_ref()?.revoked.as_ref()
     }
 
+    /// Returns a number that grows whenever the revocation lists may have changed.
+    pub fn revocation_version(&self) -> u64 {
+        let cache = self.revocation_lists().and_then(|lists| lists.of_certificates.as_ref());
+        self.loads.load(Ordering::Acquire) + cache.map_or(0, |cache| cache.changes())
+    }
+
     /// Reads the TLS files, for use by new clients. If a file is unusable, its old contents stay in use.
     pub fn load_files(&self) -> Result<(), TlsError> {
         let settings = self.settings();
@@ -77,6 +87,7 @@ impl ListenerTlsState {
         };
         if let Some(config) = config {
             self.current.store(Some(Arc::new(config)));
+            self.loads.fetch_add(1, Ordering::Release);
         }
         if fault.is_none() || settings.has_current_certificates() {
             *self.certificates.lock() = certificates(&self.id, &settings);

@@ -48,6 +48,9 @@ impl Listeners {
                 }
                 let mut tasks = JoinSet::new();
                 tasks.spawn_local(self.clone().watch_files(tls.clone(), shards.to_vec(), control.clone()));
+                if tls.revocation_lists().is_some() {
+                    tasks.spawn_local(super::revoked::disconnect_revoked(tls.clone(), shards.to_vec()));
+                }
                 if let Some(stapling) = tls.settings().stapled {
                     tasks.spawn_local(ocsp::run_refresh_loop(stapling));
                 }

@@ -67,6 +67,8 @@ pub struct RecordStore {
     session_keys: [Vec<u8>; 2],
     /// New bans since the last [`RecordStore::take_banned`].
     banned: Vec<(Kind, String)>,
+    /// Users that were removed since the last [`RecordStore::take_removed_users`].
+    removed_users: Vec<(Kind, String)>,
     /// True if ACL entries have changed since the last [`RecordStore::take_acl_changed`].
     acl_changed: bool,
     /// The kinds whose records have changed since the last [`RecordStore::take_changed_kinds`].
@@ -96,6 +98,7 @@ impl RecordStore {
             lists: Arc::default(),
             version: Arc::default(),
             banned: Vec::new(),
+            removed_users: Vec::new(),
             acl_changed: false,
             of_features: Arc::default(),
             session_keys: [session_kind.key(""), format!("{}\0all\x01", session_kind.0).into_bytes()],
@@ -141,6 +144,10 @@ impl RecordStore {
     pub(crate) fn take_banned(&mut self) -> Vec<(Kind, String)> {
         let (lists, now) = (self.lists.read(), Clock::epoch().0 / 1_000);
         self.banned.drain(..).filter(|(kind, who)| lists.is_banned_as(*kind, who, now)).collect()
+    }
+
+    pub(crate) fn take_removed_users(&mut self) -> Vec<(Kind, String)> {
+        std::mem::take(&mut self.removed_users)
     }
 
     /// True if ACL entries have changed since the last call.
@@ -237,6 +244,7 @@ impl RecordStore {
         match change {
             Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(ListChange::Acl) => self.acl_changed = true,
+            Some(ListChange::UserRemoved(kind, name)) => self.removed_users.push((kind, name)),
             Some(ListChange::Digest) => return,
             Some(ListChange::Tenant) => {
                 self.changed_kinds.insert(auth::TENANT.into());

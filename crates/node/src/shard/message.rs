@@ -170,6 +170,9 @@ pub enum ClientLimitOverride {
 /// The permissions that a client got at its login, and its profile for ACL back ends.
 type LoginPermissions = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
 
+/// A client id, and the certificates that its client has sent, as DER.
+type ClientChain = (Arc<str>, Vec<Vec<u8>>);
+
 /// A command about some clients of a shard.
 pub enum ClientCommand {
     /// Returns details, socket traffic and ACL denials of the listed clients that are on this shard.
@@ -182,6 +185,8 @@ pub enum ClientCommand {
     Kick { client: String, reply: Reply<bool> },
     /// Ends the connections of the listed clients. Their persistent sessions stay.
     Disconnect { ids: Vec<Arc<str>>, reply: Reply<()> },
+    /// Returns the certificates of the next connected clients of a listener, and the cursor for the rest.
+    Certificates { listener: String, from: u32, reply: Reply<(Vec<ClientChain>, Option<u32>)> },
     /// Ends the listed sessions that are on this shard and have no connection. Replies with their client ids.
     EndAbsent { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Subscribes on behalf of a client. Replies `false` if the client is not on this shard.

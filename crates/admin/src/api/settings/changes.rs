@@ -126,13 +126,6 @@ pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Reque
     rollout::submit_change(admin, ChangeRequest::Edit(request), requester.account, mode).await
 }
 
-/// Applies the settings of an export as one change. The error has a line for each fault.
-pub async fn import(admin: &Admin, set: ClusterValues, requester: Requester) -> std::result::Result<(), Vec<String>> {
-    let outcome =
-        edit_settings(admin, EditRequest { set, ..EditRequest::default() }, requester, ApplyMode::Apply).await;
-    outcome.map(drop).map_err(|faults| fault_lines(&faults))
-}
-
 pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
     let UndoBody { mut id, dry_run } = request.body()?;
     if !Requester::from_request(&request).owns_node {

@@ -4,7 +4,6 @@ use std::io::{self, Cursor};
 
 use openssl::error::ErrorStack;
 use openssl::ssl::{Error, ErrorCode, Ssl, SslContextRef, SslStream, SslVersion};
-use openssl::x509::{X509, X509Ref};
 
 use super::{PlainTextSink, TlsEngine, invalid_data_error};
 use crate::tls::openssl_io::{MemoryTransport, describe_failure};
@@ -90,8 +89,8 @@ impl TlsEngine for OpensslEngine {
         matches!(self.stream.ssl().version2(), Some(SslVersion::TLS1 | SslVersion::TLS1_1))
     }
 
-    fn peer_intermediates(&self) -> Vec<X509> {
-        self.stream.ssl().peer_cert_chain().into_iter().flatten().map(X509Ref::to_owned).collect()
+    fn peer_intermediates(&self) -> Vec<Vec<u8>> {
+        self.stream.ssl().peer_cert_chain().into_iter().flatten().filter_map(|it| it.to_der().ok()).collect()
     }
 
     fn peer_certificate(&self) -> Option<Vec<u8>> {

@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use openssl::x509::X509;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, WriteTraffic};
 use rustls::{CertificateError, ServerConfig};
@@ -146,8 +145,8 @@ impl TlsEngine for RustlsEngine {
         false
     }
 
-    fn peer_intermediates(&self) -> Vec<X509> {
-        self.tls.peer_certificates().into_iter().flatten().skip(1).filter_map(|der| X509::from_der(der).ok()).collect()
+    fn peer_intermediates(&self) -> Vec<Vec<u8>> {
+        self.tls.peer_certificates().into_iter().flatten().skip(1).map(|der| der.to_vec()).collect()
     }
 
     fn peer_certificate(&self) -> Option<Vec<u8>> {

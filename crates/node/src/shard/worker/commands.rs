@@ -17,6 +17,9 @@ use crate::shard::view::ShardView;
 /// Maximum number of congested clients that a shard reports at a time.
 const CONGESTED_MAX: usize = 100;
 
+/// Number of clients whose certificates a shard copies in one turn.
+const CERTIFICATES_STEP: u32 = 256;
+
 impl Worker {
     pub(super) fn execute_command(&mut self, command: ShardCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
@@ -164,6 +167,14 @@ impl Worker {
             ClientCommand::Disconnect { ids, reply } => {
                 ids.iter().for_each(|id| shard.disconnect_client(id, now, fx));
                 send_reply(reply, ());
+            }
+            ClientCommand::Certificates { listener, from, reply } => {
+                let (found, next) = shard.directory().scan_clients(from, CERTIFICATES_STEP, &mut |it| it.connected);
+                let chains = found.into_iter().filter_map(|(id, _)| {
+                    let conn = self.conns.get_mut(shard.directory().client(&id)?.conn?.0 as usize)?;
+                    (*conn.listener.id == *listener).then(|| (id, conn.stream.peer_chain()))
+                });
+                send_reply(reply, (chains.collect(), next));
             }
             ClientCommand::EndAbsent { ids, reply } => {
                 let mut ended = shard.end_offline_sessions(&ids, now, fx);
