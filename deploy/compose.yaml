@@ -4,6 +4,7 @@
 #   export EMQX_NODE_COOKIE=$(openssl rand -hex 16)     # keep it: a node needs the cookie of the others
 #   docker compose up --detach --wait
 #   docker compose exec emqx1 emqx_ctl cluster status
+#   docker compose exec emqx1 flockmq users add NAME --generate     # each client needs a login
 x-node: &node
   image: flockmq:0.7.0
   restart: unless-stopped

@@ -69,6 +69,9 @@ if [ $1 = 1 ]; then
 	touch /usr/lib/emqx/first-start
 fi
 
+%triggerun -- emqx < 1:0.7
+echo 'Stricter defaults can refuse clients now. "Check before you upgrade" in /usr/share/doc/emqx/CHANGELOG.md.gz has a step for each.'
+
 %posttrans
 if [ -d /usr/lib/emqx/releases ]; then
 	rm -rf /usr/lib/emqx/erts-* /usr/lib/emqx/lib /usr/lib/emqx/releases

@@ -10,8 +10,8 @@ image:
 
 # Settings of the nodes, named as in etc/emqx.conf or as variables. Quote "on" and "off". Templates are evaluated.
 emqxConfig: {}
-#   listener.tcp.external.max_connections: 1024000
-#   EMQX_ALLOW_ANONYMOUS: false
+#   zone.external.max_packet_size: 4MB
+#   EMQX_LOG__LEVEL: info
 
 # Contents of etc/acl.conf, data/loaded_plugins and data/loaded_modules. Without them those of the image count.
 emqxAclConfig: ""

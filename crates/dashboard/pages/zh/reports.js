@@ -687,9 +687,6 @@ export const reports = {
     "节点拒绝匿名客户端，但 {address} 上的 {listener} 允许任何人接入",
   "bind it to 127.0.0.1, or give it another zone than internal": "请将其绑定到 127.0.0.1，或为其指定 internal 以外的 zone",
   "{protocol} admits everybody, although other listeners ask for a login": "其他监听器要求登录，但 {protocol} 允许任何人接入",
-  "{listener} is open by omission, as it lacks the protection of {keys}": "{listener} 因遗漏配置而开放：缺少 {keys} 的保护",
-  "give it the zone of a protected listener, or add these settings for the node or for its zone":
-    "请为其指定受保护监听器的 zone，或为节点或其 zone 添加这些设置",
   "{listener} admits everybody, as a value of the cluster removes or disables {source} of the files":
     "集群的设置值删除或停用了文件中的 {source}，因此 {listener} 允许任何人接入",
   "restore the source with `emqx_ctl conf unset {name}`, or delete it from the files too":
