@@ -247,7 +247,10 @@ fn mistakes_and_paths_from_the_ports_are_refused_with_their_cause() {
         assert!(answer["code"] == 400 && answer["problems"][0]["message"].as_str().unwrap().contains(why), "{answer}");
         let answer =
             api(&node, "POST", "data/import", &json!({"version": "4.4", "flockmq": {"settings": {key: text}}}));
-        assert!(answer["cause"].as_str().is_some_and(|it| it.starts_with("nothing is imported") && it.contains(why)), "{answer}");
+        assert!(
+            answer["cause"].as_str().is_some_and(|it| it.starts_with("nothing is imported") && it.contains(why)),
+            "{answer}"
+        );
     }
     assert_eq!(api(&node, "PUT", "settings", &json!({"set": {LEVELS: 5}, "dryrun": true}))["code"], 400);
     let user = r#"{"username":"night","password":"shift-123","tags":"","role":"operator"}"#;

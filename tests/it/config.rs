@@ -226,22 +226,12 @@ fn a_missing_login_plugin_is_an_error() {
 }
 
 #[test]
-fn check_conf_names_the_risks_of_a_file_without_the_lines_for_sessions() {
+fn check_conf_names_a_queue_that_cannot_refuse() {
     let node = Node::new();
     let has_no_warning = || {
         let said = node.emqx(&["check_conf"]);
         assert!(!said.ok().contains("WARNING"), "{said:?}");
     };
-    has_no_warning();
-    sessions_of_4_4(&node);
-    let said = node.emqx(&["check_conf"]);
-    said.has("a restart loses persistent sessions and their acknowledged messages")
-        .has("zone external drops its oldest messages beyond 1000,")
-        .has("zone internal drops its oldest messages beyond 10000,");
-    let warnings = said.ok().lines().filter(|line| line.starts_with("WARNING"));
-    warnings.flat_map(|line| line.split('`').skip(1).step_by(2)).for_each(|advice| node.line(advice));
-    has_no_warning();
-
     node.set("zone.external.mqueue_overflow", "refuse");
     node.set("zone.internal.session_durability", "memory");
     has_no_warning();

@@ -99,6 +99,7 @@ mod scram;
 mod secure_examples;
 mod secure_init;
 mod security;
+mod session_owners;
 mod sessions;
 mod shipped_rights;
 mod single_sign_on;

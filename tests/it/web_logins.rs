@@ -170,7 +170,7 @@ pub fn token(secret: &str, claims: &str) -> String {
 
 #[test]
 fn the_rights_of_a_token_end_with_it() {
-    let mut node = with_plugin("emqx_auth_jwt", "auth.jwt.secret = s3cret\n");
+    let mut node = with_plugin("emqx_auth_jwt", "auth.jwt.secret = s3cret\nauth.jwt.disconnect_after_expire = false\n");
     node.start();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let expired = token("s3cret", &format!(r#"{{"exp":{now}}}"#));

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::SessionOwner;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +23,43 @@ pub struct OwnerIdentity<'a> {
     /// True for the client of a gateway that has shown no password, key or certificate. Only the owner's node knows this.
     #[serde(skip)]
     pub is_anonymous_device: bool,
+    /// Only the owner's node and the Raft log know this.
+    #[serde(skip)]
+    pub proof: LoginProof,
+}
+
+/// The most that the login of an MQTT client has proved (ADR 0158). The value is stored in the Raft log, so add new variants at the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginProof {
+    /// The session was stored without this fact, or its client is that of a gateway.
+    #[default]
+    Unknown,
+    /// `allow_anonymous` has admitted the client.
+    Nothing,
+    /// The login is valid, but belongs to neither of the client's names.
+    Login,
+    Username,
+    ClientId,
+}
+
+impl LoginProof {
+    pub fn of_grant(grant: Option<&Grant>, username: Option<&str>) -> LoginProof {
+        match grant {
+            Some(grant) if grant.has_proved_client_id => LoginProof::ClientId,
+            Some(grant) if grant.is_verified && username.is_some() && !grant.has_unproved_username => {
+                LoginProof::Username
+            }
+            Some(grant) if grant.is_verified => LoginProof::Login,
+            Some(grant) if grant.is_anonymous => LoginProof::Nothing,
+            _ => LoginProof::Unknown,
+        }
+    }
+
+    /// True if both proofs are known, and this one says less about the client.
+    fn is_weaker_than(self, other: LoginProof) -> bool {
+        use LoginProof::{ClientId, Login, Nothing, Username};
+        matches!((self, other), (Nothing, Login) | (Nothing | Login, Username | ClientId))
+    }
 }
 
 /// Limits which sessions a client may resume or end. The value is stored in the Raft log, so add new variants at the end.
@@ -42,6 +81,8 @@ pub struct Claimant<'a> {
     pub restriction: TakeoverRestriction,
     /// Creation time of the claimant's own session in milliseconds since 1970; `u64::MAX` if it has no session yet.
     pub created_at: u64,
+    #[serde(deserialize_with = "consensus::codec::or_default")]
+    pub proof: LoginProof,
 }
 
 /// The subscriptions of a session, and the login that has them. They follow an answer about its owner.
@@ -101,6 +142,16 @@ impl<'a> OwnerIdentity<'a> {
         Gateway::from_listener_id(self.listener).is_some_and(|gateway| gateway.kind.properties().has_shared_login)
     }
 
+    fn is_of_mqtt(&self) -> bool {
+        Gateway::from_listener_id(self.listener).is_none()
+    }
+
+    /// True for an MQTT client without a login. If its proof is unknown, a user name counts as a login.
+    fn has_no_login(&self) -> bool {
+        let is_nameless = self.proof == LoginProof::Unknown && self.username.is_none() && !self.is_authenticated;
+        self.is_of_mqtt() && (self.proof == LoginProof::Nothing || is_nameless)
+    }
+
     /// The protocol name, which is the first part of the listener id.
     fn protocol(&self) -> &'a str {
         self.listener.split_once(':').map_or(self.listener, |(word, _)| word)
@@ -109,7 +160,7 @@ impl<'a> OwnerIdentity<'a> {
 
 impl<'a> Claimant<'a> {
     pub fn without_session(names: OwnerIdentity<'a>, restriction: TakeoverRestriction) -> Claimant<'a> {
-        Claimant { names, restriction, created_at: u64::MAX }
+        Claimant { names, restriction, created_at: u64::MAX, proof: names.proof }
     }
 
     /// True if the claimant needs no check before its claim: it may end any session, and has no mountpoint.
@@ -117,7 +168,33 @@ impl<'a> Claimant<'a> {
         self.restriction == TakeoverRestriction::None && self.names.mount.is_empty()
     }
 
+    /// Decides by the names, and by what both logins have proved.
     pub fn decide_takeover(&self, owner: OwnerIdentity<'_>) -> TakeoverDecision {
+        if self.overrules_names_of(owner) {
+            Claimant { restriction: TakeoverRestriction::None, ..*self }.decide_by_names(owner)
+        } else if self.restriction != TakeoverRestriction::None && self.proof.is_weaker_than(owner.proof) {
+            TakeoverDecision::Refuse
+        } else {
+            self.decide_by_names(owner)
+        }
+    }
+
+    /// True if the claimant needs no equal user name.
+    fn overrules_names_of(&self, owner: OwnerIdentity<'_>) -> bool {
+        let is_renewed_token = || {
+            let [new, old] = [self.names, owner].map(|it| it.username.and_then(token_subject));
+            self.proof == LoginProof::Username && new.is_some() && new == old
+        };
+        self.names.is_of_mqtt() && (self.proof == LoginProof::ClientId || owner.has_no_login() || is_renewed_token())
+    }
+
+    /// True if only its proof admits the claimant. It then attaches without a restriction, as the Raft log compares only names.
+    pub fn is_admitted_by_proof(&self, owner: OwnerIdentity<'_>) -> bool {
+        self.overrules_names_of(owner) && self.decide_by_names(owner) != self.decide_takeover(owner)
+    }
+
+    /// The decision of the Raft log, which all releases must make alike.
+    pub fn decide_by_names(&self, owner: OwnerIdentity<'_>) -> TakeoverDecision {
         let Claimant { names, restriction, .. } = *self;
         // An operator may change the user name that all clients of a gateway share.
         let has_same_name =
@@ -157,6 +234,17 @@ impl<'a> Claimant<'a> {
     }
 }
 
+/// Returns the issuer and the subject of a user name that is a JSON Web Token.
+fn token_subject(name: &str) -> Option<(Option<String>, String)> {
+    #[derive(Deserialize)]
+    struct Claims {
+        iss: Option<String>,
+        sub: String,
+    }
+    let Claims { iss, sub } = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(name.split('.').nth(1)?).ok()?).ok()?;
+    Some((iss, sub))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,6 +256,7 @@ mod tests {
         is_mount_granted: false,
         is_authenticated: false,
         is_anonymous_device: true,
+        proof: LoginProof::Unknown,
     };
 
     fn admission(
@@ -176,6 +265,51 @@ mod tests {
         owner: OwnerIdentity<'_>,
     ) -> TakeoverDecision {
         Claimant::without_session(names, restriction).decide_takeover(owner)
+    }
+
+    #[test]
+    fn an_mqtt_client_takes_a_session_by_what_it_has_proved() {
+        use LoginProof::{ClientId, Login, Nothing, Unknown, Username};
+        let token = |claims: &str| format!("e30.{}.signature", URL_SAFE_NO_PAD.encode(claims));
+        let [old, new, other] = [r#"{"sub":"a","exp":1}"#, r#"{"sub":"a","exp":2}"#, r#"{"sub":"b"}"#].map(token);
+        let client = |(name, proof): (&'static str, LoginProof)| OwnerIdentity {
+            listener: "mqtt:tcp:external",
+            username: Some(name).filter(|name| !name.is_empty()),
+            is_authenticated: !matches!(proof, Nothing | Unknown),
+            is_anonymous_device: false,
+            proof,
+            ..DEVICE
+        };
+        let [old, new, other]: [&str; 3] = [old, new, other].map(|token| &*token.leak());
+        for (owner, claimant, is_admitted) in [
+            (("ann", Username), ("ann", Username), true),
+            (("ann", Username), ("bob", Username), false),
+            (("ann", Username), ("ann", Login), false),
+            (("ann", Username), ("ann", Nothing), false),
+            (("ann", Username), ("bob", ClientId), true),
+            (("ann", Unknown), ("ann", Nothing), true),
+            (("ann", Unknown), ("bob", Username), false),
+            (("", ClientId), ("bob", Username), false),
+            (("", ClientId), ("", Login), false),
+            (("", Login), ("", Nothing), false),
+            (("", Login), ("", Login), true),
+            (("", Unknown), ("bob", Username), true),
+            (("any", Nothing), ("bob", Username), true),
+            (("any", Nothing), ("other", Nothing), true),
+            ((old, Username), (new, Username), true),
+            ((old, Username), (new, Login), false),
+            ((old, Username), (other, Username), false),
+        ] {
+            let restriction = match claimant.1 {
+                Nothing => TakeoverRestriction::SameUserUnverified,
+                _ => TakeoverRestriction::SameUser,
+            };
+            let sent = Claimant::without_session(client(claimant), restriction).encode();
+            let received: Claimant<'_> = consensus::codec::take(&mut &*sent).unwrap();
+            let expected = if is_admitted { TakeoverDecision::Admit } else { TakeoverDecision::Refuse };
+            assert_eq!(received.decide_takeover(client(owner)), expected, "{claimant:?} after {owner:?}");
+            assert_eq!(received.is_admitted_by_proof(client(owner)), is_admitted && owner.0 != claimant.0);
+        }
     }
 
     #[test]

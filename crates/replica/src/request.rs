@@ -9,7 +9,7 @@ use config::{OverflowPolicy, Zone};
 use consensus::codec::{self, Raw};
 use consensus::{Blob, JournaledBytes, NodeKey};
 use model::delayed::Key;
-use model::ownership::{OwnerIdentity, TakeoverRestriction};
+use model::ownership::{LoginProof, OwnerIdentity, TakeoverRestriction};
 use model::{SessionGroup, SessionGroups};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -512,6 +512,9 @@ pub struct ConnectionFacts<'a> {
     /// subscription and its messages were gone, so each resume checks them again, until one finds neither. It has no effect on the replicated state.
     #[serde(deserialize_with = "codec::or_default")]
     pub is_reduced: bool,
+    /// It has no effect on the replicated state.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub proof: LoginProof,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same.
@@ -528,6 +531,7 @@ impl<'a> From<&ConnectionFacts<'a>> for OwnerIdentity<'a> {
             // Without its own password, a gateway's client would have a stricter restriction than `SameUser`.
             is_authenticated: facts.restriction == TakeoverRestriction::SameUser,
             is_anonymous_device: facts.restriction == TakeoverRestriction::SameUserAndProtocol,
+            proof: facts.proof,
         }
         .for_persistent_session()
     }

@@ -59,7 +59,7 @@ fn each_remedy_ends_its_finding() {
             &format!("LOADED_PLUGINS=emqx_auth_jwt {}", acl(r##"{allow,all,pubsub,["%u/#"]}."##)),
             "AUTH__JWT__VERIFY_CLAIMS=on AUTH__JWT__VERIFY_CLAIMS__SUB=%u",
         ),
-        ("session_owner", "", "MQTT__SESSION_OWNER=username"),
+        ("session_owner", "MQTT__SESSION_OWNER=any", "MQTT__SESSION_OWNER=username"),
         ("default_password", "", "DASHBOARD__DEFAULT_USER__PASSWORD=a MANAGEMENT__DEFAULT_APPLICATION__SECRET=b"),
     ] {
         let is_found = |variables: &str| findings(variables).iter().any(|finding| finding.id == id);

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::rules::ApplyRules;
-use super::settings::changes::{self, Requester};
+use super::settings::changes::Requester;
 use crate::rest::query::Query;
 use crate::rest::schema::WithoutEnvelope;
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};

@@ -90,9 +90,14 @@ impl JwtVerifier {
                     expires_at: claims.get("exp").and_then(claim_unix_seconds),
                     falls_through: false,
                 });
+                let end = claims.get("exp").and_then(claim_unix_seconds).filter(|_| self.settings.disconnects);
+                let expires_at = end.map(|end| (end * 1_000.0) as u64);
                 let member = |name: &str| claims.get(name).cloned();
-                let grant =
-                    Grant { acl, ..tenant_fields::with_plain(tenant_fields::from_object(member), client, member) };
+                let grant = Grant {
+                    acl,
+                    expires_at,
+                    ..tenant_fields::with_plain(tenant_fields::from_object(member), client, member)
+                };
                 let compares = |placeholder| self.settings.claims.iter().any(|(_, wanted)| wanted == placeholder);
                 let compared = ComparedNames {
                     username: self.settings.from_username || compares("%u"),

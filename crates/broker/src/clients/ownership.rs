@@ -1,7 +1,7 @@
 //! Finds the [`OwnerIdentity`] of a login and of a client of the shard.
 
 use model::access::Grant;
-use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
+use model::ownership::{Claimant, LoginProof, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use model::{Endpoint, Gateway};
 
 use crate::clients::client::{Client, LoginAttributes};
@@ -30,13 +30,15 @@ pub(crate) fn identity_of_login<'a>(
     let (has_password, has_key, is_verified) =
         grant.map(|grant| (grant.has_own_password, grant.has_own_key, grant.is_verified)).unwrap_or_default();
     let is_anonymous = |it: Gateway| it.kind.properties().has_shared_login || !(has_password || has_key || is_verified);
+    let username = names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty());
     OwnerIdentity {
         listener: &listener.id,
-        username: names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty()),
+        username,
         mount: names.and_then(|names| names.mount.as_deref()).unwrap_or_default(),
         is_mount_granted: names.is_some_and(|names| names.is_mount_granted),
         is_authenticated: if listener.gateway.is_some() { has_password } else { is_verified },
         is_anonymous_device: listener.gateway.is_some_and(is_anonymous),
+        proof: LoginProof::of_grant(grant.filter(|_| listener.gateway.is_none()), username),
     }
 }
 

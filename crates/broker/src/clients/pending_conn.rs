@@ -51,6 +51,8 @@ pub(crate) struct PendingConn {
     pub(crate) assigned_filters: Box<[String]>,
     /// True if this login or an earlier one was denied a filter, so that its session may have messages that it must not get.
     pub(crate) is_reduced: bool,
+    /// See [`model::ownership::Claimant::is_admitted_by_proof`].
+    pub(crate) is_admitted_by_proof: bool,
     /// The CONNECT packet without client id and password.
     connect: OwnedConnect,
 }
@@ -103,6 +105,7 @@ impl PendingConn {
     pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo, arrived_at: Now) -> PendingConn {
         let kept = OwnedConnect::new(&Connect { client_id: "", password: None, ..*connect });
         PendingConn {
+            is_admitted_by_proof: false,
             conn,
             info,
             arrived_at,

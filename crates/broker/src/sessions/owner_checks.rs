@@ -30,6 +30,8 @@ pub(crate) struct OwnerCheck {
     pub(crate) has_asked_replica: bool,
     /// True if the replica has reported a session.
     pub(crate) is_in_replica: bool,
+    /// See [`model::ownership::Claimant::is_admitted_by_proof`].
+    pub(crate) is_admitted_by_proof: bool,
     pub(crate) condition: LoginCondition,
     /// The subscriptions that peers and the replica have reported.
     pub(crate) subscriptions: Vec<OwnedSubscriptions>,

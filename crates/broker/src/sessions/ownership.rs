@@ -65,6 +65,7 @@ impl Shard {
             asked_claims: Vec::new(),
             has_asked_replica: false,
             is_in_replica: false,
+            is_admitted_by_proof: false,
             subscriptions: Vec::new(),
             awaited: None,
         };
@@ -82,6 +83,8 @@ impl Shard {
         let here =
             local.map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from(client)));
         let admission = check.admission.max(here);
+        let is_admitted_by_proof = local.is_some_and(|it| claimant.is_admitted_by_proof(OwnerIdentity::from(it)));
+        check.is_admitted_by_proof |= is_admitted_by_proof;
         let claim = self.sessions.registry.newest_claim_except(id, &check.asked_claims);
         // A session on a running node is newer than one on an absent node, and decides alone.
         let refuses = |owner| claimant.decide_takeover(owner) == TakeoverDecision::Refuse;
@@ -147,6 +150,7 @@ impl Shard {
         let was_reduced = check.subscriptions.iter().any(|last| last.is_reduced && last.has_messages)
             || self.sessions.outbox.is_session_reduced(&check.waiting.pending.info.client_id, &self.clients);
         let mut pending = check.waiting.pending;
+        pending.is_admitted_by_proof = check.is_admitted_by_proof;
         // The driver has already counted a login that was checked only because of its condition.
         let is_counted =
             check.condition != LoginCondition::None && !self.needs_owner_check(&pending.info, pending.clean_start);
@@ -211,15 +215,14 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if let Some(check) = self.sessions.owner_checks.waiting.get_mut(&serial) {
-            check.is_in_replica = !facts.is_empty();
-        }
-        let Some(check) = self.sessions.owner_checks.waiting.get(&serial) else { return };
+        let Some(check) = self.sessions.owner_checks.waiting.get_mut(&serial) else { return };
+        check.is_in_replica = !facts.is_empty();
         let (pending, owner) = (&check.waiting.pending, codec::take::<ConnectionFacts<'_>>(&mut facts));
         let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
         let claimant = claimant_of_login(&self.settings, pending, names.as_ref());
-        let admission =
-            owner.map_or(TakeoverDecision::Admit, |facts| claimant.decide_takeover(OwnerIdentity::from(&facts)));
+        let owner = owner.as_ref().map(OwnerIdentity::from);
+        let admission = owner.map_or(TakeoverDecision::Admit, |owner| claimant.decide_takeover(owner));
+        check.is_admitted_by_proof |= owner.is_some_and(|owner| claimant.is_admitted_by_proof(owner));
         self.sessions.owner_checks.add_subscriptions(serial, facts);
         self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
     }
@@ -357,7 +360,7 @@ impl Client {
     #[cold]
     pub(super) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
         let (restriction, created_at) = (self.takeover_restriction(setting), self.info.created_at);
-        Claimant { names: OwnerIdentity::from(self), restriction, created_at }.encode()
+        Claimant { created_at, ..Claimant::without_session(OwnerIdentity::from(self), restriction) }.encode()
     }
 }
 

@@ -35,7 +35,7 @@ settings! {
         /// Clients that may resume or end an existing session: `any` client with its id, or only those with the same `username`. Other
         /// clients are refused.
         session_owner: SessionOwner = choice_converter([SessionOwner::Any, SessionOwner::Username]),
-            ["mqtt.session_owner": OneOf["any", "username"] = "any" @ NewConnections];
+            ["mqtt.session_owner": OneOf["any", "username"] = "username" @ NewConnections];
         /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
         /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
         session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3" @ Restart];

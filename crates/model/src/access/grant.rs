@@ -1,6 +1,6 @@
 //! The permissions and attributes that a client gets from authentication.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use mqtt::Now;
 
@@ -25,6 +25,8 @@ pub struct Grant {
     /// True if an authentication source accepted the client, and not `allow_anonymous`. It is only set while a hook or
     /// `mqtt.session_owner` needs it.
     pub is_verified: bool,
+    /// True if `allow_anonymous` has admitted the client. It is set like `is_verified`. A restored session has neither.
+    pub is_anonymous: bool,
     /// True if the client has sent a user name that its login has not checked. No ACL rule allows anything by that name.
     /// A client that `allow_anonymous` admits has no login, so its name counts.
     pub has_unproved_username: bool,
@@ -48,6 +50,26 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// Returns a shared copy of a grant that only says what the login has proved. Most clients have such a grant.
+    pub fn into_shared(self: Arc<Grant>) -> Arc<Grant> {
+        static SHARED: LazyLock<[Arc<Grant>; 16]> = LazyLock::new(|| {
+            std::array::from_fn(|bits| {
+                let [is_verified, is_anonymous, has_unproved_username, has_proved_client_id] =
+                    [1, 2, 4, 8].map(|bit| bits & bit != 0);
+                Arc::new(Grant {
+                    is_verified,
+                    is_anonymous,
+                    has_unproved_username,
+                    has_proved_client_id,
+                    ..Grant::default()
+                })
+            })
+        });
+        let flags = [self.has_proved_client_id, self.has_unproved_username, self.is_anonymous, self.is_verified];
+        let shared = &SHARED[flags.into_iter().fold(0, |bits, flag| bits << 1 | usize::from(flag))];
+        if *shared == self { shared.clone() } else { self }
+    }
+
     /// True if the ACL needs nothing from this login but the client's names.
     pub fn has_only_names(&self) -> bool {
         !self.is_superuser

@@ -149,7 +149,10 @@ impl InboundTls {
 
     /// Returns the client's certificate and the further ones that it has sent, as DER.
     pub fn peer_chain(&self) -> Vec<Vec<u8>> {
-        self.peer_certificate().into_iter().chain(self.engine().into_iter().flat_map(|it| it.peer_intermediates())).collect()
+        self.peer_certificate()
+            .into_iter()
+            .chain(self.engine().into_iter().flat_map(|it| it.peer_intermediates()))
+            .collect()
     }
 
     /// Returns the identity of the client's pre-shared key.

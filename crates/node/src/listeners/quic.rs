@@ -305,7 +305,10 @@ impl QuicClient {
             .await
             .map_err(|_| "idle_timeout")?
             .map_err(|_| "tcp_closed")?;
-        let chain = connection.peer_identity().and_then(|it| it.downcast::<Vec<CertificateDer<'static>>>().ok()).unwrap_or_default();
+        let chain = connection
+            .peer_identity()
+            .and_then(|it| it.downcast::<Vec<CertificateDer<'static>>>().ok())
+            .unwrap_or_default();
         let names = chain.first().map(|der| Arc::new(self.listener.identity.names_from_certificate(der)));
         let pipe = self.shard.connect_via_pipe(self.listener.clone(), self.peer, names, None);
         pipe.set_peer_chain(chain.iter().map(|der| der.to_vec()).collect());

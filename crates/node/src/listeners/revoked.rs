@@ -35,10 +35,15 @@ async fn search(tls: &ListenerTlsState, shard: &ShardHandle) -> Option<()> {
         let (chains, further) = shard.ask(|reply| ClientCommand::Certificates { listener, from, reply }).await.ok()?;
         next = further;
         // Parsing the certificates must delay neither a shard nor the control thread.
-        let revoked = move || chains.into_iter().filter(|(_, chain)| verifier.revokes(chain)).map(|(id, _)| id).collect();
+        let revoked =
+            move || chains.into_iter().filter(|(_, chain)| verifier.revokes(chain)).map(|(id, _)| id).collect();
         let ids: Vec<Arc<str>> = platform::task::spawn_blocking(revoked).await.ok()?;
         for id in &ids {
-            tracing::warn!(clientid = &**id, listener = tls.id, "a client is disconnected, as its certificate is revoked");
+            tracing::warn!(
+                clientid = &**id,
+                listener = tls.id,
+                "a client is disconnected, as its certificate is revoked"
+            );
         }
         shard.ask(|reply| ClientCommand::Disconnect { ids, reply }).await.ok()?;
     }

@@ -181,7 +181,10 @@ pub fn admit_client(
     {
         Arc::make_mut(grant.get_or_insert_default()).cert_pem = Some(pem.into());
     }
-    let accepted = AcceptedLogin { grant, profile };
+    if needs_is_verified && !grant.as_ref().is_some_and(|grant| grant.is_verified) && pending.gateway.is_none() {
+        Arc::make_mut(grant.get_or_insert_default()).is_anonymous = true;
+    }
+    let accepted = AcceptedLogin { grant: grant.map(broker::access::Grant::into_shared), profile };
     match accepted.grant.as_ref().and_then(|grant| grant.tenant.clone()) {
         Some(tenant) => enter_tenant(&tenant, login, accepted, listener, shared),
         None => finish_login(login, accepted, pending, listener, sources),

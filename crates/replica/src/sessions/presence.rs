@@ -45,7 +45,7 @@ impl Sessions {
         let judge = |slot: u32| {
             let new = codec::take::<ConnectionFacts<'_>>(&mut &*terms.facts.0)?;
             let claimant = Claimant::without_session(OwnerIdentity::from(&new), new.restriction);
-            Some(claimant.decide_takeover(OwnerIdentity::from(&codec::take(&mut &*self.table[slot].facts)?)))
+            Some(claimant.decide_by_names(OwnerIdentity::from(&codec::take(&mut &*self.table[slot].facts)?)))
         };
         slot.and_then(judge).unwrap_or(TakeoverDecision::Admit)
     }

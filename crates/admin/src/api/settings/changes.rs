@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use config::ClusterValues;
 use config::secrets::redacted_value;
 use platform::Clock;
 use platform::log::NOTICE;

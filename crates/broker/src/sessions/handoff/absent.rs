@@ -2,7 +2,7 @@
 //! bytes wait for it. [`super::holders`] decides from that how long messages are buffered.
 
 use model::Settings;
-use model::ownership::TakeoverRestriction;
+use model::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 
 use crate::clients::client::Client;
 use crate::routing::subscriptions::Subscriptions;
@@ -84,8 +84,11 @@ impl ClaimRegistry {
         settings: &Settings,
         fx: &mut impl Effects,
     ) {
-        // The older session may belong to another user, and then still needs its messages.
-        if client.takeover_restriction(settings.session_owner) != TakeoverRestriction::None {
+        // An older session whose owner is unknown may belong to another user, and then still needs its messages.
+        let restriction = client.takeover_restriction(settings.session_owner);
+        let claimant = Claimant::without_session(OwnerIdentity::from(client), restriction);
+        let decision = self.owners_on_absent_peers(&client.id).map(|owner| claimant.decide_takeover(owner)).max();
+        if restriction != TakeoverRestriction::None && decision != Some(TakeoverDecision::Admit) {
             return;
         }
         for destination in self.unreachable_older_claimants(&client.id, client.stamp) {

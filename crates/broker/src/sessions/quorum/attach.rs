@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
 use model::access::Grant;
+use model::ownership::{OwnerIdentity, TakeoverRestriction};
 use model::{ConnId, Settings};
 use mqtt::{Now, Reason};
 use replica::SessionGroup;
@@ -65,6 +66,7 @@ impl Client {
             tenant: tenant.as_deref().map(Raw),
             reader_grant: Raw(reader_grant.as_deref().unwrap_or_default()),
             is_reduced: matches!(self.state.transit(), Some(Transit::Attaching(it)) if it.is_reduced),
+            proof: OwnerIdentity::from(self).proof,
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
@@ -104,8 +106,11 @@ impl Shard {
         client.will = pending.will(client.mountpoint(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
         let is_reduced = pending.is_reduced && !pending.clean_start;
+        let restriction = match pending.is_admitted_by_proof {
+            true => TakeoverRestriction::None,
+            false => client.takeover_restriction(self.settings.session_owner),
+        };
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
-        let restriction = client.takeover_restriction(self.settings.session_owner);
         client.state = Transit::Attaching(AttachingSession {
             waiting,
             serial: 0,

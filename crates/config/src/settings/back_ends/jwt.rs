@@ -36,6 +36,8 @@ settings! {
             /// a list that has this text.
             "auth.jwt.verify_claims.$name": Text;
         };
+        /// Disconnects a client when its token expires.
+        disconnects: bool = flag, ["auth.jwt.disconnect_after_expire": Boolean = "true"];
         /// Claim with the ACL of the client: an object with lists of topic filters, `pub`, `sub` and `all`.
         acl_claim_name: String = string, ["auth.jwt.acl_claim_name": Text = "acl"];
     }

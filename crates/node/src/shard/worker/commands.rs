@@ -169,7 +169,7 @@ impl Worker {
                 send_reply(reply, ());
             }
             ClientCommand::Certificates { listener, from, reply } => {
-                let (found, next) = shard.directory().scan_clients(from, CERTIFICATES_STEP, &mut |it| it.connected);
+                let (found, next) = shard.directory().scan_clients(from, CERTIFICATES_STEP, |it| it.connected);
                 let chains = found.into_iter().filter_map(|(id, _)| {
                     let conn = self.conns.get_mut(shard.directory().client(&id)?.conn?.0 as usize)?;
                     (*conn.listener.id == *listener).then(|| (id, conn.stream.peer_chain()))
