@@ -92,6 +92,7 @@ mod returning;
 mod revocation;
 mod revoked_rights;
 mod rewriting;
+mod rights;
 mod rule_events;
 mod rules;
 mod schemas;

@@ -88,17 +88,6 @@ fn a_change_names_the_listener_that_does_not_check_it() {
 }
 
 #[test]
-fn a_password_of_a_client_id_is_reported_if_the_acl_trusts_user_names() {
-    let mut node = Node::new();
-    fs::write(node.root.join("etc/acl.conf"), CLOSED_ACL).unwrap();
-    node.start();
-    for (kind, count) in [("users", 0), ("clientid", 1)] {
-        node.ctl(&[kind, "add", "pump", "pw"]).ok();
-        assert_eq!(findings(&node.json(&["security"]), "unproved_username").len(), count);
-    }
-}
-
-#[test]
 fn the_shipped_files_of_this_and_the_last_release_serve_the_mode_of_emqx_5() {
     let node = installation::new();
     assert!(!node.emqx(&["check_conf"]).ok().contains("No effect here"));

@@ -13,6 +13,8 @@ use model::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, R
 use model::access::{AclSubject, Operation, QoS, Verdict};
 pub use user_index::UserIndex;
 
+use crate::closing::is_allowing;
+
 /// Maximum number of regular expressions in a file. Each needs time to compile, and memory in each thread.
 const PATTERNS_MAX: usize = 2_000;
 /// The copy of a rule takes about as long as skipping this many rules.
@@ -32,6 +34,9 @@ pub struct RuleFile {
     pub text: String,
     /// The index of `rules`, if many of them are for single users or for zones.
     pub index: Option<UserIndex>,
+    /// True if a rule allows an ordinary topic, and the file does not end with `{allow, all}`.
+    pub lists_allowed_topics: bool,
+    pub denies_ordinary_topics: bool,
 }
 
 impl RuleFile {
@@ -67,11 +72,10 @@ pub fn read(path: &Path) -> Result<RuleFile, String> {
     let text = text_file::read(path, Some('%')).map_err(|e| format!("{shown}: {e}"))?;
     let name_file =
         |lines: Vec<String>| -> Vec<String> { lines.into_iter().map(|line| format!("{shown}: {line}")).collect() };
-    let RuleFile { rules, sources, warnings, text, index } =
-        parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
+    let parsed = parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
     let file = path.file_name().map_or_else(|| shown.to_string(), |name| name.to_string_lossy().into_owned());
-    let sources = sources.into_iter().map(|source| format!("{file} {source}")).collect();
-    Ok(RuleFile { rules, sources, warnings: name_file(warnings), text, index })
+    let sources = parsed.sources.into_iter().map(|source| format!("{file} {source}")).collect();
+    Ok(RuleFile { sources, warnings: name_file(parsed.warnings), ..parsed })
 }
 
 /// Parses the text of an ACL file that is not on the disk.
@@ -115,7 +119,17 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
     if !wrong.is_empty() {
         return Err(wrong);
     }
-    Ok(RuleFile { index: UserIndex::new(&rules), rules: Rules(rules.into()), sources, warnings, text: text.to_owned() })
+    let allows_all = |rule: &Rule| is_allowing(rule) && rule.is_fallback() && rule.operations == Operations::Both;
+    let denies = |rule: &Rule| rule.verdict == Verdict::Deny && !rule.topics.iter().all(Topics::are_reserved);
+    Ok(RuleFile {
+        index: UserIndex::new(&rules),
+        lists_allowed_topics: rules.iter().any(is_allowing) && !rules.last().is_some_and(allows_all),
+        denies_ordinary_topics: rules.iter().any(denies),
+        rules: Rules(rules.into()),
+        sources,
+        warnings,
+        text: text.to_owned(),
+    })
 }
 
 /// Returns a rule for all clients with only that topic which matches all others.
@@ -382,7 +396,7 @@ mod tests {
     #[test]
     fn the_shipped_file_and_every_form_of_a_rule_can_be_read() {
         let shipped = include_str!("../../../release/etc/acl.conf");
-        assert_eq!(read_rules(shipped).len(), 4);
+        assert_eq!(read_rules(shipped).len(), 2);
         assert_eq!(parse_rules(shipped).unwrap().warnings, [""; 0]);
         let all = "{deny, {'and', [{client, \"a\"}, {ipaddrs, [\"10.0.0.0/8\", \"::1\"]}]}, publish, [{eq, \"#\"}, <<\"x\">>]}.";
         assert_eq!(read_rules(all).len(), 1);

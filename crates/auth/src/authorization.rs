@@ -1,18 +1,20 @@
 //! ACL decisions that need a back end, and their explanation. `sources.rs` has the decisions that a shard makes itself.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use config::{HOOK_SOURCE, Zone};
+use config::{HOOK_SOURCE, ReadCheck, Zone};
 use model::access::{AclAnswer, AclFailure, AclSubject, Grant, Operation, ReadRules, Verdict};
 use platform::background::with_cpu_yields;
 
 use crate::access_control::AccessControl;
 use crate::back_end::ClientProfile;
+use crate::back_end::thread::OpenBackEnd;
 use crate::explain::{self, DecisionSource, DecisionStep, DecisionTrace};
 use crate::hook::{AccessHook, HookAnswer, HookRequest, Permission};
 use crate::method::Method;
-use crate::sources::{AclSource, login_grant_verdict};
+use crate::sources::AclSource;
 use crate::usage::Outcome;
 
 /// The publish and subscribe operations of one client that back ends must authorize.
@@ -35,6 +37,19 @@ impl AclRequest {
             ..self.client.as_subject()
         }
     }
+
+    fn profile_for_back_ends(&self, operation: Operation, topic: &str) -> Cow<'_, ClientProfile> {
+        let mut client = Cow::Borrowed(&*self.client);
+        // A back end would find the rules of the user whose name the client claims.
+        if client.has_unproved_username {
+            client.to_mut().username = None;
+        }
+        // No back end is asked about the messages of a subscription.
+        if self.zone.acl_read_check == ReadCheck::Auto && !operation.is_publish() && mqtt::topic::has_wildcard(topic) {
+            client.to_mut().refuses_overlaps = true;
+        }
+        client
+    }
 }
 
 impl AccessControl {
@@ -45,8 +60,8 @@ impl AccessControl {
         thread.runtime.spawn(with_cpu_yields(async move {
             let mut answers = Vec::with_capacity(request.wanted.len());
             for (operation, topic) in &request.wanted {
-                let (who, trail) = (request.subject(None), &mut DecisionTrace::default());
-                answers.push(access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await);
+                let trail = &mut DecisionTrace::default();
+                answers.push(access.authorize_with_all_sources(&request, None, *operation, topic, trail).await);
             }
             done(answers);
         }));
@@ -55,8 +70,8 @@ impl AccessControl {
     /// Asks all ACL sources in their order, back ends too.
     async fn authorize_with_all_sources(
         &self,
-        client: &ClientProfile,
-        who: &AclSubject<'_>,
+        request: &AclRequest,
+        grant: Option<&Grant>,
         operation: Operation,
         topic: &str,
         trail: &mut DecisionTrace<'_>,
@@ -69,17 +84,19 @@ impl AccessControl {
             source: source.map(Arc::from),
         };
         let mut failure = None;
-        // A back end would find the rules of the user whose name the client claims.
-        let nameless = client.has_unproved_username.then(|| ClientProfile { username: None, ..client.clone() });
-        let client = nameless.as_ref().unwrap_or(client);
-        if let Some(verdict) = login_grant_verdict(who, operation, topic) {
-            trail.record_step(DecisionSource::Login, Some(verdict), || explain::describe_grant(who));
+        let sources = self.sources();
+        let who = &mut request.subject(grant);
+        if let Some(verdict) = sources.login_verdict(who, operation, topic, trail) {
             return decided(verdict, failure, None);
         }
-        let sources = self.sources();
-        let mut fallback = who.no_match;
+        let client = &request.profile_for_back_ends(operation, topic);
+        // The verdict of a hook, if it differs from that of `acl_nomatch`.
+        let mut provisional = None;
         let is_real = trail.is_for_real_client();
-        for source in sources.sources_for(who) {
+        for source in sources.sources_for(&request.subject(grant)) {
+            if source.is_remote() {
+                who.denials = client.as_subject().denials;
+            }
             let (began, decider) = (Instant::now(), Some(sources.name_in_events(source)));
             if matches!(operation, Operation::Receive { .. }) {
                 let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) else { continue };
@@ -92,8 +109,12 @@ impl AccessControl {
             };
             if let (AclSource::Hook, Some(hook)) = (source, &sources.hook) {
                 let permission = Permission::Topic(operation, topic.to_owned());
-                let request =
-                    HookRequest { client: client.clone(), permission, is_allowed: fallback == Verdict::Allow };
+                let no_match = sources.no_match(who);
+                let request = HookRequest {
+                    client: ClientProfile::clone(client),
+                    permission,
+                    is_allowed: no_match == Verdict::Allow,
+                };
                 let ruling = ask_hook(hook.clone(), request, trail).await;
                 count(HOOK_SOURCE, outcome_of_hook_answer(&ruling));
                 if matches!(ruling, HookAnswer::AfterFailure { .. }) {
@@ -101,7 +122,7 @@ impl AccessControl {
                 }
                 match ruling {
                     HookAnswer::Provisional(is_allowed) | HookAnswer::AfterFailure { is_allowed, is_final: false } => {
-                        fallback = verdict_of(is_allowed)
+                        provisional = Some(verdict_of(is_allowed)).filter(|verdict| *verdict != no_match)
                     }
                     HookAnswer::Final(is_allowed) | HookAnswer::AfterFailure { is_allowed, .. } => {
                         return decided(verdict_of(is_allowed), failure, decider);
@@ -125,13 +146,7 @@ impl AccessControl {
             count(name, answer.as_ref().copied().map_err(|fault| fault.reason()));
             match answer {
                 Ok(verdict) => {
-                    trail.record_step(DecisionSource::BackEnd(name), verdict, || match verdict {
-                        Some(verdict) => describe_verdict(name, verdict),
-                        None => match back_end.failing_default_acl() {
-                            Some(it) => format!("{name} has never answered the shipped {}.", it.line.key),
-                            None => format!("{name} has no rule for it."),
-                        },
-                    });
+                    trail.record_step(DecisionSource::BackEnd(name), verdict, || describe_answer(back_end, verdict));
                     if let Some(verdict) = verdict {
                         return decided(verdict, failure, decider);
                     }
@@ -149,14 +164,14 @@ impl AccessControl {
                 }
             }
         }
-        if fallback == who.no_match {
-            trail.record_step(DecisionSource::NoMatch, Some(fallback), || explain::NO_RULE.into());
-        } else {
-            trail.record_step(DecisionSource::BackEnd(HOOK_SOURCE), Some(fallback), || {
+        let fallback = provisional.unwrap_or_else(|| sources.no_match(who));
+        match provisional {
+            None => trail.record_step(DecisionSource::NoMatch, Some(fallback), || explain::NO_RULE.into()),
+            Some(_) => trail.record_step(DecisionSource::BackEnd(HOOK_SOURCE), provisional, || {
                 describe_verdict(HOOK_SOURCE, fallback)
-            });
+            }),
         }
-        decided(fallback, failure, (fallback != who.no_match).then_some(HOOK_SOURCE))
+        decided(fallback, failure, provisional.map(|_| HOOK_SOURCE))
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
@@ -166,8 +181,7 @@ impl AccessControl {
             let mut steps = Vec::new();
             for (operation, topic) in &request.wanted {
                 let trail = &mut DecisionTrace(Some(&mut steps));
-                let who = request.subject(grant.as_deref());
-                access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await;
+                access.authorize_with_all_sources(&request, grant.as_deref(), *operation, topic, trail).await;
             }
             steps
         };
@@ -185,10 +199,10 @@ impl AccessControl {
 
     /// Returns the rule that decides about an operation, in words. Back ends are not asked again.
     pub fn deciding_rule(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> String {
-        if login_grant_verdict(who, operation, topic).is_some() {
-            return explain::describe_grant(who);
+        let (sources, mut steps) = (self.sources.load(), Vec::new());
+        if sources.login_verdict(who, operation, topic, &mut DecisionTrace(Some(&mut steps))).is_some() {
+            return steps.pop().map(|step| step.text).unwrap_or_default();
         }
-        let sources = self.sources.load();
         for source in sources.sources_for(who) {
             let is_asked = !matches!(operation, Operation::Receive { .. });
             if is_asked && let AclSource::BackEnd(number) = source {
@@ -197,7 +211,6 @@ impl AccessControl {
             if is_asked && source == AclSource::Hook {
                 return format!("{HOOK_SOURCE} was asked.");
             }
-            let mut steps = Vec::new();
             if sources.local_verdict(source, who, operation, topic, &mut DecisionTrace(Some(&mut steps))).is_some() {
                 return steps.pop().map(|step| step.text).unwrap_or_default();
             }
@@ -238,6 +251,15 @@ fn outcome_of_hook_answer(ruling: &HookAnswer) -> Outcome<'_> {
 
 fn verdict_of(is_allowed: bool) -> Verdict {
     if is_allowed { Verdict::Allow } else { Verdict::Deny }
+}
+
+fn describe_answer(back_end: &OpenBackEnd, verdict: Option<Verdict>) -> String {
+    let name = back_end.name();
+    match (verdict, back_end.failing_default_acl()) {
+        (Some(verdict), _) => describe_verdict(name, verdict),
+        (None, Some(it)) => format!("{name} has never answered the shipped {}.", it.line.key),
+        (None, None) => format!("{name} has no rule for it."),
+    }
 }
 
 fn describe_verdict(name: &str, verdict: Verdict) -> String {
@@ -316,7 +338,7 @@ mod tests {
         Arc::new(Table { verdicts: verdicts.into(), asked: AtomicUsize::new(0) })
     }
 
-    fn access(table: Arc<Table>, refuses_on_error: bool) -> Arc<AccessControl> {
+    fn access(table: Arc<dyn BackEnd>, refuses_on_error: bool) -> Arc<AccessControl> {
         let access = AccessControl::new(crate::Sources::default());
         access.install_sources(crate::Sources {
             acl_sources: vec![
@@ -336,12 +358,12 @@ mod tests {
     fn a_back_end_decides_about_acl_entries_and_its_failure_denies_them_for_once() {
         for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, false))] {
             let access = access(table(), refuses);
-            let who = AclSubject { no_match: Verdict::Allow, ..AclSubject::new("c", None, client().peer) };
+            let who = AclSubject { no_match: Some(Verdict::Allow), ..AclSubject::new("c", None, client().peer) };
             assert!(Authorizer::new(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
             let wanted = ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
             let request = AclRequest {
                 client: Arc::new(client()),
-                zone: Arc::new(Zone { acl_nomatch: Verdict::Allow, ..Zone::default() }),
+                zone: Arc::new(Zone { acl_nomatch: Some(Verdict::Allow), ..Zone::default() }),
                 wanted: wanted.into(),
             };
             let (sender, answers) = mpsc::channel();
@@ -353,11 +375,74 @@ mod tests {
         }
     }
 
+    /// A back end with a list of rules.
+    struct Listed(Rules);
+
+    impl BackEnd for Listed {
+        fn name(&self) -> &'static str {
+            "table"
+        }
+
+        fn time_limit(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
+            Box::pin(async { Ok(LoginAnswer::Unknown) })
+        }
+
+        fn authorize<'a>(
+            &'a self,
+            client: &'a ClientProfile,
+            operation: Operation,
+            topic: &'a str,
+        ) -> BackEndFuture<'a, Option<Verdict>> {
+            Box::pin(async move {
+                Ok(self.0.first_match(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
+            })
+        }
+    }
+
+    #[test]
+    fn a_denial_in_or_behind_a_back_end_refuses_a_wider_filter() {
+        let file = |text: &str| crate::acl_file::parse(text).expect("rules");
+        let listed =
+            r##"{deny, all, all, ["a/secret"]}. {allow, all, all, ["a/#", "c/#"]}. {allow, {user, "u"}, all, ["u"]}."##;
+        let access = access(Arc::new(Listed(file(listed).rules)), true);
+        let rules = Arc::new(file(r##"{deny, all, all, ["+/secret"]}. {allow, all, all, ["b/#"]}."##));
+        access.install_sources(crate::Sources { rules, ..crate::Sources::clone(&access.sources()) });
+        for (acl_read_check, has_unproved_username, allowed) in [
+            (ReadCheck::Auto, false, &["a/open/#", "b/open/#", "c/#", "u"][..]),
+            (ReadCheck::Subscribe, true, &["a/#", "a/open/#", "b/#", "b/open/#", "c/#"]),
+        ] {
+            let filters = ["a/#", "a/open/#", "b/#", "b/open/#", "c/#", "u", "unnamed"];
+            let request = AclRequest {
+                client: Arc::new(ClientProfile { username: Some("u".into()), has_unproved_username, ..client() }),
+                zone: Arc::new(Zone { acl_nomatch: None, acl_read_check, ..Zone::default() }),
+                wanted: filters.map(|filter| (Operation::SUBSCRIBE, filter.to_owned())).into(),
+            };
+            let (sender, answers) = mpsc::channel();
+            access.request_acl(request, move |answers| sender.send(answers).expect("the test waits"));
+            let answers = answers.recv_timeout(Duration::from_secs(30)).expect("answers");
+            assert_eq!(
+                Vec::from_iter(answers.iter().filter(|it| it.verdict == Verdict::Allow).map(|it| &*it.topic)),
+                allowed
+            );
+        }
+    }
+
     #[test]
     fn a_delivery_that_would_need_a_back_end_is_denied() {
         let access = access(table(), false);
         let (only, action) = (crate::Restriction::default(), crate::Action::Receive);
-        let entry = crate::lists::AclEntry { topic: "local/%c".into(), action, allow: true, only, created_at: 1 };
+        let entry = crate::lists::AclEntry {
+            topic: "local/%c".into(),
+            action,
+            allow: true,
+            only,
+            created_at: 1,
+            by_platform: false,
+        };
         let value = serde_json::to_vec(&entry).expect("JSON");
         access.sources().lists.write().apply(&entry.key(crate::lists::Kind::All, ""), Some(&value));
         let (access, superuser) = (Authorizer::new(access.sources()), Grant { is_superuser: true, ..Grant::default() });
@@ -372,7 +457,7 @@ mod tests {
             (superuser, &["local/c", "token", "yes"]),
         ] {
             let names = AclSubject::new("c", None, client().peer);
-            let who = AclSubject { no_match: Verdict::Allow, grant: Some(&grant), ..names };
+            let who = AclSubject { no_match: Some(Verdict::Allow), grant: Some(&grant), ..names };
             for topic in ["local/c", "token", "yes"] {
                 let expected = verdict_of(allowed.contains(&topic));
                 assert_eq!(access.check_permission(&who, Operation::RECEIVE, topic), expected, "{topic}");
@@ -400,7 +485,7 @@ mod tests {
             (Grant { acl: acl("a/%c"), ..Grant::default() }, "yes", Verdict::Deny),
         ] {
             let grant = Some(&grant);
-            let who = AclSubject { no_match: Verdict::Allow, grant, ..AclSubject::new("c", None, client().peer) };
+            let who = AclSubject { no_match: Some(Verdict::Allow), grant, ..AclSubject::new("c", None, client().peer) };
             assert!(!access.needs_back_end(&who, Operation::PUBLISH, topic));
             assert_eq!(access.check_permission(&who, Operation::PUBLISH, topic), expected, "{topic}");
         }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use config::PlaceholderRules;
 use connectors::{Fault, TimeLimits};
-use model::access::{AclSubject, Attributes, Grant, Operation, Verdict};
+use model::access::{AclSubject, Attributes, Denials, Grant, Operation, Verdict};
 
 use crate::method::{Answer, Denial};
 
@@ -54,6 +54,8 @@ pub struct ClientProfile {
     pub zone: String,
     pub placeholders: PlaceholderRules,
     pub attributes: Attributes,
+    /// True if a rule that denies a part of a filter refuses its SUBSCRIBE.
+    pub refuses_overlaps: bool,
 }
 
 impl ClientProfile {
@@ -76,6 +78,7 @@ impl ClientProfile {
             zone: String::new(),
             placeholders: PlaceholderRules::default(),
             attributes: Attributes::default(),
+            refuses_overlaps: false,
         }
     }
 
@@ -84,6 +87,7 @@ impl ClientProfile {
         AclSubject {
             tenant: self.tenant.as_deref(),
             has_unproved_username: self.has_unproved_username,
+            denials: if self.refuses_overlaps { Denials::Overlapping } else { Denials::Covering },
             zone: &self.zone,
             attributes: &self.attributes,
             common_name: self.common_name.as_deref(),

@@ -21,7 +21,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use model::access::rules::{Operations, Topics, filter_covers};
-use model::access::{AclSubject, Operation, ReadRules, Verdict};
+use model::access::{AclSubject, Denials, Operation, ReadRules, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,7 @@ pub enum Action {
     Pub,
     Sub,
     PubSub,
-    /// Deliveries only, in zones with `acl_read_check`.
+    /// Deliveries only.
     Receive,
 }
 
@@ -104,6 +104,9 @@ pub struct AclEntry {
     pub only: Restriction,
     /// Milliseconds since 1970. Of the ACL entries that match, the newest decides.
     pub created_at: u64,
+    /// True if the platform has written it for a name inside a tenant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_platform: bool,
 }
 
 /// A map whose key is a name together with its kind (client id, user name, address or all clients).
@@ -185,15 +188,58 @@ impl Lists {
         operation: Operation,
         topic: &str,
     ) -> Option<(Kind, &'a AclEntry)> {
-        let fits = |entry: &&AclEntry| {
+        self.first_entry_where(who, operation, topic, |_, _, _| true).map(|(kind, entry, _)| (kind, entry))
+    }
+
+    /// Like [`Lists::first_matching_acl_entry`], without the entries that a tenant has written and a denial of `#` to everybody.
+    pub(crate) fn first_entry_of_platform<'a>(
+        &'a self,
+        who: &AclSubject<'_>,
+        operation: Operation,
+        topic: &str,
+    ) -> Option<(Kind, &'a AclEntry)> {
+        let counts = |kind, name: &str, entry: &AclEntry| {
+            let is_fallback = kind == Kind::All && name.is_empty() && !entry.allow && entry.topic == "#";
+            !is_fallback && !entry.is_of_tenant(name)
+        };
+        self.first_entry_where(who, operation, topic, counts).map(|(kind, entry, _)| (kind, entry))
+    }
+
+    /// Returns the first matching entry that `counts`, with its kind, and whether a tenant has written it.
+    pub(crate) fn first_entry_where<'a>(
+        &'a self,
+        who: &AclSubject<'_>,
+        operation: Operation,
+        topic: &str,
+        counts: impl Fn(Kind, &str, &AclEntry) -> bool,
+    ) -> Option<(Kind, &'a AclEntry, bool)> {
+        let fits = |entry: &AclEntry| {
             Operations::from(entry.action).applies_to(operation)
                 && entry.only.conditions().are_met_by(operation)
-                && match entry.topic.strip_prefix("eq ") {
-                    Some(exact) => exact == topic,
-                    None => filter_covers(&entry.topic, topic, who, entry.verdict()),
-                }
+                && entry.matches(who, topic)
         };
-        find_in_holders(who, |kind, name| Some((kind, self.acl_entries_for(who, kind, name).find(fits)?)))
+        find_in_holders(who, |kind, name| {
+            let entry = self.acl_entries_for(who, kind, name).find(|entry| fits(entry) && counts(kind, name, entry))?;
+            Some((kind, entry, entry.is_of_tenant(name)))
+        })
+    }
+
+    /// True if an entry allows a client an ordinary topic.
+    pub(crate) fn has_allowing_entry_for(&self, who: &AclSubject<'_>) -> bool {
+        find_in_holders(who, |kind, name| self.acl_entries_for(who, kind, name).find(|it| it.is_allowing())).is_some()
+    }
+
+    /// True if the tenant of a client has allowed it such a topic.
+    pub(crate) fn has_allowing_entry_of_tenant(&self, who: &AclSubject<'_>, is_meant: fn(&str) -> bool) -> bool {
+        let find = |kind, name: &str| {
+            self.acl_entries_for(who, kind, name).find(|it| it.allow && it.is_of_tenant(name) && is_meant(&it.topic))
+        };
+        find_in_holders(who, find).is_some()
+    }
+
+    /// True if there is an ACL entry, or a tenant has had an allowing one.
+    pub(crate) fn has_acl_records(&self) -> bool {
+        !self.acl.0.is_empty() || !self.acl_lists.0.is_empty() || self.tenants_with_closed_acl().next().is_some()
     }
 
     /// Returns the entries of one of a client's names. Of an unproved user name, only the denials count.
@@ -340,7 +386,9 @@ impl Lists {
                 Some(ListChange::Digest)
             }
             (ACL_LIST, []) => {
-                self.acl_lists.set(kind, name, decode_json_value(value).and_then(StoredList::new));
+                let list = decode_json_value(value).and_then(StoredList::new);
+                self.close_acl_for(name, list.iter().flat_map(|list| &list.entries));
+                self.acl_lists.set(kind, name, list);
                 Some(ListChange::Acl)
             }
             (ACL_ENTRY, _) => {
@@ -348,11 +396,19 @@ impl Lists {
                 acl.remove(rest);
                 let entry = decode_json_value::<AclEntry>(value.filter(|it| !Lists::is_obsolete_record(key, it)));
                 let entry = entry.filter(|entry| entry.key_suffix() == rest.join("\0"));
+                self.close_acl_for(name, entry.iter());
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
                 Some(ListChange::Acl)
             }
             _ => None,
+        }
+    }
+
+    /// Closes the ACL for the tenant of a stored name, or for all clients, if one of its new entries allows.
+    fn close_acl_for<'a>(&mut self, name: &str, mut entries: impl Iterator<Item = &'a AclEntry>) {
+        if entries.any(AclEntry::is_allowing) {
+            self.close(Latch::Acl(mqtt::tenant::of(name)));
         }
     }
 }
@@ -405,6 +461,28 @@ fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
 impl AclEntry {
     pub(super) fn verdict(&self) -> Verdict {
         if self.allow { Verdict::Allow } else { Verdict::Deny }
+    }
+
+    /// True if it allows an ordinary topic.
+    fn is_allowing(&self) -> bool {
+        self.allow && !Topics::parse(&self.topic).are_reserved()
+    }
+
+    /// True if a tenant has written this entry for the stored name.
+    fn is_of_tenant(&self, name: &str) -> bool {
+        !self.by_platform && mqtt::tenant::is_reserved(name)
+    }
+
+    #[inline]
+    fn matches(&self, who: &AclSubject<'_>, topic: &str) -> bool {
+        match (who.denials, self.topic.strip_prefix("eq ")) {
+            (Denials::Partial, _) if self.allow => false,
+            (denials, _) if denials != Denials::Covering && !self.allow => {
+                Topics::parse(&self.topic).matches(who, topic, Verdict::Deny, self.action.into())
+            }
+            (_, Some(exact)) => exact == topic,
+            (_, None) => filter_covers(&self.topic, topic, who, self.verdict()),
+        }
     }
 
     /// Returns the record key of this ACL entry. Publish and subscribe have separate records, so each can change alone. A

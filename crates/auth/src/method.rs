@@ -72,6 +72,7 @@ impl LoginRequest<'_> {
             zone: zone.to_owned(),
             placeholders,
             attributes: attributes.clone(),
+            refuses_overlaps: false,
         }
     }
 }

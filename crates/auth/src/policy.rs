@@ -15,8 +15,8 @@ use crate::lists::Kind;
 use crate::method::{Answer, CheckOutcome, LoginRequest, Method};
 use crate::sources::{AclSource, Sources};
 
-/// A topic that belongs to no client.
-const FOREIGN_TOPIC: &str = "topic-of-somebody-else/state";
+/// Topics that belong to no client. A rule for `#` matches only the first.
+const FOREIGN_TOPICS: [&str; 2] = ["topic-of-somebody-else/state", "$topic-of-somebody-else/state"];
 
 /// A client without credentials of its own.
 #[derive(Clone, Copy)]
@@ -141,12 +141,6 @@ impl Sources {
         methods.filter(|_| !zone.bypass_auth_plugins).map(describe).collect()
     }
 
-    /// Returns true if a password of a client id admits its client, whatever user name that sends.
-    pub fn has_client_id_logins(&self, source: &AskedSource) -> bool {
-        matches!(&source.origin, SourceOrigin::Users { group, only: None | Some(Kind::ClientId) }
-            if self.lists.read().users_in(group, Kind::ClientId).next().is_some())
-    }
-
     /// Returns the sources of ACL rules of a zone, in their order.
     pub fn acl_sources_of(&self, zone: &Zone) -> Vec<AskedSource> {
         let (who, mut all, mut shadowed_by) = (subject(Stranger::NAMED, zone), Vec::new(), None);
@@ -154,7 +148,7 @@ impl Sources {
             let name = self.acl_sources.iter().find(|(_, known)| *known == source).map_or("", |(name, _)| name);
             let Some(origin) = self.origin_of(source) else { continue };
             all.push(AskedSource { name, origin, shadowed_by });
-            let decides = |operation| self.rule_for(source, &who, operation).is_some();
+            let decides = |operation| self.rule_for(source, &who, operation, FOREIGN_TOPICS[0]).is_some();
             if source != AclSource::BuiltIn && decides(Operation::PUBLISH) && decides(Operation::SUBSCRIBE) {
                 shadowed_by = shadowed_by.or(Some(name));
             }
@@ -182,23 +176,34 @@ impl Sources {
 
     /// Returns the rule or setting that lets a client write or read a foreign topic, if no back end denies that.
     pub fn rule_that_opens(&self, stranger: Stranger<'_>, zone: &Zone) -> Option<String> {
-        let who = subject(stranger, zone);
+        let [ordinary, reserved] =
+            FOREIGN_TOPICS.map(|topic| self.rule_that_allows(&subject(stranger, zone), zone, topic));
+        ordinary.or_else(|| Some(format!("{}, for topics that begin with $", reserved?)))
+    }
+
+    fn rule_that_allows(&self, who: &AclSubject<'_>, zone: &Zone, topic: &str) -> Option<String> {
+        let setting = if who.no_match.is_some() { "acl_nomatch = allow" } else { "acl_nomatch = auto" };
         let allowing = |operation| {
-            let first = self.sources_for(&who).find_map(|source| self.rule_for(source, &who, operation));
-            let (verdict, rule) = first.unwrap_or((who.no_match, "acl_nomatch = allow".to_owned()));
+            let first = self.sources_for(who).find_map(|source| self.rule_for(source, who, operation, topic));
+            let (verdict, rule) = first.unwrap_or_else(|| (self.no_match(who), setting.to_owned()));
             (verdict == Verdict::Allow).then_some(rule)
         };
         allowing(Operation::PUBLISH).or_else(|| match zone.acl_read_check {
-            ReadCheck::Subscribe => allowing(Operation::SUBSCRIBE),
+            ReadCheck::Auto | ReadCheck::Subscribe => allowing(Operation::SUBSCRIBE),
             ReadCheck::Delivery => allowing(Operation::RECEIVE),
             ReadCheck::Both => allowing(Operation::RECEIVE).and(allowing(Operation::SUBSCRIBE)),
         })
     }
 
-    fn rule_for(&self, source: AclSource, who: &AclSubject<'_>, operation: Operation) -> Option<(Verdict, String)> {
+    fn rule_for(
+        &self,
+        source: AclSource,
+        who: &AclSubject<'_>,
+        operation: Operation,
+        topic: &str,
+    ) -> Option<(Verdict, String)> {
         let mut steps = Vec::new();
-        let verdict =
-            self.local_verdict(source, who, operation, FOREIGN_TOPIC, &mut DecisionTrace(Some(&mut steps)))?;
+        let verdict = self.local_verdict(source, who, operation, topic, &mut DecisionTrace(Some(&mut steps)))?;
         Some((verdict, steps.pop()?.text))
     }
 }

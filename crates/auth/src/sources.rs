@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use config::{HOOK_SOURCE, Settings, SourcePurpose};
-use model::access::{Access, AclSubject, Operation, ReadRules, Verdict};
+use model::access::{Access, AclSubject, Denials, Operation, QoS, ReadRules, Verdict};
 use parking_lot::RwLock;
 use platform::Clock;
 
@@ -52,10 +52,8 @@ pub struct Sources {
     pub(crate) auth_gateways: Vec<String>,
     /// The setting `tenants.attribute`.
     pub(crate) tenant_attribute: Option<String>,
-    /// The setting `tenants.required`.
-    pub(crate) is_tenant_required: Option<bool>,
-    /// The client id of the first login that should have named a tenant, and was admitted without one.
-    pub(crate) without_tenant: Arc<OnceLock<String>>,
+    /// True if a login by a back end, a token or a certificate must name a tenant or the platform.
+    pub(crate) is_tenant_required: bool,
     pub(crate) methods: Vec<Arc<dyn Method>>,
     /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
@@ -87,7 +85,7 @@ pub(crate) enum AclSource {
 }
 
 impl AclSource {
-    fn is_remote(self) -> bool {
+    pub(crate) fn is_remote(self) -> bool {
         matches!(self, AclSource::BackEnd(_) | AclSource::Hook)
     }
 }
@@ -146,8 +144,10 @@ impl Sources {
             acl_order: settings.back_ends.acl_order.clone(),
             auth_gateways: settings.access.auth_gateways.clone(),
             tenant_attribute: settings.access.tenant_attribute.clone(),
-            is_tenant_required: settings.access.is_tenant_required,
-            without_tenant: Arc::default(),
+            is_tenant_required: settings
+                .access
+                .is_tenant_required
+                .unwrap_or(settings.access.tenant_attribute.is_some()),
             rules,
             back_ends,
             methods,
@@ -308,7 +308,28 @@ impl Sources {
             on_answer(source, verdict);
             verdict
         };
-        login_grant_verdict(who, operation, topic).or_else(|| self.sources_for(who).find_map(answer))
+        let of_login = self.login_verdict(who, operation, topic, &mut DecisionTrace::default());
+        of_login.or_else(|| self.sources_for(who).find_map(answer))
+    }
+
+    /// Returns the verdict of the permissions from a client's login: superuser status, or the ACL in its token.
+    pub(crate) fn login_verdict(
+        &self,
+        who: &AclSubject<'_>,
+        operation: Operation,
+        topic: &str,
+        trail: &mut DecisionTrace<'_>,
+    ) -> Option<Verdict> {
+        let grant = who.grant?;
+        let verdict = if !grant.is_superuser {
+            grant.acl.as_ref()?.verdict(who, operation, topic, Clock::epoch().0 as f64 / 1_000.0)?
+        } else if who.tenant.is_some() && self.is_denied_by_platform(&self.lists.read(), who, operation, topic, trail) {
+            return Some(Verdict::Deny);
+        } else {
+            Verdict::Allow
+        };
+        trail.record_step(DecisionSource::Login, Some(verdict), || explain::describe_grant(who));
+        Some(verdict)
     }
 
     /// Returns the counters of a named source whose rules are in memory.
@@ -338,11 +359,15 @@ impl Sources {
         match source {
             AclSource::BuiltIn => {
                 let lists = self.lists.read();
-                let Some((kind, entry)) = lists.first_matching_acl_entry(who, operation, topic) else {
+                let Some((kind, entry, is_of_tenant)) = lists.first_entry_where(who, operation, topic, |_, _, _| true)
+                else {
                     let text = || "No ACL rule that was added by command applies.".into();
                     trail.record_step(DecisionSource::AclEntry, None, text);
                     return None;
                 };
+                if entry.allow && is_of_tenant && self.is_denied_by_platform(&lists, who, operation, topic, trail) {
+                    return Some(Verdict::Deny);
+                }
                 trail.record_step(DecisionSource::AclEntry, Some(entry.verdict()), || {
                     explain::describe_acl_entry(kind, entry)
                 });
@@ -369,8 +394,11 @@ impl Sources {
         }
     }
 
-    /// Collects the rules that [`Sources::authorize`] applies to the deliveries to a client; `None` if there are too many.
+    /// Collects the rules that [`Sources::authorize`] applies to the deliveries to a client; `None` if no short list has them.
     pub fn read_rules(&self, who: &AclSubject<'_>) -> Option<ReadRules> {
+        if who.tenant.is_some() && self.may_overrule_reads(who) {
+            return None;
+        }
         let mut rules = ReadRules::default();
         if who.grant.is_some_and(|grant| grant.is_superuser) {
             rules.add_default(Verdict::Allow);
@@ -388,6 +416,8 @@ impl Sources {
                 AclSource::File | AclSource::NamedFile(_) => {
                     rules.add_rules(who, &self.rules_of(source).rules_for(who))?
                 }
+                // The back end has judged the whole filter of each subscription.
+                _ if who.denials != Denials::Covering => rules.add_default(Verdict::Allow),
                 AclSource::BackEnd(_) | AclSource::Hook => {
                     if !self.has_warned_of_deliveries.swap(true, Ordering::Relaxed) {
                         tracing::warn!(
@@ -400,7 +430,7 @@ impl Sources {
                 }
             }
         }
-        rules.add_default(who.no_match);
+        rules.add_default(self.no_match(who));
         Some(rules)
     }
 }
@@ -408,7 +438,7 @@ impl Sources {
 /// Authorizes publishes and subscriptions for a shard. The shard receives new sources by a command, so they never change in
 /// the middle of a packet.
 pub struct Authorizer {
-    sources: Arc<Sources>,
+    pub(crate) sources: Arc<Sources>,
     /// This shard's counters of the named sources whose rules are in memory.
     answers: Vec<(AclSource, Arc<ShardAnswers>)>,
 }
@@ -423,7 +453,32 @@ impl Authorizer {
 
 impl Access for Authorizer {
     fn check_permission(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
-        self.sources.authorize(who, operation, topic, |_, _| {}).unwrap_or(who.no_match)
+        self.sources.authorize(who, operation, topic, |_, _| {}).unwrap_or_else(|| self.no_match(who))
+    }
+
+    fn no_match(&self, who: &AclSubject<'_>) -> Verdict {
+        self.sources.no_match(who)
+    }
+
+    fn has_denial(&self, who: &AclSubject<'_>, qos: QoS, topic: &str) -> bool {
+        let (operation, trail) = (Operation::Receive { qos }, &mut DecisionTrace::default());
+        if who.grant.is_some_and(|grant| grant.is_superuser) {
+            return self.sources.login_verdict(who, operation, topic, trail) == Some(Verdict::Deny);
+        }
+        if let Some(token) = who.grant.and_then(|grant| grant.acl.as_ref()) {
+            let matched = token.rules.first_match(who, operation, topic);
+            if matched.is_some() || !token.falls_through {
+                return matched.is_some_and(|(_, rule)| rule.verdict == Verdict::Deny);
+            }
+        }
+        // A denial of the platform may overrule a tenant from behind a back end.
+        let asked = self.sources.sources_for(who).take_while(|it| !it.is_remote() || who.denials == Denials::Partial);
+        let mut local = asked.filter(|it| !it.is_remote());
+        local.find_map(|source| self.sources.local_verdict(source, who, operation, topic, trail)) == Some(Verdict::Deny)
+    }
+
+    fn restricts(&self, zone: &config::Zone) -> bool {
+        self.sources.restricts(zone)
     }
 
     fn check_and_count(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
@@ -436,8 +491,9 @@ impl Access for Authorizer {
 
     fn verdict_for_all_topics(&self, who: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
         if who.grant.is_some_and(|grant| grant.is_superuser) {
-            return Some(Verdict::Allow);
+            return who.tenant.is_none().then_some(Verdict::Allow);
         }
+        let who = &AclSubject { no_match: Some(self.no_match(who)), ..*who };
         let depends = |source| match source {
             AclSource::BackEnd(_) | AclSource::Hook => true,
             AclSource::BuiltIn => self.sources.lists.read().has_acl_for(who),
@@ -448,7 +504,7 @@ impl Access for Authorizer {
         }
         let mut files = self.sources.sources_for(who).filter(|source| *source != AclSource::BuiltIn);
         match (files.next(), files.next()) {
-            (None, _) => Some(who.no_match),
+            (None, _) => who.no_match,
             (Some(only), None) => self.sources.rules_of(only).rules_for(who).verdict_for_all_topics(who, operation),
             (Some(_), Some(_)) => None,
         }
@@ -474,7 +530,9 @@ impl Access for Authorizer {
     }
 
     fn needs_back_end(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
-        if !self.sources.has_remote_acl || login_grant_verdict(who, operation, topic).is_some() {
+        if !self.sources.has_remote_acl
+            || self.sources.login_verdict(who, operation, topic, &mut DecisionTrace::default()).is_some()
+        {
             return false;
         }
         let decides = |source: &AclSource| {
@@ -483,14 +541,4 @@ impl Access for Authorizer {
         };
         self.sources.sources_for(who).find(decides).is_some_and(AclSource::is_remote)
     }
-}
-
-/// Returns the verdict of the permissions from a client's login: superuser status, or the ACL in its token.
-pub(crate) fn login_grant_verdict(who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
-    let grant = who.grant?;
-    if grant.is_superuser {
-        return Some(Verdict::Allow);
-    }
-    let now_secs = Clock::epoch().0 as f64 / 1_000.0;
-    grant.acl.as_ref()?.verdict(who, operation, topic, now_secs)
 }

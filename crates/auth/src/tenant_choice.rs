@@ -35,7 +35,11 @@ impl Sources {
         let plain = field(PLAIN_FIELD).filter(|_| self.plain_tenant_field().is_some() && !is_platform);
         let Some(tenant) = names.into_iter().flatten().next().or(plain) else {
             self.warn_of_ignored_field(grant.as_deref(), &fields);
-            return if field(EXTERNAL).is_some() && !is_platform { self.judge_missing_tenant(request) } else { Ok(()) };
+            if field(EXTERNAL).is_none() || is_platform {
+                return Ok(());
+            }
+            tracing::warn!(clientid = request.client_id, "a login names no tenant, and tenants.required refuses it");
+            return Err(Denial::NotAuthorized);
         };
         let refuse = |cause: &str| {
             tracing::warn!(
@@ -62,34 +66,14 @@ impl Sources {
         Ok(())
     }
 
-    fn judge_missing_tenant(&self, request: &LoginRequest<'_>) -> Result<(), Denial> {
-        match self.is_tenant_required {
-            Some(true) => {
-                tracing::warn!(
-                    clientid = request.client_id,
-                    "a login names no tenant, and tenants.required refuses it"
-                );
-                return Err(Denial::NotAuthorized);
-            }
-            None => _ = self.without_tenant.get_or_init(|| format!("{:.80}", request.client_id)),
-            Some(false) => {}
-        }
-        Ok(())
-    }
-
-    /// The client id of a login that lacked its tenant and got in, if there was one with the present settings.
-    pub fn login_without_tenant(&self) -> Option<String> {
-        self.without_tenant.get().cloned()
-    }
-
     /// The name of the plain claim or field that may name the tenant.
     pub(crate) fn plain_tenant_field(&self) -> Option<&str> {
-        self.tenant_attribute.as_deref().filter(|_| self.is_tenant_required == Some(true))
+        self.tenant_attribute.as_deref().filter(|_| self.is_tenant_required)
     }
 
     /// Notes in the result of a login that it comes from a source which should deliver the tenant.
     pub(crate) fn mark_external(&self, mut grant: Option<Arc<Grant>>) -> Option<Arc<Grant>> {
-        if self.tenant_attribute.is_some() || self.is_tenant_required == Some(true) {
+        if self.is_tenant_required {
             add_field(Arc::make_mut(grant.get_or_insert_default()), EXTERNAL, String::new());
         }
         grant

@@ -150,6 +150,9 @@ pub trait NodeEffects {
     /// Tells the operator what a resume has done to a session, or to its subscription with this filter.
     fn log_resume(&mut self, client: &str, filter: Option<&str>, outcome: &'static str);
 
+    /// Tells the operator that a client has lost its connection by a denial, which it will meet again when it reconnects.
+    fn report_cut_off(&mut self, client: &str, operation: model::access::Operation, topic: &str);
+
     /// Tells the operator that a will is not published.
     fn log_dropped_will(&mut self, will: &MessageRef<'_>, cause: WillDropCause);
 }

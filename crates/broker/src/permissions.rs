@@ -1,15 +1,18 @@
 //! ACL checks for publishing, subscribing and receiving. A client's home shard caches the verdicts until the rules change, so that the
 //! rules are evaluated as seldom as possible.
 
+mod deliveries;
 mod tenants;
 
 use std::ops::Range;
 
 use config::{AclCacheRules, ReadCheck};
-use model::access::cache::{KnownReads, LocalAnswer, ReadCache};
-use model::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, ReadRules, Verdict};
+use model::access::cache::LocalAnswer;
+use model::access::{
+    Access, AclCache, AclDecider, AclSubject, AllTopicsVerdicts, Approval, CachedAnswer, Operation, Verdict,
+};
 use model::{Settings, Stats};
-use mqtt::{Epoch, Now, QoS};
+use mqtt::{Now, QoS};
 
 use crate::clients::client::Client;
 use crate::clients::will::{Will, WillPermission};
@@ -122,7 +125,7 @@ impl Permissions {
                 count_match(matched, stats);
                 // Cache no subscribe verdict for a gateway's device: it subscribes once, and the entry takes 1/6 of its memory.
                 let may_be_cached = client.info.listener.gateway.is_none() || operation.is_publish();
-                (matched.unwrap_or(client.zone.acl_nomatch), may_be_cached)
+                (matched.unwrap_or_else(|| self.rules.no_match(&client.acl_subject())), may_be_cached)
             }
         };
         if let Some(rules) = self.cache
@@ -133,61 +136,6 @@ impl Permissions {
             cache.insert(operation, topic, verdict, rules, now);
         }
         verdict
-    }
-
-    /// True if a client may not receive a message with this QoS. The topic is named with the mountpoint.
-    #[inline(always)]
-    pub(crate) fn denies_delivery(&self, client: &mut Client, topic: &str, qos: u8, epoch: Epoch) -> bool {
-        client.zone.checks_deliveries() && self.check_delivery(client, topic, qos, epoch) == Verdict::Deny
-    }
-
-    #[inline(never)]
-    fn check_delivery(&self, client: &mut Client, topic: &str, qos: u8, epoch: Epoch) -> Verdict {
-        // A restored session has lost the permissions of its login, and the next login may bring a new token. The message is
-        // queued then, and checked when it is sent.
-        if !client.is_connected() && (client.serial == 0 || client.grant().is_some_and(|grant| grant.acl.is_some())) {
-            return Verdict::Allow;
-        }
-        let (topic, qos) = (client.strip_mountpoint(topic), QoS::from_bits(qos).unwrap_or_default());
-        let version = self.rules.version();
-        let cached = client.acl_cache.as_ref().and_then(|cache| cache.reading.as_deref());
-        let verdict = cached.filter(|it| it.version == version).and_then(|it| it.find(topic, qos, epoch));
-        verdict.unwrap_or_else(|| self.check_delivery_uncached(client, topic, qos, epoch, version))
-    }
-
-    #[inline(never)]
-    fn check_delivery_uncached(
-        &self,
-        client: &mut Client,
-        topic: &str,
-        qos: QoS,
-        epoch: Epoch,
-        version: u32,
-    ) -> Verdict {
-        let before = client.acl_cache.as_mut().and_then(|cache| cache.reading.take());
-        let who = client.acl_subject();
-        let rules = if before.is_some_and(|it| it.version == version) { None } else { self.rules.read_rules(&who) };
-        let last = || {
-            let verdict = self.rules.check_permission(&who, Operation::Receive { qos }, topic);
-            KnownReads::Last { topic: topic.to_owned(), qos, verdict }
-        };
-        let known = rules.filter(ReadRules::are_few).map_or_else(last, KnownReads::Rules);
-        let token = who.grant.filter(|grant| !grant.is_superuser).and_then(|grant| grant.acl.as_ref());
-        let expires_at = Epoch(token.and_then(|acl| acl.expires_at).map_or(u64::MAX, |secs| (secs * 1_000.0) as u64));
-        let reading =
-            client.acl_cache.get_or_insert_default().reading.insert(Box::new(ReadCache { version, expires_at, known }));
-        reading.find(topic, qos, epoch).unwrap_or(Verdict::Deny)
-    }
-
-    /// True if a client may receive no topic of a filter, which is named without the mountpoint. A client with too many rules
-    /// to tell may use any filter with wildcards.
-    pub(crate) fn denies_all_of(&self, client: &Client, filter: &str, qos: QoS) -> bool {
-        let who = client.acl_subject();
-        match self.rules.read_rules(&who) {
-            Some(rules) => !rules.allow_any_of(filter, qos),
-            None if mqtt::topic::has_wildcard(filter) => false,
-            None => self.rules.check_permission(&who, Operation::Receive { qos }, filter) == Verdict::Deny,
-        }
     }
 
     /// Caches a verdict that is the same for all topics, only so that observers can tell the first check of a topic from
@@ -297,9 +245,13 @@ impl Permissions {
 
     /// True if the rules of this node deny a subscription to exactly this topic, which is named with the mountpoint.
     pub(crate) fn denies_subscription(&self, client: &Client, topic: &str, qos: QoS) -> bool {
-        let (operation, topic) = (Operation::Subscribe { qos }, client.strip_mountpoint(topic));
+        !client.zone.checks_deliveries()
+            && self.denies_locally(client, Operation::Subscribe { qos }, client.strip_mountpoint(topic))
+    }
+
+    /// True if the rules of this node deny an operation without a back end. Nothing is cached or counted.
+    pub(crate) fn denies_locally(&self, client: &Client, operation: Operation, topic: &str) -> bool {
         client.zone.enable_acl
-            && client.zone.acl_read_check == ReadCheck::Subscribe
             && self.rules.check_permission(&client.acl_subject(), operation, topic) == Verdict::Deny
             && !self.depends_on_back_end(client, operation, topic)
     }
@@ -364,6 +316,19 @@ impl Permissions {
     #[inline]
     pub(crate) fn asks_about_subscriptions(&self, zone: &config::Zone) -> bool {
         zone.enable_acl && zone.acl_read_check != ReadCheck::Delivery && self.rules.has_back_end()
+    }
+
+    /// True if a login must learn the subscriptions of a session before it resumes that.
+    #[inline]
+    pub(crate) fn checks_resumes(&self, zone: &config::Zone) -> bool {
+        zone.enable_acl
+            && zone.acl_read_check != ReadCheck::Delivery
+            && (self.rules.has_back_end() || self.rules.restricts(zone))
+    }
+
+    /// The approval of a session that is admitted now.
+    pub(crate) fn approval(&self, who: &AclSubject<'_>, zone: &config::Zone) -> Approval {
+        if zone.enable_acl && self.rules.no_match(who) == Verdict::Deny { Approval::Closed } else { Approval::Open }
     }
 
     /// True if a back end decides about the operation, even if its answer is cached now.

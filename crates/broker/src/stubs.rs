@@ -36,6 +36,9 @@ macro_rules! stubs {
     (log_resume) => {
         fn log_resume(&mut self, _: &str, _: Option<&str>, _: &'static str) {}
     };
+    (report_cut_off) => {
+        fn report_cut_off(&mut self, _: &str, _: $crate::access::Operation, _: &str) {}
+    };
     (log_dropped_will) => {
         fn log_dropped_will(&mut self, _: &mqtt::MessageRef<'_>, _: $crate::access::WillDropCause) {}
     };

@@ -337,14 +337,14 @@ fn parse_acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind
     };
     let only = Restriction::from_json_fields(row).map_err(|_| FieldError::Skip("qos or retain"))?;
     let created_at = time_field(row, "created_at")?.unwrap_or_default();
-    Ok((holder, AclEntry { topic: name_field(row, "topic")?, action, allow, only, created_at }))
+    Ok((holder, AclEntry { topic: name_field(row, "topic")?, action, allow, only, created_at, by_platform: false }))
 }
 
 fn parse_ban(row: &Value) -> EntryResult<((Kind, String), Ban)> {
     let who = parse_ban_target(&row["who"]).ok_or(FieldError::Skip("who"))?;
     let [by, reason] = ["by", "reason"].map(|key| lenient_text(&row[key]).unwrap_or_default());
     let at = time_field(row, "at")?.ok_or(FieldError::Skip("at"))?;
-    Ok((who, Ban { by, reason, at, until: time_field(row, "until")? }))
+    Ok((who, Ban { by, reason, at, until: time_field(row, "until")?, by_tenant: false }))
 }
 
 /// Parses the target of a ban. `who` is an object with one field, such as `{"clientid": "x"}`.

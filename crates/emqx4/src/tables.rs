@@ -149,7 +149,14 @@ fn acl_entry_from_terms(access: &Term, action: &Term, topic: &Term, created_at: 
         _ => return None,
     };
     let topic = term_as_text(topic).filter(|topic| is_valid_name(topic))?;
-    Some(AclEntry { topic, action, allow, only: auth::Restriction::default(), created_at: term_as_time(created_at)? })
+    Some(AclEntry {
+        topic,
+        action,
+        allow,
+        only: auth::Restriction::default(),
+        created_at: term_as_time(created_at)?,
+        by_platform: false,
+    })
 }
 
 /// Parses `{banned, {Kind, Who}, By, Reason, At, Until}`, in which an IP address is a tuple of numbers.
@@ -165,7 +172,7 @@ fn parse_ban(record: &[Term]) -> Option<((Kind, String), Ban)> {
         until => Some(term_as_time(until)?),
     };
     let words = |term| term_as_text(term).unwrap_or_default();
-    Some((who, Ban { by: words(by), reason: words(reason), at: term_as_time(at)?, until }))
+    Some((who, Ban { by: words(by), reason: words(reason), at: term_as_time(at)?, until, by_tenant: false }))
 }
 
 /// Parses an API application: `{mqtt_app, Id, Secret, Name, Description, IsEnabled, ExpiresAt}`.

@@ -330,13 +330,14 @@ fn an_export_comes_back_as_it_was() {
     let mut lists = Lists::default();
     let joe = auth::User::new(passwords::hash(b"public").unwrap(), 5);
     let acl_entry = |topic: &str, created_at| AclEntry {
+        by_platform: false,
         topic: topic.to_owned(),
         action: Action::Pub,
         allow: true,
         only: auth::Restriction::default(),
         created_at,
     };
-    let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None };
+    let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None, by_tenant: false };
     let viewer = Account {
         hash: joe.hash.clone(),
         role: Role::Viewer,
@@ -407,7 +408,7 @@ fn an_export_keeps_superusers_groups_acl_lists_and_ban_rules_out_of_the_fields_o
         allow,
         only: auth::Restriction::default(),
     };
-    let ban = Ban { by: "by".to_owned(), reason: String::new(), at: 1, until: None };
+    let ban = Ban { by: "by".to_owned(), reason: String::new(), at: 1, until: None, by_tenant: false };
     let mut records = vec![
         Record::new(
             "users",

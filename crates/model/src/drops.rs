@@ -86,7 +86,7 @@ reasons! {
     Expired [delivery_dropped, delivery_dropped_expired] = "" as "expired", "dropped, as they have expired";
     Rejected [delivery_dropped, delivery_dropped_rejected] = "" as "rejected", "dropped, as a gateway or its client has rejected them";
     DeliveryNotAuthorized [delivery_dropped, delivery_dropped_not_authorized] = "" as "delivery_not_authorized",
-        "dropped, as the ACL denies them to a subscriber (acl_read_check)";
+        "dropped, as the ACL denies them to a subscriber";
     PublisherBanned [delivery_dropped, delivery_dropped_banned] = "" as "publisher_banned",
         "dropped, as their publisher is banned (recheck_publishers)";
     // A node stands for the client, see `DropReason::is_counted_by_node`.

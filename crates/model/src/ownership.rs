@@ -99,6 +99,8 @@ pub struct OwnedSubscriptions {
     pub is_reduced: bool,
     /// False only if the session surely has no queued message.
     pub has_messages: bool,
+    #[serde(deserialize_with = "consensus::codec::or_default")]
+    pub approval: crate::access::Approval,
 }
 
 /// Says whether a [`Claimant`] may take a session. Of two decisions, the greater (stricter) one applies.

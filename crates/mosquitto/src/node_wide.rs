@@ -7,10 +7,11 @@ use crate::conversion::Conversion;
 
 /// The node's key of a setting, the value of a zone without a line, and all values from the strictest on. Without that order a
 /// setting moves only if all zones agree.
-const SETTINGS: [(&str, &str, &[&str]); 10] = [
+const SETTINGS: [(&str, &str, &[&str]); 11] = [
     ("allow_anonymous", "false", &["false", "without_username", "true"]),
     ("acl_nomatch", "deny", &["deny", "allow"]),
-    ("acl_read_check", "subscribe", &["both", "delivery", "subscribe"]),
+    ("acl_read_check", "auto", &["both", "delivery", "auto"]),
+    ("acl_deny_action", "ignore", &["ignore"]),
     ("mqtt.shared_subscription", "true", &["false", "true"]),
     ("mqtt.retain_available", "true", &["false", "true"]),
     ("mqtt.max_qos_allowed", "2", &["0", "1", "2"]),

@@ -4,6 +4,7 @@ pub mod acl_file;
 pub mod alarms;
 pub mod atomic_file;
 pub mod control;
+mod cut_off;
 pub mod delayed;
 pub mod doctor;
 mod downtime;

@@ -364,7 +364,7 @@ fn describe_drop(
         DropReason::NoSubscribers => new_step("no_subscribers", None, "no client subscribes to its topic"),
         DropReason::Expired => new_step("expired", Some(client), format!("it expired before {client} could take it")),
         DropReason::NoLocal => missed("its subscription leaves out own messages"),
-        DropReason::DeliveryNotAuthorized => missed("the ACL denies it the topic (acl_read_check)"),
+        DropReason::DeliveryNotAuthorized => missed("the ACL denies it the topic"),
         DropReason::SlowReader => missed("it reads too slowly for messages of QoS 0"),
         DropReason::Offline => missed("it is not connected, and its queue takes no messages of QoS 0"),
         DropReason::QueueFull => missed("its queue was full, and a newer message came"),

@@ -515,6 +515,9 @@ pub struct ConnectionFacts<'a> {
     /// It has no effect on the replicated state.
     #[serde(deserialize_with = "codec::or_default")]
     pub proof: LoginProof,
+    /// It has no effect on the replicated state.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub approval: model::access::Approval,
 }
 
 /// A suffix of [`ConnectionFacts::listener`]. A session survives a change of its mountpoint only if the listener is the same.

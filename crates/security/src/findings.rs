@@ -14,10 +14,6 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
         check_login(setup, listener, port, &mut all);
         check_topics(setup, listener, port, &mut all);
     }
-    let has_username = |rule: &&String| rule.contains("${username}") || rule.contains("%u");
-    if setup.sources.rules_in_force().iter().any(has_username) {
-        clients.iter().for_each(|(listener, port)| check_usernames(setup, listener, port, &mut all));
-    }
     // No client can trust a test certificate, so a port for clients has no remedy until the node has a certificate of its own.
     let has_certificate = crate::secrets::has_own_certificate(setup.settings);
     let exposed = clients.iter().map(|(_, port)| port).chain(others).filter(|port| !port.is_local);
@@ -27,17 +23,6 @@ pub(crate) fn of_ports(setup: Setup<'_>, clients: &[ClientPort<'_>], others: &[P
     }
     let mut all = all.into_findings();
     all.extend(unused_sources(setup).into_iter().chain(hidden_file(setup)));
-    if let Some(client) = setup.sources.login_without_tenant() {
-        let text = format!(
-            "Logins such as that of {client} name no tenant, so the devices of different customers can read each other"
-        );
-        all.push(Finding::new(
-            "login_without_tenant",
-            Vec::new(),
-            text,
-            "set tenants.required = true, or false if that is meant",
-        ));
-    }
     if setup.settings.broker.session_owner == SessionOwner::Any {
         let text = "Each client can take the session of another user by its client id";
         all.push(Finding::new("session_owner", Vec::new(), text, "set mqtt.session_owner = username"));
@@ -80,27 +65,6 @@ fn check_login(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, 
     }
 }
 
-/// Reports the logins that let a client choose its user name, on which the ACL relies.
-fn check_usernames(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, port: &Port, all: &mut Merged) {
-    let is_name_free = listener.peer_cert_as_username.is_none() && !listener.zone.use_username_as_clientid;
-    let mut claims = settings.values.iter().filter(|(key, _)| key.starts_with("auth.jwt.verify_claims."));
-    let plugin_compares =
-        settings.values.text("auth.jwt.verify_claims") == Some("on") && claims.any(|(_, it)| it == "%u");
-    for source in sources.logins_of(listener).iter().filter(|_| is_name_free && listener.zone.enable_acl) {
-        let field = |field| settings.values.text(&format!("{}.{field}", source.name)).unwrap_or_default();
-        let has_free_token = match source.name {
-            "jwt" => !plugin_compares,
-            _ => field("type") == "jwt" && !field("claims").contains("${username}"),
-        };
-        if has_free_token || sources.has_client_id_logins(source) {
-            let text = format!("the ACL trusts user names, but a client of {} can send any name", source.name);
-            let remedy =
-                "give passwords to users instead of client ids, and compare a claim of each token with the name";
-            all.add("unproved_username", &port.name, text, remedy);
-        }
-    }
-}
-
 /// Returns the change that closes an open listener.
 pub(crate) fn login_remedy(settings: &Settings, listener: &Listener) -> String {
     let key = ports::anonymous_key(settings, listener);
@@ -120,7 +84,12 @@ fn check_topics(Setup { settings, .. }: Setup<'_>, listener: &Listener, port: &P
         all.add("no_acl", &port.name, "no ACL is checked", format!("set {} = on", key("enable_acl")));
     } else if let Some(rule) = port.acl.as_ref().and_then(|acl| acl.opened_by.as_ref()) {
         let text = format!("the ACL is open, so a client can use all topics that no rule denies ({rule})");
-        let remedy = format!("allow only the topics that each client needs, and set {} = deny", key("acl_nomatch"));
+        let remedy = match zone.acl_nomatch {
+            None if !sources.is_acl_closed(None) => {
+                "allow each client the topics that it needs: from the first such rule on, only rules allow".to_owned()
+            }
+            _ => format!("allow only the topics that each client needs, and set {} = deny", key("acl_nomatch")),
+        };
         all.add("open_acl", &port.name, text, remedy);
     }
     let header = listener.websocket.as_ref().filter(|web| web.proxies.contains(Stranger::NAMED.address));

@@ -31,8 +31,8 @@ impl Report {
     /// Replaces the findings that depend on stored records by those of the running node.
     pub fn correct_by(&mut self, running: Report) {
         let depends_on_records = |finding: &Finding| match finding.id.as_str() {
-            "default_password" | "hidden_file" | "hidden_password" | "shared_login" | "unproved_username" => true,
-            "open_acl" | "unused_source" => running.has_edited_acl,
+            "default_password" | "hidden_file" | "hidden_password" | "shared_login" | "open_acl" => true,
+            "unused_source" => running.has_edited_acl,
             _ => false,
         };
         self.findings.retain(|finding| !depends_on_records(finding));

@@ -50,15 +50,12 @@ fn each_remedy_ends_its_finding() {
         ("anonymous", "ALLOW_ANONYMOUS=true", "ALLOW_ANONYMOUS=auto"),
         ("no_acl", "ENABLE_ACL=off", "ENABLE_ACL=on"),
         ("no_bans", "ENABLE_BAN=off", "ENABLE_BAN=on"),
-        ("open_acl", "ACL_NOMATCH=deny", &closed),
+        ("open_acl", "", "ACL_NOMATCH=deny"),
+        ("open_acl", &acl("{deny,all,pubsub,[\"#\"]}."), &closed),
+        ("open_acl", &acl("{allow,all,pubsub,[\"$x\"]}."), &acl("{allow,all,pubsub,[\"x\"]}.")),
         ("open_acl", &acl("{allow,all,subscribe,[\"#\"]}.\n{deny,all}."), &closed),
         ("forged_address", "LISTENER__WS__EXTERNAL__PROXY_ADDRESS_HEADER=X-Real-IP", "NODE__TRUSTED_PROXIES=10.0.0.1"),
         ("unused_source", &format!("{closed} ACL__SOURCE__B__TYPE=built_in"), "ACL__SOURCE__B__POSITION=1"),
-        (
-            "unproved_username",
-            &format!("LOADED_PLUGINS=emqx_auth_jwt {}", acl(r##"{allow,all,pubsub,["%u/#"]}."##)),
-            "AUTH__JWT__VERIFY_CLAIMS=on AUTH__JWT__VERIFY_CLAIMS__SUB=%u",
-        ),
         ("session_owner", "MQTT__SESSION_OWNER=any", "MQTT__SESSION_OWNER=username"),
         ("default_password", "", "DASHBOARD__DEFAULT_USER__PASSWORD=a MANAGEMENT__DEFAULT_APPLICATION__SECRET=b"),
     ] {

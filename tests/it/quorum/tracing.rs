@@ -143,7 +143,7 @@ fn names_each_loss(nodes: &[Node]) {
     // An absent session gets its read rules a moment after the end of its connection.
     until("the ACL is named", || {
         giver.publish("t/denied/1", "x", 1);
-        let denial = "denied does not get it: the ACL denies it the topic (acl_read_check)";
+        let denial = "denied does not get it: the ACL denies it the topic";
         steps(node, "t/denied/1").iter().any(|step| step["text"] == denial)
     });
 

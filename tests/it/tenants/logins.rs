@@ -48,7 +48,7 @@ fn a_device_sees_its_own_names_and_may_send_before_its_connack() {
 
 #[test]
 fn a_token_names_the_tenant_and_a_claim_of_the_client_does_not() {
-    let lines = "mqtt.client_attrs = org=user_property.org\nauth.source.1.type = jwt\nauth.source.1.secret = long-enough-secret";
+    let lines = "tenants.required = false\nmqtt.client_attrs = org=user_property.org\nauth.source.1.type = jwt\nauth.source.1.secret = long-enough-secret";
     let nodes = two_tenants(1, lines);
     nodes[0].set("tenants.attribute", "org");
     ctl(&nodes[0], "conf reload").ok();
@@ -71,15 +71,11 @@ fn a_token_names_the_tenant_and_a_claim_of_the_client_does_not() {
 }
 
 #[test]
-fn a_login_without_a_tenant_raises_an_alarm_until_a_setting_refuses_or_allows_it() {
+fn a_login_without_its_tenant_is_refused_unless_a_setting_allows_it() {
     let source = "tenants.attribute = org\nauth.source.1.type = built_in\nauth.source.2.type = jwt\nauth.source.2.secret = long-enough-secret";
     let node = &two_tenants(1, source)[0];
     let connect =
         |claims: serde_json::Value| node.connect("d").login("any", &token("long-enough-secret", &claims.to_string()));
-    let is_reported = |expected| {
-        until("the alarm follows", || crate::live::has_alarm(node, "login_without_tenant") == expected);
-        assert_eq!(ctl(node, "security").out.contains("name no tenant"), expected);
-    };
     ctl(node, &format!("users add plain {PASSWORD}")).ok();
     let mut all = device(node, "root", "all").open();
     all.subscribe("$tenants/#", 1).subscribe("#", 1);
@@ -88,14 +84,6 @@ fn a_login_without_a_tenant_raises_an_alarm_until_a_setting_refuses_or_allows_it
         all.message().topic
     };
     assert_eq!([device(node, "plain", "d"), connect(json!({"is_platform": true}))].map(&mut topic_of), ["t"; 2]);
-    is_reported(false);
-    assert_eq!(topic_of(connect(json!({"org": "acme"}))), "t");
-    is_reported(true);
-    ctl(node, "conf set tenants.required false").ok();
-    assert_eq!(topic_of(connect(json!({}))), "t");
-    is_reported(false);
-
-    ctl(node, "conf set tenants.required true").ok();
     for claims in [json!({}), json!({"client_attrs": {"Org": "acme"}}), json!({"org": null}), json!({"org": "nobody"})]
     {
         assert_eq!(connect(claims).refused(), NOT_AUTHORIZED);
@@ -106,6 +94,8 @@ fn a_login_without_a_tenant_raises_an_alarm_until_a_setting_refuses_or_allows_it
         [device(node, "plain", "d"), connect(json!({"org": "acme", "is_platform": true}))].map(&mut topic_of),
         ["t"; 2]
     );
+    ctl(node, "conf set tenants.required false").ok();
+    assert_eq!([json!({}), json!({"org": "acme"})].map(|claims| topic_of(connect(claims))), ["t"; 2]);
 }
 
 #[test]

@@ -64,6 +64,18 @@ pub fn check_texts_of_tenant(stored: &str, rules: &[AclRule]) -> Result<()> {
     Ok(())
 }
 
+/// Refuses the account of a tenant a change that would remove a denial of the platform: any of this stored name, or one of a topic.
+fn check_author(node: &Node, namespace: &Namespace, kind: Kind, stored: &str, topic: Option<&str>) -> Result<()> {
+    let is_locked = |it: &&AclEntry| it.by_platform && !it.allow && topic.is_none_or(|topic| topic == it.topic);
+    let lists = node.access_control().lists();
+    match lists.acl_entries_of_name(kind, stored).filter(|_| namespace.is_by_tenant()).find(is_locked) {
+        Some(entry) => {
+            Err(Refusal::bad_parameter(format!("the platform has denied {}, and only it can change that", entry.topic)))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Refuses `added` rules if a tenant would then have too many. An empty list counts as one rule.
 fn check_capacity(
     node: &Node,
@@ -119,12 +131,15 @@ pub async fn replace(
             check_list(&settings, kind, &name, &rules)?;
             let stored = namespace.qualify(&name);
             check_rules_of_tenant(&reader, &stored, &rules)?;
+            check_author(&reader, &namespace, kind, &stored, None)?;
             let known = reader.access_control().lists();
             if if_exists == IfExists::Refuse && known.acl_rules(kind, &stored).is_some() {
                 let message = format!("the {} {name} has rules already", kind.as_str());
                 return Err(Refusal::new(Code::BadParameter, "existed", message));
             }
-            writes.extend(known.replacement_of_acl(kind, &stored, rules, Clock::epoch().0));
+            let replacement =
+                if namespace.is_by_tenant() { Lists::replacement_of_acl } else { Lists::replacement_by_platform };
+            writes.extend(replacement(&known, kind, &stored, rules, Clock::epoch().0));
         }
         Ok(writes)
     });
@@ -136,31 +151,41 @@ pub async fn add_in_front(node: &Node, namespace: &Namespace, kind: Kind, name: 
     let _turn = TURN.lock().await;
     let name = &namespace.qualify(name);
     check_rules_of_tenant(node, name, std::slice::from_ref(&rule))?;
+    check_author(node, namespace, kind, name, Some(&rule.topic))?;
     check_capacity(node, namespace, 1, |_, _| false)?;
     // The shards, which all tenants share, search the rules of a name one by one.
     if !namespace.is_platform() && node.access_control().lists().acl_entries_of_name(kind, name).count() >= RULES_MAX {
         return Err(Refusal::bad_parameter(format!("a name of a tenant may have {RULES_MAX} ACL rules")));
     }
     let created_at = node.access_control().lists().next_acl_time(kind, name, Clock::epoch().0);
+    let by_platform = tenant::is_reserved(name) && !namespace.is_by_tenant();
     let records = rule.action.single_actions().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());
-        let record = AclEntry { topic, action: *action, allow: rule.allow, only, created_at };
+        let record = AclEntry { topic, action: *action, allow: rule.allow, only, created_at, by_platform };
         (record.key(kind, name), Some(json!(record)))
     });
     records::write(node, records.collect()).await
 }
 
 /// Removes the rules of a name for one topic. Returns `false` if there is none.
-pub async fn delete_topic(node: &Arc<Node>, kind: Kind, name: &str, topic: &str) -> Result<bool> {
-    let _turn = TURN.lock().await;
+pub async fn delete_topic(
+    node: &Arc<Node>,
+    namespace: &Namespace,
+    kind: Kind,
+    name: &str,
+    topic: &str,
+) -> Result<bool> {
+    let (_turn, name) = (TURN.lock().await, &namespace.qualify(name));
+    check_author(node, namespace, kind, name, Some(topic))?;
     let writes = node.access_control().lists().removal_of_acl_topic(kind, name, topic);
     let exists = !writes.is_empty();
     records::write_many(node, writes).await.map(|()| exists)
 }
 
 /// Removes all rules of a name. Returns `false` if it has none.
-pub async fn delete(node: &Arc<Node>, kind: Kind, name: &str) -> Result<bool> {
-    let _turn = TURN.lock().await;
+pub async fn delete(node: &Arc<Node>, namespace: &Namespace, kind: Kind, name: &str) -> Result<bool> {
+    let (_turn, name) = (TURN.lock().await, &namespace.qualify(name));
+    check_author(node, namespace, kind, name, None)?;
     if node.access_control().lists().acl_rules(kind, name).is_none() {
         return Ok(false);
     }

@@ -41,10 +41,31 @@ pub fn find(node: &Node, kind: Kind, who: &str) -> Option<Ban> {
     node.access_control().lists().ban(kind, who, now_secs()).cloned()
 }
 
+/// Returns a ban as the account of a request may see it. The platform keeps its reasons to itself.
+pub fn shown_in(ban: &Ban, namespace: &Namespace) -> Ban {
+    match is_locked(ban, namespace) {
+        true => Ban { by: "platform".to_owned(), reason: String::new(), ..*ban },
+        false => ban.clone(),
+    }
+}
+
+fn is_locked(ban: &Ban, namespace: &Namespace) -> bool {
+    namespace.is_by_tenant() && !ban.by_tenant
+}
+
+/// Refuses the account of a tenant the change of a ban that the platform has set.
+fn check_author(node: &Node, namespace: &Namespace, kind: Kind, who: &str) -> Result<()> {
+    match find(node, kind, who).is_some_and(|ban| is_locked(&ban, namespace)) {
+        true => Err(Refusal::bad_parameter("the platform has set this ban, and only the platform can change it")),
+        false => Ok(()),
+    }
+}
+
 /// Adds or replaces a ban, which ends the sessions of its clients on all nodes.
-pub async fn write(node: &Node, kind: Kind, who: &str, ban: &Ban) -> Result<()> {
+pub async fn write(node: &Node, namespace: &Namespace, kind: Kind, who: &str, ban: &Ban) -> Result<()> {
     BanTarget::parse(kind, who).map_err(Refusal::bad_parameter)?;
     let _turn = TURN.lock().await;
+    check_author(node, namespace, kind, who)?;
     check_limits(node, kind, who, ban).map_err(Refusal::bad_parameter)?;
     records::write(node, vec![(Ban::key(kind, who), Some(json!(ban)))]).await
 }
@@ -101,13 +122,16 @@ pub fn check_counts(
 }
 
 /// Ends a ban. Returns `false` if there is none.
-pub async fn delete(node: &Node, kind: Kind, who: &str) -> Result<bool> {
+pub async fn delete(node: &Node, namespace: &Namespace, kind: Kind, who: &str) -> Result<bool> {
+    check_author(node, namespace, kind, who)?;
     records::remove(node, find(node, kind, who).is_some(), Ban::key(kind, who)).await
 }
 
-/// Ends all bans of a namespace.
+/// Ends all bans of a namespace that the account of the request may change.
 pub async fn delete_all(node: &Arc<Node>, namespace: &Namespace) -> Result<()> {
-    let removal = |(kind, who, _): (Kind, &str, &Ban)| namespace.strip(who).map(|_| (Ban::key(kind, who), None));
+    let removal = |(kind, who, ban): (Kind, &str, &Ban)| {
+        namespace.strip(who).filter(|_| !is_locked(ban, namespace)).map(|_| (Ban::key(kind, who), None))
+    };
     let writes = node.access_control().lists().bans(0).into_iter().filter_map(removal).collect();
     records::write_many(node, writes).await
 }

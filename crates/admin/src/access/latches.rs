@@ -30,6 +30,9 @@ pub fn close_due(node: &Node) {
     if access.sources().has_external_logins() || has_logins_by_tls(&settings) {
         access.close(Latch::Logins);
     }
+    if access.sources().has_closing_acl_source() {
+        access.close(Latch::Acl(None));
+    }
     if has_secrets(&settings) || !node.records(RESOURCES).all().is_empty() {
         access.close(Latch::Joins);
     }

@@ -3,6 +3,7 @@
 pub mod accounts;
 pub mod acl;
 pub mod bans;
+pub mod closing_acl;
 mod configured_passwords;
 pub mod import_jobs;
 pub mod latches;

@@ -278,7 +278,7 @@ async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_subject_kind(&word))?;
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such right");
-    Answer::ok_if(acl::delete_topic(node, kind, &request.namespace.qualify(&name), &topic).await?, unknown)
+    Answer::ok_if(acl::delete_topic(node, &request.namespace, kind, &name, &topic).await?, unknown)
 }
 
 async fn cache(admin: &Admin, request: Request) -> Result<Answer> {

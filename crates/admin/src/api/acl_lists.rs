@@ -81,5 +81,5 @@ async fn replace(admin: &Admin, request: Request) -> Result<Answer> {
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = holder(&request)?;
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there are no such rules");
-    Answer::ok_if(acl::delete(&admin.node, kind, &request.namespace.qualify(&name)).await?, unknown)
+    Answer::ok_if(acl::delete(&admin.node, &request.namespace, kind, &name).await?, unknown)
 }

@@ -78,7 +78,8 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
                 && (it.zone.bypass_auth_plugins || named_of(it).is_empty())
         }),
         acl: if zone.enable_acl { sources_used_by_zone(&zone.acl_sources, &acl) } else { Vec::new() },
-        allows_unmatched: !zone.enable_acl || zone.acl_nomatch == Verdict::Allow,
+        allows_unmatched: !zone.enable_acl
+            || zone.acl_nomatch.map_or_else(|| !sources.is_acl_closed(None), |it| it == Verdict::Allow),
     };
     let used = settings.zones.values().filter(|zone| settings.listeners.iter().any(|it| it.zone.name == zone.name));
     let zones = used.map(|zone| of_zone(zone)).collect();

@@ -43,13 +43,9 @@ fn parse_kind(word: &str, request: &Request) -> Result<Kind> {
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let lists = admin.node.access_control().lists();
-    let banned = |(kind, who, ban): (Kind, &str, &Ban)| Banned {
-        kind: kind.as_str().into(),
-        who: who.into(),
-        by: Some(ban.by.clone()),
-        reason: Some(ban.reason.clone()),
-        at: Some(ban.at),
-        until: ban.until,
+    let banned = |(kind, who, ban): (Kind, &str, &Ban)| {
+        let Ban { by, reason, at, until, .. } = bans::shown_in(ban, &request.namespace);
+        Banned { kind: kind.as_str().into(), who: who.into(), by: Some(by), reason: Some(reason), at: Some(at), until }
     };
     let listing = page.select_from(bans::list(&lists, &request.namespace).into_iter().map(banned));
     drop(lists);
@@ -80,8 +76,9 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         reason: ban.reason.clone().unwrap_or_default(),
         at: *ban.at.get_or_insert(now),
         until: ban.until,
+        by_tenant: request.namespace.is_by_tenant(),
     };
-    bans::write(&admin.node, kind, &request.namespace.qualify(&ban.who), &record).await?;
+    bans::write(&admin.node, &request.namespace, kind, &request.namespace.qualify(&ban.who), &record).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 
@@ -89,5 +86,5 @@ async fn unban(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, who) = (parse_kind(&request.path_part("as"), &request)?, request.path_part("who"));
     let who = request.namespace.qualify(&who);
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such ban");
-    Answer::ok_if(bans::delete(&admin.node, kind, &who).await?, unknown)
+    Answer::ok_if(bans::delete(&admin.node, &request.namespace, kind, &who).await?, unknown)
 }

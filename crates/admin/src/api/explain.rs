@@ -347,12 +347,17 @@ async fn explain_receive(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>)
     if !mqtt::topic::valid_name(&attempt.topic, None) {
         return vec![deny_step(DecisionSource::Zone, "No message has this topic: name one without wildcards.")];
     }
-    if zone.enable_acl && !zone.checks_deliveries() {
+    if zone.enable_acl && zone.acl_read_check == config::ReadCheck::Subscribe {
         let text = format!("acl_read_check is subscribe in the zone {}: only subscriptions are checked.", zone.name);
         return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
     }
-    let operation = Operation::Receive { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
-    explain_acl(node, attempt, vec![(operation, attempt.topic.clone())], zone).await
+    let qos = QoS::from_bits(attempt.qos).unwrap_or_default();
+    let steps = explain_acl(node, attempt, vec![(Operation::Receive { qos }, attempt.topic.clone())], zone).await;
+    if zone.checks_deliveries() || !steps.last().is_some_and(|it| matches!(it.source, DecisionSource::BackEnd(_))) {
+        return steps;
+    }
+    // A back end decides when the client subscribes.
+    explain_acl(node, attempt, vec![(Operation::Subscribe { qos }, attempt.topic.clone())], zone).await
 }
 
 async fn explain_acl(

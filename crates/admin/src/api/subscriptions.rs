@@ -4,8 +4,10 @@ pub mod filter;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use broker::access::AclSubject;
 use mqtt::QoS;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use node::Node;
@@ -205,18 +207,30 @@ pub async fn subscribe(
     options: WantedOptions,
 ) -> Result<()> {
     let (client, filter) = resolve(admin, namespace, id, filter).await;
-    check_capacity(admin, namespace, id).await?;
+    check_limits(admin, namespace, id, &filter).await?;
     let query = SubscribeWith(client, filter, options);
     if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
 }
 
-/// Refuses a further subscription inside a tenant if the client has reached the limit of its zone. Only the platform overrides that.
-async fn check_capacity(admin: &Admin, namespace: &Namespace, id: &str) -> Result<()> {
-    if !namespace.is_platform()
-        && let Ok(clients::Client { counts, .. }) = clients::find(admin, namespace, id).await
-        && (1..=counts.subscriptions_cnt).contains(&counts.max_subscriptions)
-    {
+/// Refuses a further subscription inside a tenant if the client has reached the limit of its zone, and to the account of a tenant one
+/// that passes a denial of the platform. Only the platform overrides these.
+async fn check_limits(admin: &Admin, namespace: &Namespace, id: &str, filter: &str) -> Result<()> {
+    let found = if namespace.is_platform() { None } else { clients::find(admin, namespace, id).await.ok() };
+    let Some(clients::Client { counts, username, ip_address, zone, .. }) = found else { return Ok(()) };
+    if (1..=counts.subscriptions_cnt).contains(&counts.max_subscriptions) {
         return Err(Refusal::bad_parameter(format!("{id} may have {} subscriptions", counts.max_subscriptions)));
+    }
+    let (stored_id, settings) = (namespace.qualify(id), admin.node.settings());
+    let (grant, _) = admin.node.client_login(&stored_id).await;
+    let zone = settings.zones.get(&zone).cloned().unwrap_or_default();
+    let peer = (ip_address.parse().unwrap_or(IpAddr::from([0; 4])), 0).into();
+    let who = AclSubject::new(&stored_id, username.as_deref(), peer).logged_in(&zone, grant.as_deref());
+    let own = mqtt::topic::ParsedFilter::parse(filter, None).map_or(filter, |parsed| parsed.filter());
+    // The filter of a stream may not name its topics.
+    let mut filters = [own].into_iter().chain(own.starts_with("$stream/").then_some("#"));
+    let sources = admin.node.access_control().sources();
+    if namespace.is_by_tenant() && zone.enable_acl && filters.any(|it| sources.platform_denies_part_of(&who, it)) {
+        return Err(Refusal::bad_parameter(format!("the platform denies {id} a topic of {filter}")));
     }
     Ok(())
 }
@@ -249,7 +263,7 @@ async fn change_subscription(
         };
         let has_client = match change {
             SubscriptionChange::Subscribe => {
-                check_capacity(admin, &request.namespace, id).await?;
+                check_limits(admin, &request.namespace, id, &filter).await?;
                 query::change_client(admin, Scope::Cluster, Subscribe(client, filter, body.qos()?)).await?
             }
             SubscriptionChange::Unsubscribe => {

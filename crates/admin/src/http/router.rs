@@ -17,6 +17,7 @@ use super::socket::HostUser;
 use super::stray_tenant::RequestParts;
 use super::tenancy::{self, Denial, TENANT_BODY_BYTES_MAX};
 use super::{pages, selection, single_sign_on};
+use crate::access::closing_acl::OpenAcl;
 use crate::api::topics::endpoints;
 use crate::api::{audit, security};
 use crate::audit::change::Details;
@@ -159,9 +160,11 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, mut http: HttpRequest) 
     let stored = security::stored_change(endpoint, &request).filter(|_| own.is_none());
     let hides_constants = !request.is_administrator && concealing::is_needed_for(endpoint.path);
     let was_open = is_change && security::admits_local_strangers(&admin);
+    let open_acl = if is_change { OpenAcl::before(&admin, endpoint.path, &request.namespace).await } else { None };
     let outcome = silent::with_node_tracking(selection::call_handler(endpoint, &admin, request)).await;
     let closed = (was_open && !security::admits_local_strangers(&admin)).then(|| security::FIRST_LOGIN.to_owned());
-    let warnings = Vec::from_iter(closed.into_iter().chain(security::warning_if_unused(&admin, stored)));
+    let closed = closed.into_iter().chain(open_acl.and_then(|it| it.warning(&admin.node)));
+    let warnings = Vec::from_iter(closed.chain(security::warning_if_unused(&admin, stored)));
     let mut response = match outcome.map(|answer| answer.with_warnings(&warnings)) {
         Ok(Answer::Json(json)) if hides_constants => Answer::Json(concealing::conceal_json(&json)).into_response(),
         Ok(Answer::Json(json)) if is_strict && endpoint.method == Method::POST => {

@@ -31,7 +31,7 @@ pub(crate) fn admit(node: &Node, own: Option<&str>, uri: &Uri, audience: Audienc
     }
     // An empty name is refused too: an unset variable of a script must not widen a deletion to all tenants.
     match check_tenant(node, tenant) {
-        Ok(()) => Ok(Namespace::new(Some(tenant))),
+        Ok(()) => Ok(own.map_or_else(|| Namespace::new(Some(tenant)), Namespace::of_account)),
         Err(why) => deny(StatusCode::BAD_REQUEST, &why),
     }
 }

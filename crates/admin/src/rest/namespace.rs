@@ -20,21 +20,37 @@ pub enum Audience {
 
 /// The names that a request can reach. A tenant has its own, without their prefix. The platform has all, as they are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Namespace(Option<String>);
+#[serde(transparent)]
+pub struct Namespace {
+    tenant: Option<String>,
+    /// True for a request by an account of the tenant itself.
+    #[serde(skip)]
+    is_by_tenant: bool,
+}
 
 impl Namespace {
-    pub const PLATFORM: Namespace = Namespace(None);
+    pub const PLATFORM: Namespace = Namespace { tenant: None, is_by_tenant: false };
 
     pub fn new(tenant: Option<&str>) -> Namespace {
-        Namespace(tenant.map(str::to_owned))
+        Namespace { tenant: tenant.map(str::to_owned), is_by_tenant: false }
+    }
+
+    /// The namespace of an account that belongs to a tenant.
+    pub fn of_account(tenant: &str) -> Namespace {
+        Namespace { tenant: Some(tenant.to_owned()), is_by_tenant: true }
+    }
+
+    /// False if the platform acts, also inside a tenant.
+    pub fn is_by_tenant(&self) -> bool {
+        self.is_by_tenant
     }
 
     pub fn tenant(&self) -> Option<&str> {
-        self.0.as_deref()
+        self.tenant.as_deref()
     }
 
     pub fn is_platform(&self) -> bool {
-        self.0.is_none()
+        self.tenant.is_none()
     }
 
     /// True if an object of this tenant, or with `None` of the platform, can be reached.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use auth::{AccountKind, TenantRecord};
+use auth::{AccountKind, Latch, TenantRecord};
 use integration::schemas::SCHEMAS;
 use mqtt::tenant;
 use node::Node;
@@ -280,6 +280,10 @@ impl Sweep<'_> {
                 keys.push(SCHEMAS.key(name));
             }
         }
+        let closed = Vec::from_iter(self.node.access_control().lists().tenants_with_closed_acl().map(str::to_owned));
+        keys.extend(
+            closed.iter().filter(|name| self.tenants.contains_key(*name)).map(|name| Latch::Acl(Some(name)).key()),
+        );
         self.remove_records(keys).await
     }
 

@@ -35,7 +35,7 @@ pub fn update_alarms(node: &Node, table: &UsageTable, alarmed: &mut Alarmed) {
 }
 
 /// Raises or ends the alarms that concern several tenants. `raised` has the texts of the active ones.
-pub fn update_shared_alarms(node: &Node, table: &UsageTable, raised: &mut [Option<String>; 3]) {
+pub fn update_shared_alarms(node: &Node, table: &UsageTable, raised: &mut [Option<String>; 2]) {
     let refused = (!table.refused.is_empty()).then(|| {
         let names = table.refused.join(", ");
         format!(
@@ -45,10 +45,7 @@ pub fn update_shared_alarms(node: &Node, table: &UsageTable, raised: &mut [Optio
     let labels = table
         .lacks_labels
         .then(|| format!("Some tenants share the label {OTHERS} in the metrics. Raise tenants.max_metric_labels"));
-    let logins = node.access_control().sources().login_without_tenant().map(|client| {
-        format!("Logins such as that of {client} get in without a tenant, and share their topics. Set tenants.required")
-    });
-    let alarms = [("tenant_refused", refused), ("tenant_labels_full", labels), ("login_without_tenant", logins)];
+    let alarms = [("tenant_refused", refused), ("tenant_labels_full", labels)];
     for ((alarm, message), raised) in alarms.into_iter().zip(raised).filter(|((_, message), raised)| message != *raised)
     {
         match message.clone() {

@@ -56,6 +56,8 @@ async fn list(admin: &Admin, request: Request) -> Result<Reply> {
     let (filter, None) = (filters.next(), filters.next()) else { return Err(Error::bad_request("too_many_filters")) };
     let lists = admin.node.access_control().lists();
     let mut all = bans::list(&lists, &request.namespace);
+    let ban_json =
+        |(kind, who, ban): (Kind, &str, &Ban)| ban_json((kind, who, &bans::shown_in(ban, &request.namespace)));
     let Some((name, kinds, value)) = filter else {
         // Without a filter, version 5 lists networks and patterns first, and does not say whether a page follows.
         all.sort_by_key(|(kind, ..)| !kind.is_pattern());
@@ -84,22 +86,25 @@ async fn add(admin: &Admin, request: Request) -> Result<Reply> {
         reason: new.reason.unwrap_or_default(),
         at: parse_seconds("at", &new.at)?.unwrap_or(now),
         until: parse_seconds("until", &new.until)?,
+        by_tenant: request.namespace.is_by_tenant(),
     };
     if !ban.is_active(now) || ban.at.max(ban.until.unwrap_or(0)) > TIME_MAX {
         return Err(Error::bad_request("until must be in the future, and times are seconds, not milliseconds"));
     }
     let stored = request.namespace.qualify(&who);
     if let Some(known) = bans::find(&admin.node, kind, &stored) {
-        return Err(Error::already_exists(ban_json((kind, &who, &known)).to_string()));
+        return Err(Error::already_exists(
+            ban_json((kind, &who, &bans::shown_in(&known, &request.namespace))).to_string(),
+        ));
     }
-    bans::write(&admin.node, kind, &stored, &ban).await?;
+    bans::write(&admin.node, &request.namespace, kind, &stored, &ban).await?;
     Reply::ok(&ban_json((kind, &who, &ban)))
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
     let kind = BanTarget::parse_kind(&request.path_part("as")).map_err(Error::bad_request)?;
     let who = request.path_part("who");
-    if !bans::delete(&admin.node, kind, &request.namespace.qualify(&who)).await? {
+    if !bans::delete(&admin.node, &request.namespace, kind, &request.namespace.qualify(&who)).await? {
         return Err(Error::not_found(format!("{}: {who} not found", kind.as_str())));
     }
     Reply::no_content()

@@ -146,7 +146,7 @@ async fn replace(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Reply> {
     find_source(admin)?;
-    match (acl::delete(&admin.node, kind, &request.namespace.qualify(&request.path_part("name"))).await?, kind) {
+    match (acl::delete(&admin.node, &request.namespace, kind, &request.path_part("name")).await?, kind) {
         (false, Kind::Username) => Err(Error::not_found("Username Not Found")),
         (false, Kind::ClientId) => Err(Error::not_found("ClientID Not Found")),
         _ => Reply::no_content(),

@@ -19,6 +19,7 @@ use super::reply::Reply;
 use super::request::Request;
 use super::route::Access;
 use super::routes::{Found, find_route};
+use crate::access::closing_acl::OpenAcl;
 use crate::api::audit::{self, Author, ChangeMade};
 use crate::api::security::warning_if_unused;
 use crate::audit::change::Details;
@@ -177,12 +178,15 @@ async fn respond(
     let request = Request { path, query, headers: parts.headers, body, caller, namespace, port };
     // The warning names listeners and settings of the platform.
     let stored = stored_change(admin, &parts.method, route.path, &request).filter(|_| request.caller.tenant.is_none());
+    let open_acl =
+        if parts.method == Method::GET { None } else { OpenAcl::before(admin, route.path, &request.namespace).await };
     let reply = (route.handler)(admin, request).await;
     let mut response = if hides_constants { reply.map(Reply::without_constants) } else { reply }.into_response();
     if response.status().is_success() {
         response.extensions_mut().insert(ChangeMade);
         // The bodies of version 5 have no field for it, and many answers have no body.
-        let warning = warning_if_unused(admin, stored).and_then(|text| HeaderValue::try_from(text).ok());
+        let warning = open_acl.and_then(|it| it.warning(&admin.node)).or_else(|| warning_if_unused(admin, stored));
+        let warning = warning.and_then(|text| HeaderValue::try_from(text).ok());
         response.headers_mut().extend(warning.map(|text| (HeaderName::from_static("x-warning"), text)));
     }
     if let Some(details) = details {

@@ -32,6 +32,9 @@ pub struct AclList {
     /// Milliseconds since 1970.
     pub created_at: u64,
     pub rules: Vec<AclRule>,
+    /// See [`AclEntry::by_platform`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_platform: bool,
 }
 
 /// A list in memory, whose rules are matched like single entries.
@@ -54,7 +57,7 @@ impl AclList {
             }
             only.retain = only.retain.filter(|_| action.covers_publishing());
         }
-        AclList { format: FORMAT, created_at, rules }
+        AclList { format: FORMAT, created_at, rules, by_platform: false }
     }
 
     /// Returns the key and the value of the record of this list.
@@ -66,7 +69,7 @@ impl AclList {
 impl AclRule {
     fn to_entry(&self, created_at: u64) -> AclEntry {
         let AclRule { topic, action, allow, only } = self.clone();
-        AclEntry { topic, action, allow, only, created_at }
+        AclEntry { topic, action, allow, only, created_at, by_platform: false }
     }
 }
 
@@ -79,13 +82,15 @@ impl From<&AclEntry> for AclRule {
 
 impl StoredList {
     /// Returns `None` for a list in a later format.
-    pub fn new(AclList { format, created_at, rules }: AclList) -> Option<StoredList> {
-        let entries = rules.iter().map(|rule| rule.to_entry(created_at)).collect();
+    pub fn new(AclList { format, created_at, rules, by_platform }: AclList) -> Option<StoredList> {
+        let entries = rules.iter().map(|rule| AclEntry { by_platform, ..rule.to_entry(created_at) }).collect();
         (format == FORMAT).then_some(StoredList { created_at, entries })
     }
 
     fn to_list(&self) -> AclList {
-        AclList { format: FORMAT, created_at: self.created_at, rules: self.entries.iter().map(AclRule::from).collect() }
+        let (rules, by_platform) =
+            (self.entries.iter().map(AclRule::from).collect(), self.entries.iter().any(|it| it.by_platform));
+        AclList { format: FORMAT, created_at: self.created_at, rules, by_platform }
     }
 }
 
@@ -131,6 +136,18 @@ impl Lists {
     /// Returns the writes that replace all rules of a name. The first one makes the whole change.
     pub fn replacement_of_acl(&self, kind: Kind, name: &str, rules: Vec<AclRule>, now_ms: u64) -> Vec<RecordWrite> {
         self.writes_for_list(kind, name, &AclList::new(rules, self.next_acl_time(kind, name, now_ms)))
+    }
+
+    /// Like [`Lists::replacement_of_acl`], for a change that the platform makes.
+    pub fn replacement_by_platform(
+        &self,
+        kind: Kind,
+        name: &str,
+        rules: Vec<AclRule>,
+        now_ms: u64,
+    ) -> Vec<RecordWrite> {
+        let list = AclList::new(rules, self.next_acl_time(kind, name, now_ms));
+        self.writes_for_list(kind, name, &AclList { by_platform: mqtt::tenant::is_reserved(name), ..list })
     }
 
     /// Returns the writes that remove all rules of a name. An empty list hides them first.

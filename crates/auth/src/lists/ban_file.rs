@@ -36,7 +36,11 @@ fn read_row([kind, who, by, reason, at, until]: [String; 6], now: u64) -> Result
             .ok_or_else(|| format!("{column} must be seconds since 1970, or a time such as 2030-01-31T12:00:00Z")),
     };
     let by = if by.is_empty() { "file".to_owned() } else { by };
-    Ok((kind, who, Ban { by, reason, at: time("at", &at)?.unwrap_or(now), until: time("until", &until)? }))
+    Ok((
+        kind,
+        who,
+        Ban { by, reason, at: time("at", &at)?.unwrap_or(now), until: time("until", &until)?, by_tenant: false },
+    ))
 }
 
 #[cfg(test)]

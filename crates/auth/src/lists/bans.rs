@@ -14,13 +14,16 @@ use super::{ByName, Kind, Lists, is_valid_name, record_key};
 pub(super) const BAN: &str = "ban";
 
 /// A ban. Times are seconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ban {
     pub by: String,
     pub reason: String,
     pub at: u64,
     /// End of the ban; `None`: it has no end.
     pub until: Option<u64>,
+    /// True if the account of a tenant has set it. Such accounts can change no other ban.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_tenant: bool,
 }
 
 impl Ban {

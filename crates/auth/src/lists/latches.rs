@@ -106,6 +106,10 @@ impl Lists {
         was_open
     }
 
+    pub fn tenants_with_closed_acl(&self) -> impl Iterator<Item = &str> {
+        self.latches.acl_of_tenants.keys().map(|tenant| &**tenant)
+    }
+
     pub fn has_unstored_latch(&self) -> bool {
         self.latches.unstored > 0
     }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use super::*;
 
 fn entry(topic: &str, action: Action, allow: bool, created_at: u64) -> AclEntry {
-    AclEntry { topic: topic.into(), action, allow, only: Restriction::default(), created_at }
+    AclEntry { topic: topic.into(), action, allow, only: Restriction::default(), created_at, by_platform: false }
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn put<T: Serialize>(lists: &mut Lists, key: &[u8], value: &T) -> Option<ListCha
 #[test]
 fn a_ban_ends_on_time_and_applies_to_every_form_of_an_address() {
     let mut lists = Lists::default();
-    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10) };
+    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), by_tenant: false };
     put(&mut lists, &Ban::key(Kind::PeerHost, "::ffff:10.0.0.1"), &ban);
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
     assert_eq!(lists.ban_of("a", None, ip, 9), Some((Kind::PeerHost, &ban)));
@@ -122,7 +122,7 @@ fn unknown_records_have_no_effect() {
 #[test]
 fn networks_and_patterns_ban_many_clients_until_their_ban_ends() {
     let mut lists = Lists::default();
-    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10) };
+    let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10), by_tenant: false };
     let bans = [
         (Kind::PeerHostNet, "10.1.2.3/16"),
         (Kind::PeerHostNet, "fd00::/8"),
@@ -246,7 +246,10 @@ fn a_rule_for_deliveries_stays_one() {
 
 #[test]
 fn a_ban_of_a_tenant_stays_inside_it_and_one_of_a_plain_client_id_stays_outside() {
-    let (ban, ip) = (Ban { by: "x".into(), reason: String::new(), at: 1, until: None }, IpAddr::from([10, 0, 0, 1]));
+    let (ban, ip) = (
+        Ban { by: "x".into(), reason: String::new(), at: 1, until: None, by_tenant: false },
+        IpAddr::from([10, 0, 0, 1]),
+    );
     for (kind, name) in [
         (Kind::ClientId, "d"),
         (Kind::ClientIdRe, "d$"),

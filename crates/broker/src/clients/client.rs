@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::Zone;
-use model::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
+use model::access::{AclCache, AclSubject, AllTopicsVerdicts, Approval, Grant};
 use model::assignment::LoginDigest;
 use model::collections::timers;
 use model::ending::NEVER;
@@ -59,6 +59,7 @@ pub(crate) struct LatestConnection {
     pub(crate) clean_start: bool,
     /// The session began with a clean start: an older session on another node is discarded, not merged.
     pub(crate) discards_older: bool,
+    pub(crate) approval: Approval,
     pub(crate) keepalive: u16,
     pub(crate) created_at: u64,
     pub(crate) connected_at: u64,
@@ -249,6 +250,15 @@ impl Client {
     #[inline]
     pub(crate) fn grant(&self) -> Option<&Grant> {
         self.names.as_ref()?.grant.as_deref()
+    }
+
+    /// The login and the approval, as the session log and an offer carry them.
+    pub(crate) fn encode_login(&self) -> Vec<u8> {
+        match self.grant() {
+            Some(grant) => grant.encode(self.info.approval),
+            None if self.has_known_login() => Grant::default().encode(self.info.approval),
+            None => Vec::new(),
+        }
     }
 
     pub(crate) fn login_digest(&self) -> LoginDigest {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 use config::Zone;
 use model::access::mountpoint::fill_percent_forms;
-use model::access::{AclSubject, Grant};
+use model::access::{AclSubject, Approval, Grant};
 use model::ending::zone_expiry_secs;
 use model::timing::shard::{CONNECT_AGE_MAX_MS, LOGIN_MS};
 use model::{ConnId, Endpoint};
@@ -53,6 +53,7 @@ pub(crate) struct PendingConn {
     pub(crate) is_reduced: bool,
     /// See [`model::ownership::Claimant::is_admitted_by_proof`].
     pub(crate) is_admitted_by_proof: bool,
+    pub(crate) approval: Approval,
     /// The CONNECT packet without client id and password.
     connect: OwnedConnect,
 }
@@ -113,6 +114,7 @@ impl PendingConn {
             denied_filters: Box::default(),
             assigned_filters: Box::default(),
             is_reduced: false,
+            approval: Approval::Unknown,
             connect: kept,
         }
     }
@@ -220,6 +222,7 @@ impl PendingConn {
             listener: Arc::clone(&self.info.listener),
             clean_start: self.clean_start,
             discards_older: self.clean_start,
+            approval: self.approval,
             keepalive: if is_imposed { self.info.zone.granted_keepalive(keep_alive) } else { keep_alive },
             created_at: epoch.0,
             connected_at: epoch.0,

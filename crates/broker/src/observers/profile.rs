@@ -107,6 +107,7 @@ impl OwnedProfile {
             listener: Endpoint::from_listener_id(""),
             clean_start: false,
             discards_older: false,
+            approval: Default::default(),
             keepalive: 0,
             created_at: 0,
             connected_at: 0,

@@ -144,6 +144,7 @@ impl Subscriptions {
             Some(name) => self.add_member(slot, client, name, filter, options, fx),
         };
         self.count += u64::from(added.is_new);
+        client.verdicts.reads_all = false;
         let before = match &mut client.subscriptions {
             Some(subscriptions) => subscriptions.insert(subscription),
             none => {

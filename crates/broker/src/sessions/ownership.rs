@@ -41,7 +41,7 @@ impl Shard {
             || info.zone.mountpoint.is_some() || info.grant.as_ref().is_some_and(|it| it.mountpoint.is_some());
         info.listener.gateway.is_some()
             || self.settings.session_owner == SessionOwner::Username
-            || (!is_clean_start && (has_mount() || self.permissions.asks_about_subscriptions(&info.zone)))
+            || (!is_clean_start && (has_mount() || self.permissions.checks_resumes(&info.zone)))
     }
 
     /// The value of `mqtt.session_owner` for new connections.
@@ -93,7 +93,7 @@ impl Shard {
             let reason = if check.condition == LoginCondition::IsConnected { Reason::QuotaExceeded } else { REFUSAL };
             return self.reporter().refuse_waiting(check.waiting, reason, fx);
         }
-        let checks_rights = !pending.clean_start && self.permissions.asks_about_subscriptions(&pending.info.zone);
+        let checks_rights = !pending.clean_start && self.permissions.checks_resumes(&pending.info.zone);
         let is_on_peer = !check.asked_claims.is_empty();
         let meets_condition = match check.condition {
             LoginCondition::None => true,
@@ -121,7 +121,14 @@ impl Shard {
             OwnerQueryTarget::Replica
         } else if !meets_condition {
             return self.reporter().refuse_waiting(check.waiting, Reason::QuotaExceeded, fx);
+        } else if admission == TakeoverDecision::Admit
+            && let Some((operation, filter)) =
+                self.sessions.outbox.kept_denial(&check, &self.clients, &self.subscriptions, &self.permissions, fx)
+        {
+            fx.report_cut_off(id, operation, &filter);
+            return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if checks_rights
+            && self.permissions.asks_about_subscriptions(&pending.info.zone)
             && admission == TakeoverDecision::Admit
             && self.sessions.outbox.ask_about_resume(
                 serial,
@@ -268,6 +275,11 @@ impl Shard {
                 .into_iter()
                 .map(|(_, filter)| filter);
             check.waiting.pending.assigned_filters = asked.filter(|filter| !is_allowed(filter)).collect();
+        } else if let Some(answer) = denied().find(|answer| answer.failure.is_none())
+            && check.keeps_denied_subscriptions(&self.clients)
+        {
+            fx.report_cut_off(&check.waiting.pending.info.client_id, answer.operation, &answer.topic);
+            return self.reporter().refuse_waiting(check.waiting, Reason::NotAuthorized, fx);
         } else if change < LoginChange::Tenant {
             let certain = denied().filter(|answer| answer.failure.is_none());
             check.waiting.pending.denied_filters = certain.map(|answer| answer.topic.clone()).collect();

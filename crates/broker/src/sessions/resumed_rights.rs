@@ -1,5 +1,5 @@
-//! Asks the ACL back ends about the subscriptions that a login would resume, if another tenant may have made them (ADR 0120). This is
-//! the last step of an owner check, so the session is untouched until the answer comes.
+//! Checks the subscriptions that a login would resume: with the back ends if another tenant may have made them (ADR 0120), and with
+//! the rules if a default has become stricter (ADR 0164). This is the last step of an owner check, so the session is still untouched.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -40,6 +40,18 @@ impl Client {
     }
 }
 
+impl OwnerCheck {
+    /// True if a denied subscription refuses the login, and does not end.
+    pub(super) fn keeps_denied_subscriptions(&self, clients: &Directory) -> bool {
+        let (pending, zone) = (&self.waiting.pending, &self.waiting.pending.info.zone);
+        let local = clients.find(&pending.info.client_id).map(|slot| clients[slot].info.approval);
+        let mut approvals = self.subscriptions.iter().map(|it| it.approval).chain(local);
+        !pending.clean_start
+            && zone.acl_read_check != ReadCheck::Delivery
+            && approvals.any(|last| last.predates(pending.approval, zone))
+    }
+}
+
 impl RaftOutbox {
     /// The subscriptions that a client id has in this shard.
     pub(super) fn owned_subscriptions(
@@ -59,6 +71,7 @@ impl RaftOutbox {
             filters: filters.chain(subscriptions.markers(slot, client).map(|marker| (marker, 0))).collect(),
             is_reduced: self.is_session_reduced(id, clients),
             has_messages: true,
+            approval: client.info.approval,
         })
     }
 
@@ -128,7 +141,7 @@ impl RaftOutbox {
     pub(super) fn lacks_markers(&self, check: &OwnerCheck, clients: &Directory, subscriptions: &Subscriptions) -> bool {
         let info = &check.waiting.pending.info;
         let local = self.owned_subscriptions(&info.client_id, clients, subscriptions);
-        info.zone.acl_read_check == ReadCheck::Subscribe
+        !info.zone.checks_deliveries()
             && check.subscriptions.iter().chain(&local).all(|last| last.tenant.is_none() && !last.is_reduced)
     }
 
@@ -139,6 +152,33 @@ impl RaftOutbox {
         clients: &Directory,
         subscriptions: &Subscriptions,
         permissions: &Permissions,
+        fx: &mut impl Effects,
+    ) -> (Client, Vec<(Operation, String)>) {
+        let (client, mut rights) = self.rights_to_resume(check, clients, subscriptions, fx);
+        rights.retain(|(operation, filter)| permissions.depends_on_back_end(&client, *operation, filter));
+        (client, rights)
+    }
+
+    /// Returns a subscription that the rules of this node deny, if its session must keep it.
+    pub(super) fn kept_denial(
+        &self,
+        check: &OwnerCheck,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
+        permissions: &Permissions,
+        fx: &mut impl Effects,
+    ) -> Option<(Operation, String)> {
+        check.keeps_denied_subscriptions(clients).then_some(())?;
+        let (client, rights) = self.rights_to_resume(check, clients, subscriptions, fx);
+        rights.into_iter().find(|(operation, filter)| permissions.denies_locally(&client, *operation, filter))
+    }
+
+    /// The client of a login, and the filters that the ACL has to allow for the subscriptions of its session.
+    fn rights_to_resume(
+        &self,
+        check: &OwnerCheck,
+        clients: &Directory,
+        subscriptions: &Subscriptions,
         fx: &mut impl Effects,
     ) -> (Client, Vec<(Operation, String)>) {
         let WaitingConn { pending, since } = &check.waiting;
@@ -153,12 +193,9 @@ impl RaftOutbox {
         for (text, options) in all.iter().filter(|(text, _)| !is_marker(text) && !assigned.contains(text.as_str())) {
             let filter = client.strip_mountpoint(split_shared_filter(text).map_or(text.as_str(), |(_, filter)| filter));
             let operation = Options::unpack(*options).acl_operation();
-            for right in subscriptions.streams.catalog.rights(client.mountpoint(), filter) {
-                if permissions.depends_on_back_end(&client, operation, &right)
-                    && !fx.is_server_made_filter(filter, Profile(&client).into())
-                {
-                    wanted.push((operation, right.into_owned()));
-                }
+            if !fx.is_server_made_filter(filter, Profile(&client).into()) {
+                let rights = subscriptions.streams.catalog.rights(client.mountpoint(), filter);
+                wanted.extend(rights.map(|right| (operation, right.into_owned())));
             }
         }
         (client, wanted)

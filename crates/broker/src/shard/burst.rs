@@ -257,7 +257,7 @@ impl Shard {
         if !is_plain {
             return false;
         }
-        if client.zone.checks_deliveries() && self.permissions.denies_delivery(client, first.topic, 0, fx.epoch()) {
+        if self.permissions.denies_delivery(client, &self.subscriptions, first.topic, 0, fx.epoch()) {
             if self.subscriptions.assignments.has_session(target.session()) {
                 return false;
             }

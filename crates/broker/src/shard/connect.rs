@@ -59,10 +59,13 @@ impl Shard {
         let has_other_login = (is_present
             && self.subscriptions.end_foreign_assignments(slot, &mut self.clients, &mut self.sessions))
             || has_other_login;
+        let mut is_cut_off = false;
         if (is_present && last_serial == 0) || has_other_login || !pending.denied_filters.is_empty() {
             // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
             // with other permissions.
-            for filter in self.recheck_client(slot, &pending.denied_filters, now, fx) {
+            let ended = self.recheck_client(slot, &pending.denied_filters, now, fx);
+            is_cut_off = ended.is_none();
+            for filter in ended.unwrap_or_default() {
                 fx.log_resume(&self.clients[slot].id, Some(&filter), "a subscription ends, as the ACL denies it");
             }
         }
@@ -83,7 +86,12 @@ impl Shard {
         let State::Connected { session, .. } = &mut client.state else { return };
         session.set_mountpoint(mount);
         pending.write_connack(session, is_present, client.expiry, fx.out(conn));
-        session.resend_inflight(epoch, fx.out(conn));
+        if is_cut_off {
+            // The ACL has closed while the login waited for its session.
+            session.close(Reason::NotAuthorized, fx.out(conn));
+        } else {
+            session.resend_inflight(epoch, fx.out(conn));
+        }
         self.subscriptions.set_connected(slot, &client.groups(), true, fx);
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             self.tickets.move_to_new_connection(last_serial, serial, session);

@@ -1,6 +1,6 @@
 //! Delivery, the last step of a message: into the window and the output of a connected client, at once or from its mailbox.
 
-use config::{ReadCheck, Zone};
+use config::Zone;
 use model::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
 use model::routing::groups::{MemberSelector, PassStep};
 use model::routing::linked;
@@ -129,13 +129,13 @@ impl Shard {
             let publication = if group == 0 { publication } else { PublicationId::default() };
             return self.deliver_to_feature(target.session(), publication, message, fx);
         };
-        if client.zone.upgrade_qos || client.zone.acl_read_check != ReadCheck::Subscribe {
+        if client.zone.upgrade_qos || !client.verdicts.reads_all {
             return self.deliver_by_zone(target, (publication, group), (is_observed, is_ordered), message, cache, fx);
         }
         self.send_or_queue(target, target.options().qos.min(message.qos as u8), via, message, cache, fx);
     }
 
-    /// Delivers to a session whose zone raises the QoS or checks the ACL at delivery. The [`DeliveryPath`] comes in pairs, which
+    /// Delivers to a session whose zone raises the QoS, or whose deliveries may need a check. The [`DeliveryPath`] comes in pairs, which
     /// are passed in registers: the caller would build a struct for each message, also in other zones.
     #[cold]
     #[inline(never)]
@@ -151,7 +151,7 @@ impl Shard {
         let (slot, via) = (target.session(), DeliveryPath { publication, group, is_observed, is_ordered });
         let client = &mut self.clients[slot];
         let qos = delivery_qos(target.options().qos, message.qos, &client.zone);
-        if !self.permissions.denies_delivery(client, message.topic, qos, fx.epoch())
+        if !self.permissions.denies_delivery(client, &self.subscriptions, message.topic, qos, fx.epoch())
             || self.subscriptions.is_topic_assigned(slot, client, message.topic, Via::from_tag(group))
         {
             return self.send_or_queue(target, qos, via, message, cache, fx);
@@ -278,8 +278,14 @@ impl Shard {
     pub(crate) fn send_message(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
         let (client, options) = (&mut self.clients[slot], queued.options());
         self.sessions.choose_packet_id(slot, client, queued);
-        if client.zone.checks_deliveries()
-            && self.permissions.denies_delivery(client, queued.message.view().topic, options.qos, fx.epoch())
+        if !client.verdicts.reads_all
+            && self.permissions.denies_delivery(
+                client,
+                &self.subscriptions,
+                queued.message.view().topic,
+                options.qos,
+                fx.epoch(),
+            )
             && !self.subscriptions.is_topic_assigned(
                 slot,
                 client,

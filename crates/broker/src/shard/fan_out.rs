@@ -67,7 +67,7 @@ impl Shard {
         let is_plain = options.identifier == 0
             && !options.no_local
             && !client.zone.upgrade_qos
-            && !client.zone.checks_deliveries()
+            && client.verdicts.reads_all
             && !client.mailbox.may_need_to_queue_qos0()
             && matches!(self.sessions.burst_delivery(target, client, QoS::AtMostOnce), BurstDelivery::Direct);
         let (true, State::Connected { conn, session }) = (is_plain, &client.state) else { return false };

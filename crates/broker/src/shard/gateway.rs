@@ -99,15 +99,16 @@ impl Shard {
     fn set_client_address(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let before = SocketAddr::from(std::mem::replace(&mut client.info.peer, peer.into()));
+        self.sessions.session_changed(slot, Changed::Header, &mut self.clients, &self.subscriptions);
+        let client = &mut self.clients[slot];
         if before.ip() != peer.ip() {
             // ACL rules may depend on the IP address, so the cached verdicts are discarded.
             (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
             if client.zone.checks_deliveries() {
                 self.sessions.session_changed(slot, Changed::Subject, &mut self.clients, &self.subscriptions);
             }
-            self.recheck_client(slot, &[], now, fx);
+            self.recheck_or_cut_off(slot, now, fx);
         }
-        self.sessions.session_changed(slot, Changed::Header, &mut self.clients, &self.subscriptions);
     }
 
     /// Counts messages that still waited in a gateway when their sessions ended.
@@ -131,8 +132,7 @@ impl AclCheck<'_> {
         let is_checked = is_checked_for_gateway(&self.clients[slot], operation);
         if (!is_checked || self.authorize(slot, operation, topic, now, fx) == Verdict::Allow)
             && !self.clients[slot].is_barred_from_unmounted(topic)
-            && (operation.is_publish()
-                || !self.permissions.denies_gateway_read(slot, topic, operation.qos(), self.clients, fx))
+            && (operation.is_publish() || !self.denies_gateway_read(slot, topic, operation.qos(), fx))
         {
             return Reason::Success;
         }

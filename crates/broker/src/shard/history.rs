@@ -87,7 +87,8 @@ impl Shard {
                 banned += 1;
                 return None;
             } else if client.is_barred_from(view.topic)
-                || (!is_assigned && self.permissions.denies_delivery(client, view.topic, own.qos, fx.epoch()))
+                || (!is_assigned
+                    && self.permissions.denies_delivery(client, &self.subscriptions, view.topic, own.qos, fx.epoch()))
             {
                 denied += 1;
                 return None;

@@ -102,7 +102,7 @@ impl AclCheck<'_> {
     /// True if a member of a shared group may not receive a message.
     #[inline(always)]
     pub(crate) fn denies_member(&mut self, member: Target, message: &MessageRef<'_>, fx: &impl Effects) -> bool {
-        let client = self.clients.get(member.session()).filter(|client| client.zone.checks_deliveries());
+        let client = self.clients.get(member.session()).filter(|client| !client.verdicts.reads_all);
         let qos = client.map(|client| delivery_qos(member.options().qos, message.qos, &client.zone));
         qos.is_some_and(|qos| self.denies_delivery(member.session(), message.topic, qos, Via::Shared, fx))
     }

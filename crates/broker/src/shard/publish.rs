@@ -137,7 +137,7 @@ impl Shard {
         if self.acl().authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
             fx.report_event(Event::Denied { client, operation, topic: &published.topic });
-            self.clients.refuse_unauthorized_publish(slot, conn, published.ticket, fx);
+            self.clients.refuse_unauthorized_publish(slot, conn, published.ticket, (operation, &published.topic), fx);
             return Err(DropReason::NotAuthorized);
         }
         if self.refuse_if_memory_short(slot, conn, published, fx) {
@@ -508,9 +508,23 @@ impl ShardTargetCache {
 }
 
 impl Directory {
-    fn refuse_unauthorized_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
+    #[cold]
+    fn refuse_unauthorized_publish(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        (operation, topic): (Operation, &str),
+        fx: &mut impl Effects,
+    ) {
         let client = &mut self[slot];
-        let disconnect = client.zone.acl_deny_action == DenyAction::Disconnect;
+        // Before MQTT 5.0 an acknowledgement has no reason code, so the client would take its message for delivered.
+        let would_mislead = operation.qos() > QoS::AtMostOnce && !client.info.version.is_v5();
+        let is_cut_off = would_mislead && client.zone.acl_deny_action == DenyAction::Auto;
+        if is_cut_off {
+            fx.report_cut_off(&client.id, operation, topic);
+        }
+        let disconnect = is_cut_off || client.zone.acl_deny_action == DenyAction::Disconnect;
         let State::Connected { session, .. } = &mut client.state else { return };
         if disconnect {
             session.forget_publish(ack);

@@ -1,4 +1,4 @@
-//! The ACL at delivery (`acl_read_check`, ADR 0094). Each message is checked before it is sent, and before it is queued where
+//! The ACL at delivery (ADR 0094, 0163). A message is checked before it is sent, and before it is queued where
 //! the client's login is known.
 
 use model::DropReason;
@@ -53,8 +53,7 @@ impl AclCheck<'_> {
     pub(crate) fn denies_delivery(&mut self, slot: u32, topic: &str, qos: u8, via: Via, fx: &impl Effects) -> bool {
         let permissions = &*self.permissions;
         self.clients.get_mut(slot).is_some_and(|client| {
-            client.zone.checks_deliveries()
-                && permissions.denies_delivery(client, topic, qos, fx.epoch())
+            permissions.denies_delivery(client, self.subscriptions, topic, qos, fx.epoch())
                 && !self.subscriptions.is_topic_assigned(slot, client, topic, via)
         })
     }
@@ -75,22 +74,17 @@ impl Permissions {
             && client.zone.checks_deliveries()
             && self.denies_all_of(client, filter.filter(), qos)
     }
+}
 
+impl AclCheck<'_> {
     /// True if a gateway's client may not read the one topic of a filter. A gateway may answer such a request with a value
     /// that it has stored itself, and which passes no delivery.
-    pub(super) fn denies_gateway_read(
-        &self,
-        slot: u32,
-        filter: &str,
-        qos: QoS,
-        clients: &mut Directory,
-        fx: &impl Effects,
-    ) -> bool {
-        let client = &clients[slot];
-        if !client.zone.checks_deliveries() || client.info.listener.gateway.is_none() || has_wildcard(filter) {
+    pub(super) fn denies_gateway_read(&mut self, slot: u32, filter: &str, qos: QoS, fx: &impl Effects) -> bool {
+        let client = &mut self.clients[slot];
+        if client.info.listener.gateway.is_none() || has_wildcard(filter) {
             return false;
         }
         let topic = [client.mountpoint(), filter].concat();
-        self.denies_delivery(&mut clients[slot], &topic, qos as u8, fx.epoch())
+        self.permissions.denies_delivery(client, self.subscriptions, &topic, qos as u8, fx.epoch())
     }
 }

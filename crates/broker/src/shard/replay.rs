@@ -71,7 +71,14 @@ impl Shard {
                 let message = if is_link { linked::with_retained_at(&message.view()) } else { message };
                 let qos = delivery_qos(options.qos, message.view().qos, &client.zone);
                 if client.is_barred_from_message(&message)
-                    || (!is_assigned && self.permissions.denies_delivery(client, message.view().topic, qos, fx.epoch()))
+                    || (!is_assigned
+                        && self.permissions.denies_delivery(
+                            client,
+                            &self.subscriptions,
+                            message.view().topic,
+                            qos,
+                            fx.epoch(),
+                        ))
                 {
                     denied += 1;
                     continue;

@@ -58,7 +58,7 @@ impl Shard {
         let is_checked = rights == SessionRights::Reduced
             || self.clients.needs_resume_check(slot, &self.settings)
             || self.clients.has_barred_messages(slot);
-        if !is_checked && !self.clients[slot].zone.checks_deliveries() {
+        if !is_checked && !self.clients[slot].zone.enable_acl {
             return Vec::new();
         }
         let mut withheld = self.check_resumed_inflight(slot, rights, fx);
@@ -102,7 +102,7 @@ impl Shard {
         withheld
     }
 
-    /// Like [`Shard::withholding_reason`], with the check of `acl_read_check`.
+    /// Like [`Shard::withholding_reason`], with the ACL for deliveries.
     pub(crate) fn reason_not_to_resend(
         &mut self,
         slot: u32,
@@ -114,7 +114,7 @@ impl Shard {
     ) -> Option<DropReason> {
         self.withholding_reason(slot, message, qos, rights, fx).or_else(|| {
             let (client, topic) = (&mut self.clients[slot], message.view().topic);
-            let is_denied = self.permissions.denies_delivery(client, topic, qos, fx.epoch())
+            let is_denied = self.permissions.denies_delivery(client, &self.subscriptions, topic, qos, fx.epoch())
                 && !self.subscriptions.is_topic_assigned(slot, client, topic, via);
             is_denied.then_some(DropReason::DeliveryNotAuthorized)
         })

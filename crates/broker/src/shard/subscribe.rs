@@ -399,7 +399,7 @@ impl AclCheck<'_> {
         if client.is_barred_from_unmounted(subscribed.filter())
             || rights.any(|filter| self.authorize(slot, operation, &filter, now, fx) == Verdict::Deny)
             || self.permissions.denies_membership(slot, subscribed, wanted.options.qos, self.clients)
-            || self.permissions.denies_gateway_read(slot, original.filter(), wanted.options.qos, self.clients, fx)
+            || self.denies_gateway_read(slot, original.filter(), wanted.options.qos, fx)
         {
             self.stats.packets_subscribe_auth_error += 1;
             return Err(Reason::NotAuthorized);

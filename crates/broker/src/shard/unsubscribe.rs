@@ -1,5 +1,6 @@
 //! The end of subscriptions: by UNSUBSCRIBE, by an operator, or because the ACL no longer allows them.
 
+use model::access::Approval;
 use model::assignment::ASSIGNED_BYTES_MAX;
 use model::routing::routes::Member;
 use model::routing::subscription::Subscription;
@@ -97,7 +98,10 @@ impl Shard {
         let has_expired =
             |client: &Client| client.grant().and_then(|it| it.acl.as_ref()?.expires_at).is_some_and(|at| at <= secs);
         for slot in slots {
-            if self.clients.get(slot).and_then(Client::grant).is_some_and(|it| it.is_superuser) {
+            let Some(client) = self.clients.get_mut(slot) else { continue };
+            client.verdicts.reads_all = false;
+            // The denials of the platform also hold for the superuser of a tenant.
+            if client.grant().is_some_and(|it| it.is_superuser) && !mqtt::tenant::is_reserved(&client.id) {
                 continue;
             }
             // A restored or moved session whose login is unknown or expired is checked when its client connects.
@@ -107,7 +111,7 @@ impl Shard {
             };
             if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && is_due(client)) {
                 self.will_rules_changed(slot, now);
-                self.recheck_client(slot, &[], now, fx);
+                self.recheck_or_cut_off(slot, now, fx);
             }
         }
         true
@@ -129,16 +133,29 @@ impl Shard {
         }
     }
 
+    /// Like [`Shard::recheck_client`], and closes the connection of a client whose session keeps a denied subscription.
+    pub(super) fn recheck_or_cut_off(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.recheck_client(slot, &[], now, fx).is_none()
+            && let State::Connected { conn, session } = &mut self.clients[slot].state
+        {
+            let conn = *conn;
+            session.close(Reason::NotAuthorized, fx.out(conn));
+            self.end_if_closing(slot, conn, now, fx);
+        }
+    }
+
     /// Ends the own subscriptions of one client that the rules do not allow, and those with the `denied` filters. Returns
-    /// their filters.
+    /// their filters, or `None` if they stay as a default may have denied them. The client must get no message then.
     pub(super) fn recheck_client(
         &mut self,
         slot: u32,
         denied: &[String],
         now: Now,
         fx: &mut impl Effects,
-    ) -> Vec<String> {
+    ) -> Option<Vec<String>> {
         let client = &self.clients[slot];
+        let present = self.permissions.approval(&client.acl_subject(), &client.zone);
+        let is_kept = client.info.approval.predates(present, &client.zone);
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().acl_operation(), filter(s.filter));
         // Only the client can have made a subscription exclusive.
@@ -152,12 +169,22 @@ impl Shard {
             let (catalog, mount) = (&self.subscriptions.streams.catalog, self.clients[slot].mountpoint());
             let is_denied = catalog.rights(mount, &filter).any(|right| denied.iter().any(|it| *it == right));
             if is_denied || !self.acl().still_may_subscribe(slot, operation, &filter, now, fx) {
+                if is_kept {
+                    if self.clients[slot].is_connected() {
+                        fx.report_cut_off(&self.clients[slot].id, operation, &filter);
+                    }
+                    return None;
+                }
                 self.end_subscription(slot, key, Properties::NONE, fx);
                 self.sessions.session_changed(slot, Changed::Permission, &mut self.clients, &self.subscriptions);
                 ended.push(filter);
             }
         }
-        ended
+        let client = &mut self.clients[slot];
+        if client.is_connected() && present == Approval::Closed {
+            client.info.approval = present;
+        }
+        Some(ended)
     }
 }
 

@@ -61,6 +61,7 @@ impl Subscriptions {
         let client = &mut clients[slot];
         let before = std::mem::replace(&mut client.zone, zone);
         client.acl_cache.iter_mut().for_each(|cache| cache.reading = None);
+        client.verdicts.reads_all = false;
         let has_other_order = before.mqueue_priorities != client.zone.mqueue_priorities
             || before.mqueue_default_priority != client.zone.mqueue_default_priority;
         if has_other_order {

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::reader::{
-    Reader, Setting, duration, flag, list, nonempty_secret, number, optional, path, positive_number, string,
+    Reader, Setting, choice_converter, duration, flag, list, nonempty_secret, number, optional, path, positive_number,
+    string,
 };
 use crate::table::{NO_ERLANG, Row, rows, settings};
 use crate::template::is_attribute_name;
@@ -46,10 +47,10 @@ settings! {
         checks_delay_prefix: bool = flag, ["acl_check_delay_prefix": Flag = "on"];
         /// The client attribute that names the tenant of a client. It counts only if the client cannot choose its value.
         tenant_attribute: Option<String> = read_attribute_name, ["tenants.attribute": Text @ NewConnections];
-        /// `true` refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain
-        /// claim or field with the name of `tenants.attribute` name the tenant. Unset, such logins get in and raise an alarm, and with
-        /// `false` they raise none.
-        is_tenant_required: Option<bool> = optional(flag), ["tenants.required": Boolean @ NewConnections];
+        /// Refuses a login by a back end, a token or a certificate that names neither a tenant nor the platform, and lets a plain claim or
+        /// field with the name of `tenants.attribute` name the tenant. `auto` does so if `tenants.attribute` is set.
+        is_tenant_required: Option<bool> = choice_converter([None, Some(true), Some(false)]),
+            ["tenants.required": OneOf["auto", "true", "false"] = "auto" @ NewConnections];
         /// Maximum number of tenants with their own label in the metrics of a node. Each has eight series.
         tenant_labels_max: usize = positive_number, ["tenants.max_metric_labels": Integer = "100" @ AtOnce];
         /// Users that the node creates.

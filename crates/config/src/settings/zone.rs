@@ -113,17 +113,19 @@ settings! {
         /// or a tenant. `without_username`: only if they send no user name. `false_quick_deny` refuses every client without a user name.
         allow_anonymous: AnonymousPolicy = choice_converter([AnonymousPolicy::Auto, AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny, AnonymousPolicy::WithoutUsername]),
             ["zone.$name.allow_anonymous": OneOf["auto", "true", "false", "false_quick_deny", "without_username"] else "allow_anonymous" = "auto" @ NewConnections];
-        /// Answer to a publish or subscribe that no access rule matches.
-        acl_nomatch: Verdict = choice_converter([Verdict::Allow, Verdict::Deny]),
-            ["zone.$name.acl_nomatch": OneOf["allow", "deny"] else "acl_nomatch" = "deny"];
-        /// The time at which the ACL decides about reading. `subscribe`: for each filter of a SUBSCRIBE. `delivery`: every
-        /// filter is granted, and each message is checked instead. `both`: filters and messages. Back ends are not asked
-        /// about messages: a message is denied unless an earlier source allows it.
-        acl_read_check: ReadCheck = choice_converter([ReadCheck::Subscribe, ReadCheck::Delivery, ReadCheck::Both]),
-            ["zone.$name.acl_read_check": OneOf["subscribe", "delivery", "both"] else "acl_read_check" = "subscribe"];
-        /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.
-        acl_deny_action: DenyAction = choice_converter([DenyAction::Ignore, DenyAction::Disconnect]),
-            ["zone.$name.acl_deny_action": OneOf["ignore", "disconnect"] = "ignore" else "acl_deny_action" = "ignore"];
+        /// Answer to a publish or subscribe that no access rule matches. `auto` allows until the first allowing rule or ACL source exists,
+        /// and denies from then on. A rule of a tenant counts for that tenant alone, and a rule for `$` topics does not count.
+        acl_nomatch: Option<Verdict> = choice_converter([None, Some(Verdict::Allow), Some(Verdict::Deny)]),
+            ["zone.$name.acl_nomatch": OneOf["auto", "allow", "deny"] else "acl_nomatch" = "auto"];
+        /// The way in which the ACL decides about reading. `auto`: for each filter of a SUBSCRIBE, and a denied topic does not arrive by a
+        /// wider filter. `subscribe`: only for the filters. `delivery`: every filter is granted, and each message needs a rule that
+        /// allows it, before any back end. `both`: each filter and each message needs one.
+        acl_read_check: ReadCheck = choice_converter([ReadCheck::Auto, ReadCheck::Subscribe, ReadCheck::Delivery, ReadCheck::Both]),
+            ["zone.$name.acl_read_check": OneOf["auto", "subscribe", "delivery", "both"] else "acl_read_check" = "auto"];
+        /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client. `auto` disconnects only for a
+        /// message of QoS 1 or 2 before MQTT 5.0, whose acknowledgement cannot say no.
+        acl_deny_action: DenyAction = choice_converter([DenyAction::Auto, DenyAction::Ignore, DenyAction::Disconnect]),
+            ["zone.$name.acl_deny_action": OneOf["auto", "ignore", "disconnect"] else "acl_deny_action" = "auto"];
         /// Topic filters, separated by commas, for which decisions of the access rules are never cached.
         acl_cache_excludes: Vec<String> = read_with_parser(parse_filters),
             ["zone.$name.acl_cache_excludes": Text else "acl_cache_excludes" = "none"];
@@ -132,7 +134,7 @@ settings! {
             /// Lets `%c` and `%u` stand for the client id and the user name, in the topics of access rules and in mountpoints.
             /// With `off` they are plain text, and only `${clientid}` and `${username}` are placeholders.
             "zone.$name.acl_percent_placeholders": Flag else "acl_percent_placeholders" = "on";
-            /// Lets a name with `/` fill a placeholder of a rule that allows, or a `${…}` of a mountpoint. The client `a/b`
+            /// Lets a name with `/` fill a placeholder of a rule that allows, or one of a mountpoint. The client `a/b`
             /// then shares topics with the client `a`.
             "zone.$name.acl_placeholder_slashes": Flag else "acl_placeholder_slashes" = "off";
         };
@@ -269,10 +271,10 @@ impl Zone {
         max.map_or(asked, |max| asked.min(max))
     }
 
-    /// Returns true if the ACL decides about each message to a client.
+    /// Returns true if each message to a client needs a rule that allows it.
     #[inline]
     pub fn checks_deliveries(&self) -> bool {
-        self.acl_read_check != ReadCheck::Subscribe && self.enable_acl
+        matches!(self.acl_read_check, ReadCheck::Delivery | ReadCheck::Both) && self.enable_acl
     }
 
     /// Returns true if the number of routed messages is limited.
@@ -341,6 +343,8 @@ pub enum Verdict {
 /// The time at which the ACL decides whether a client may read a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadCheck {
+    /// At the SUBSCRIBE, and at the delivery for a client to which a rule denies a part of a filter.
+    Auto,
     /// At the SUBSCRIBE, for its filters.
     Subscribe,
     /// At the delivery of each message, for its topic.
@@ -372,6 +376,8 @@ pub enum OverflowPolicy {
 /// Reaction to a packet that an access rule denies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DenyAction {
+    /// Like `Ignore`, but the client is disconnected instead of getting an acknowledgement without an error code.
+    Auto,
     /// The packet is ignored. The client gets an error code if the protocol has one.
     Ignore,
     /// The client is disconnected.
@@ -561,7 +567,7 @@ mod tests {
         let zone = Zone::default();
         assert_eq!((&*zone.name, zone.max_inflight, zone.max_awaiting_rel), ("external", Some(32), Some(100)));
         assert_eq!((zone.max_packet_size, zone.max_topic_levels), (Some(1 << 20), Some(128)));
-        assert_eq!((zone.allow_anonymous, zone.acl_nomatch), (AnonymousPolicy::Allow, Verdict::Allow));
+        assert_eq!((zone.allow_anonymous, zone.acl_nomatch), (AnonymousPolicy::Allow, Some(Verdict::Allow)));
         assert!(zone.enable_acl && zone.enable_ban && !zone.ignore_loop_deliver);
         assert_eq!(zone.max_subscriptions, None);
     }

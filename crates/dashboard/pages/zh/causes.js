@@ -348,7 +348,7 @@ export const causes = {
   "dropped, as their topic has no subscribers": "被丢弃：主题没有订阅者",
   "refused, as the ACL denies them": "被拒绝：ACL 不允许",
   "refused by an interceptor": "被拦截器拒绝",
-  "dropped, as the ACL denies them to a subscriber (acl_read_check)": "被丢弃：ACL 不允许订阅者接收（acl_read_check）",
+  "dropped, as the ACL denies them to a subscriber": "被丢弃：ACL 不允许订阅者接收",
   "dropped, as their publisher is banned (recheck_publishers)": "被丢弃：发布者已被封禁（recheck_publishers）",
   "dropped, as the ACL denies a will": "被丢弃：ACL 不允许该遗嘱",
   "of QoS 2 dropped, as their packet identifier is in use": "（QoS 2）被丢弃：报文标识符已被占用",

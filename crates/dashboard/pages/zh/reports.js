@@ -182,7 +182,7 @@ export const reports = {
   "the mountpoint makes its topic too long": "加上挂载点后主题过长",
   "the node is short of memory": "节点内存不足",
   "the client has used up its quota": "客户端配额已用完",
-  "the ACL denies it the topic (acl_read_check)": "ACL 不允许其接收该主题（acl_read_check）",
+  "the ACL denies it the topic": "ACL 不允许其接收该主题",
   "its subscription leaves out own messages": "其订阅排除了自己的消息",
   "it reads too slowly for messages of QoS 0": "它读取 QoS 0 消息太慢",
   "it is larger than the client accepts": "超过客户端可接受的大小",

@@ -30,8 +30,9 @@ pub fn settings_document(settings: &Settings) -> Json {
             "max_size": value("acl_cache_max_size").parse::<u64>().ok(),
             "ttl": value("acl_cache_ttl"),
         },
-        "deny_action": value("acl_deny_action"),
-        "no_match": value("acl_nomatch"),
+        // EMQX 5 has no word for `auto`.
+        "deny_action": if value("acl_deny_action") == "disconnect" { "disconnect" } else { "ignore" },
+        "no_match": if value("acl_nomatch") == "allow" { "allow" } else { "deny" },
     })
 }
 

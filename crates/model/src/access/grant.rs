@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use mqtt::Now;
 
 use super::rules::Rules;
-use super::{AclSubject, Attributes, Operation, Verdict};
+use super::{AclSubject, Approval, Attributes, Operation, Verdict};
 
 /// The permissions and attributes that a client gets from a successful authentication.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -25,7 +25,7 @@ pub struct Grant {
     /// True if an authentication source accepted the client, and not `allow_anonymous`. It is only set while a hook or
     /// `mqtt.session_owner` needs it.
     pub is_verified: bool,
-    /// True if `allow_anonymous` has admitted the client. It is set like `is_verified`. A restored session has neither.
+    /// True if `allow_anonymous` has admitted the client. It is set like `is_verified`.
     pub is_anonymous: bool,
     /// True if the client has sent a user name that its login has not checked. No ACL rule allows anything by that name.
     /// A client that `allow_anonymous` admits has no login, so its name counts.
@@ -47,6 +47,8 @@ pub struct Grant {
     pub expires_at: Option<u64>,
     /// The same time on the clock of the shard, which sets it when the client is connected.
     pub deadline: Option<Now>,
+    /// Only [`Grant::decode`] sets this, for the session that was stored with the grant.
+    pub stored_approval: Approval,
 }
 
 impl Grant {

@@ -1,6 +1,7 @@
 //! Access control: the interface of the ACL rules for publishing and subscribing, and the cache of their verdicts in a
 //! client's home shard.
 
+mod approval;
 mod attributes;
 pub mod cache;
 mod filter;
@@ -15,6 +16,7 @@ use config::PlaceholderRules;
 use config::template::{self, Part, Placeholder};
 use mqtt::topic::ParsedFilter;
 
+pub use approval::Approval;
 pub use attributes::{AttributeError, Attributes};
 pub use cache::{AclAnswer, AclFailure, CachedAnswer};
 pub use cache::{AclCache, AuthorizationStage};
@@ -35,7 +37,7 @@ pub enum Operation {
     Subscribe {
         qos: QoS,
     },
-    /// The delivery of a message with this QoS, in zones with `acl_read_check`. Its topic has no wildcards.
+    /// The delivery of a message with this QoS.
     Receive {
         qos: QoS,
     },
@@ -64,6 +66,19 @@ pub fn is_checked_at_subscribe(filter: ParsedFilter<'_>, zone: &config::Zone) ->
     zone.acl_read_check != ReadCheck::Delivery || matches!(filter, ParsedFilter::Exclusive(_))
 }
 
+/// Selects the rules that deny the topic or filter of a check (ADR 0163).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Denials<'a> {
+    /// Those that cover it wholly.
+    Covering,
+    /// Also those that share a topic with it. No later check could keep their messages from the client.
+    Overlapping,
+    /// Those that share a topic with it, and take only a part out of this filter, which the client has been granted.
+    Within(&'a str),
+    /// All that could take a part out of some filter. The topic of the check and the rules that allow do not count.
+    Partial,
+}
+
 /// The attributes of a client that ACL rules can test.
 #[derive(Clone, Copy, Debug)]
 pub struct AclSubject<'a> {
@@ -74,8 +89,9 @@ pub struct AclSubject<'a> {
     /// See [`Grant::has_unproved_username`].
     pub has_unproved_username: bool,
     pub peer: std::net::SocketAddr,
-    /// The verdict if no rule matches (`acl_nomatch` of the zone).
-    pub no_match: Verdict,
+    /// `acl_nomatch` of the zone. `None` is `auto`, which [`Access::no_match`] resolves.
+    pub no_match: Option<Verdict>,
+    pub denials: Denials<'a>,
     /// Names of the ACL sources that are asked (`acl_sources` of the zone). Empty: all.
     pub sources: &'a [String],
     /// Permissions and attributes from the client's authentication; usually `None`.
@@ -101,7 +117,8 @@ impl<'a> AclSubject<'a> {
             username,
             has_unproved_username: false,
             peer,
-            no_match: Verdict::Deny,
+            no_match: Some(Verdict::Deny),
+            denials: Denials::Covering,
             sources: &[],
             grant: None,
             zone: "",
@@ -198,9 +215,24 @@ pub trait Access: Send {
     fn check_permission(&self, subject: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict;
 
     /// Decides as [`Access::check_permission`] does, and counts the answer of each source. `None`: no rule matches, so
-    /// [`AclSubject::no_match`] applies.
+    /// [`Access::no_match`] applies.
     fn check_and_count(&self, subject: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
         Some(self.check_permission(subject, operation, topic))
+    }
+
+    /// The verdict if no rule matches.
+    fn no_match(&self, subject: &AclSubject<'_>) -> Verdict {
+        subject.no_match.unwrap_or(Verdict::Allow)
+    }
+
+    /// True if a rule denies a delivery. The lack of a rule does not, nor does a back end, as the SUBSCRIBE has passed them.
+    fn has_denial(&self, _subject: &AclSubject<'_>, _qos: QoS, _topic: &str) -> bool {
+        false
+    }
+
+    /// False if no ordinary subscription in this zone needs a check before its session is resumed.
+    fn restricts(&self, _zone: &config::Zone) -> bool {
+        false
     }
 
     /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`.
@@ -258,6 +290,8 @@ pub struct AllTopicsVerdicts {
     computed: Option<VerdictPair>,
     /// The verdicts that have been used before. The first use is counted in the metrics, and later ones pay nothing for that.
     used: VerdictPair,
+    /// True once it is known that the deliveries to the client need no check.
+    pub reads_all: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -285,6 +319,7 @@ impl AllTopicsVerdicts {
                 subscribe: access.verdict_for_all_topics(subject, Operation::SUBSCRIBE),
             }),
             used: VerdictPair::default(),
+            reads_all: false,
         }
     }
 

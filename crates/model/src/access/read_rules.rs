@@ -191,7 +191,7 @@ impl ReadRule {
 }
 
 /// Returns a topic that has the levels of both filters, if there is one. `depth` levels stand for a `#` that both have.
-fn shared_topic(first: &str, second: &str, depth: usize) -> Option<String> {
+pub(super) fn shared_topic(first: &str, second: &str, depth: usize) -> Option<String> {
     let (mut first, mut second, mut levels) = (first.split('/').peekable(), second.split('/').peekable(), Vec::new());
     loop {
         let level = match (first.peek().copied(), second.peek().copied()) {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     fn user(name: Option<&str>, no_match: Verdict) -> AclSubject<'_> {
-        AclSubject { no_match, ..AclSubject::new("c", name, "127.0.0.1:1".parse().unwrap()) }
+        AclSubject { no_match: Some(no_match), ..AclSubject::new("c", name, "127.0.0.1:1".parse().unwrap()) }
     }
 
     /// Returns all texts of one to `count` of these levels.

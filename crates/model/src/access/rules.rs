@@ -4,10 +4,13 @@ use std::net::IpAddr;
 
 use config::Pattern;
 use mqtt::QoS;
+use mqtt::topic::has_wildcard;
 use serde::{Deserialize, Serialize};
 
+use super::filter::resolve_filter;
 pub use super::filter::{filter_covers, unknown_placeholders};
-use super::{Access, AclSubject, Operation, ReadRules, Verdict};
+use super::read_rules::shared_topic;
+use super::{Access, AclSubject, Denials, Operation, ReadRules, Verdict};
 
 /// The clients that a rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,11 +132,20 @@ impl Rule {
     pub fn matches(&self, client: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
         self.applies_to(client, operation)
             && self.conditions.are_met_by(operation)
-            && self.topics.iter().any(|topics| topics.matches_topic(client, topic, self.verdict))
+            && self.topics.iter().any(|topics| topics.matches(client, topic, self.verdict, self.operations))
+    }
+
+    /// True for a rule such as `{deny, all}`, which only says what holds for the topics that no other rule names.
+    pub fn is_fallback(&self) -> bool {
+        let is_all = |topics: &Topics| match topics {
+            Topics::All => true,
+            Topics::Filter(text) | Topics::Exact(text) => text == "#",
+        };
+        self.clients == ClientMatcher::All && self.topics.iter().any(is_all)
     }
 
     /// True if the rule applies to the client and the operation for some topic, QoS and retain flag.
-    pub(super) fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
+    pub fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
         self.operations.applies_to(operation) && self.clients.matches(client, self.verdict)
     }
 }
@@ -147,7 +159,12 @@ impl Rules {
 
 impl Access for Rules {
     fn check_permission(&self, client: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
-        self.first_match(client, operation, topic).map_or(client.no_match, |(_, rule)| rule.verdict)
+        self.first_match(client, operation, topic).map_or_else(|| self.no_match(client), |(_, rule)| rule.verdict)
+    }
+
+    fn has_denial(&self, client: &AclSubject<'_>, qos: QoS, topic: &str) -> bool {
+        self.first_match(client, Operation::Receive { qos }, topic)
+            .is_some_and(|(_, rule)| rule.verdict == Verdict::Deny)
     }
 
     fn verdict_for_all_topics(&self, client: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
@@ -161,13 +178,13 @@ impl Access for Rules {
                 return so_far;
             }
         }
-        so_far.is_none_or(|verdict| verdict == client.no_match).then_some(client.no_match)
+        Some(self.no_match(client)).filter(|no_match| so_far.is_none_or(|verdict| verdict == *no_match))
     }
 
     fn read_rules(&self, client: &AclSubject<'_>) -> Option<ReadRules> {
         let mut read = ReadRules::default();
         read.add_rules(client, self)?;
-        read.add_default(client.no_match);
+        read.add_default(self.no_match(client));
         Some(read)
     }
 
@@ -232,6 +249,50 @@ fn is_in_network(peer: IpAddr, address: IpAddr, bits: u8) -> bool {
 }
 
 impl Topics {
+    /// True if a rule for these topics and operations decides about a topic or filter. See [`Denials`].
+    #[inline]
+    pub fn matches(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict, operations: Operations) -> bool {
+        let covers = |topic| self.matches_topic(client, topic, verdict);
+        // No SUBSCRIBE is checked against a rule for deliveries.
+        let is_left_to_subscribe = |is_whole| operations != Operations::Receive && is_whole;
+        match (client.denials, verdict) {
+            (Denials::Partial, _) => verdict == Verdict::Deny && !is_left_to_subscribe(self.has_no_wider_filter()),
+            (Denials::Covering, _) | (_, Verdict::Allow) => covers(topic),
+            (Denials::Within(granted), _) if is_left_to_subscribe(self.has_no_wider_filter() || covers(granted)) => {
+                false
+            }
+            (Denials::Within(_) | Denials::Overlapping, _) => covers(topic) || self.overlaps(client, topic),
+        }
+    }
+
+    /// True if all of these topics begin with `$`.
+    pub fn are_reserved(&self) -> bool {
+        matches!(self, Topics::Filter(text) | Topics::Exact(text) if is_reserved(text))
+    }
+
+    /// True if a denial of these topics refuses each SUBSCRIBE that could get one of them.
+    fn has_no_wider_filter(&self) -> bool {
+        match self {
+            Topics::All => true,
+            Topics::Filter(filter) => ["#", "+/#", "$SYS/#"].contains(&filter.as_str()),
+            Topics::Exact(text) => has_wildcard(text),
+        }
+    }
+
+    /// True if a denial of these topics shares a topic with a filter that has wildcards.
+    #[inline(never)]
+    fn overlaps(&self, client: &AclSubject<'_>, filter: &str) -> bool {
+        let own = match self {
+            _ if !has_wildcard(filter) => None,
+            Topics::All => return true,
+            Topics::Filter(own) => resolve_filter(own, client, Verdict::Deny).and_then(|it| String::from_utf8(it).ok()),
+            Topics::Exact(text) => (!has_wildcard(text)).then(|| text.clone()),
+        };
+        own.is_some_and(|own| {
+            own.starts_with('$') == filter.starts_with('$') && shared_topic(&own, filter, 0).is_some()
+        })
+    }
+
     fn matches_topic(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict) -> bool {
         match self {
             Topics::All => true,
@@ -239,6 +300,11 @@ impl Topics {
             Topics::Filter(filter) => filter_covers(filter, topic, client, verdict),
         }
     }
+}
+
+/// True if the topic of a rule begins with a `$` that is no placeholder.
+fn is_reserved(topic: &str) -> bool {
+    topic.starts_with('$') && (!topic.starts_with("${") || topic.starts_with("${$}"))
 }
 
 #[cfg(test)]
@@ -315,7 +381,7 @@ mod tests {
         };
         let rules = Rules(std::sync::Arc::new([rule]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = AclSubject { no_match: Verdict::Allow, ..AclSubject::new("x", None, peer) };
+        let client = AclSubject { no_match: Some(Verdict::Allow), ..AclSubject::new("x", None, peer) };
         for (operation, verdict) in [
             (Operation::Publish { qos: QoS::AtLeastOnce, retain: true }, Verdict::Deny),
             (Operation::Publish { qos: QoS::AtLeastOnce, retain: false }, Verdict::Allow),
@@ -346,6 +412,32 @@ mod tests {
             let covers = [Verdict::Allow, Verdict::Deny].map(|it| filter_covers(filter, "boss/a", &claimed, it));
             assert_eq!(covers, [false, true]);
         }
+    }
+
+    #[test]
+    fn a_denial_counts_against_a_wider_filter_only_where_the_check_asks_for_that() {
+        let client = AclSubject::new("c", None, "127.0.0.1:1".parse().unwrap());
+        for (denied, granted, topic, expected) in [
+            ("a/secret", "a/#", "a/#", [false, true, true, true]),
+            ("a/secret", "a/#", "a/secret", [true, true, true, true]),
+            ("a/secret", "a/#", "a/open", [false, false, false, true]),
+            ("eq a/%c", "#", "+/%c", [false, true, true, true]),
+            ("+/%c/#", "a/#", "a/+", [false, true, true, true]),
+            ("b/#", "a/#", "a/#", [false, false, false, true]),
+            ("$x/a", "#", "#", [false, false, false, true]),
+            ("a/#", "a/+", "a/b", [true, true, false, true]),
+            ("#", "a/#", "a/b", [true, true, false, false]),
+            ("$SYS/#", "#", "#", [false, false, false, false]),
+            ("eq #", "+/#", "+/#", [false, false, false, false]),
+        ] {
+            let all = [Denials::Covering, Denials::Overlapping, Denials::Within(granted), Denials::Partial];
+            let matches = |denials| {
+                Topics::parse(denied).matches(&AclSubject { denials, ..client }, topic, Verdict::Deny, Operations::Both)
+            };
+            assert_eq!(all.map(matches), expected, "{denied} {topic}");
+        }
+        let within = AclSubject { denials: Denials::Within("a/b"), ..client };
+        assert!(Topics::All.matches(&within, "a/b", Verdict::Deny, Operations::Receive));
     }
 
     #[test]

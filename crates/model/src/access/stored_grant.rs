@@ -5,11 +5,14 @@ use consensus::codec;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use super::{Attributes, Grant, TokenAcl, Verdict};
+use super::{Approval, Attributes, Grant, TokenAcl, Verdict};
 
 /// Marks that may follow a grant, in this order. A reader skips those that it does not know.
 const PLATFORM_MARK: u8 = 1;
 const UNPROVED_USERNAME_MARK: u8 = 2;
+const APPROVAL_MARKS: [(Approval, u8); 2] = [(Approval::Open, 3), (Approval::Closed, 4)];
+const PROVED_CLIENT_ID_MARK: u8 = 5;
+const ANONYMOUS_MARK: u8 = 6;
 
 #[derive(Serialize, Deserialize)]
 struct StoredGrant {
@@ -41,10 +44,10 @@ impl Grant {
         bytes
     }
 
-    /// Returns no bytes for a login that consists only of names.
-    pub fn encode(&self) -> Vec<u8> {
+    /// Encodes the grant with the approval of its session. Returns no bytes for a login that consists only of names, and has none.
+    pub fn encode(&self, approval: Approval) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if self.has_only_names() && self.certificate.is_none() {
+        if self.has_only_names() && self.certificate.is_none() && approval == Approval::Unknown {
             return bytes;
         }
         let Grant { is_superuser, is_verified, certificate, cert_pem, acts_as, attributes, acl, .. } = self.clone();
@@ -64,6 +67,9 @@ impl Grant {
         );
         bytes.extend(self.is_platform.then_some(PLATFORM_MARK));
         bytes.extend(self.has_unproved_username.then_some(UNPROVED_USERNAME_MARK));
+        bytes.extend(APPROVAL_MARKS.iter().find(|(it, _)| *it == approval).map(|(_, mark)| mark));
+        bytes.extend(self.has_proved_client_id.then_some(PROVED_CLIENT_ID_MARK));
+        bytes.extend(self.is_anonymous.then_some(ANONYMOUS_MARK));
         bytes
     }
 
@@ -80,17 +86,38 @@ impl Grant {
             falls_through,
         });
         let acts_as = acts_as.map(Into::into);
+        let approval = APPROVAL_MARKS.into_iter().find(|(_, mark)| bytes.contains(mark));
         Some(Grant {
             is_superuser,
             is_platform: bytes.contains(&PLATFORM_MARK),
             has_unproved_username: bytes.contains(&UNPROVED_USERNAME_MARK),
+            has_proved_client_id: bytes.contains(&PROVED_CLIENT_ID_MARK),
+            is_anonymous: bytes.contains(&ANONYMOUS_MARK),
             is_verified,
             certificate,
             cert_pem,
             acts_as,
             attributes,
             acl,
+            stored_approval: approval.map_or(Approval::Unknown, |(approval, _)| approval),
             ..Grant::default()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marks_follow_the_bytes_that_the_last_release_reads() {
+        let platform = Grant { is_platform: true, ..Grant::default() };
+        for stored_approval in [Approval::Unknown, Approval::Open, Approval::Closed] {
+            let grant = Grant { has_unproved_username: true, stored_approval, ..platform.clone() };
+            let bytes = grant.encode(stored_approval);
+            assert!(bytes.starts_with(&platform.encode(Approval::Unknown)));
+            assert_eq!(Grant::decode(&bytes), Some(grant));
+        }
+        assert!(Grant::default().encode(Approval::Unknown).is_empty());
     }
 }

@@ -36,7 +36,7 @@ impl ConvertedAcl {
         let is_open = self.open_keys.iter().any(|key| key.split('.').nth(1).is_none_or(|name| name == zone));
         let no_match = if is_open { Verdict::Allow } else { Verdict::Deny };
         let who = AclSubject::new(names.0, names.1, (Ipv4Addr::UNSPECIFIED, 0).into());
-        let who = AclSubject { zone, placeholders, no_match, ..who };
+        let who = AclSubject { zone, placeholders, ..who };
         match self.lists.first_matching_acl_entry(&who, operation, topic) {
             Some((_, entry)) => entry.allow,
             None => {

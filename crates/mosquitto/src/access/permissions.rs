@@ -82,6 +82,8 @@ fn set_checks(zone: &str, acl: Option<&Acl>, out: &mut Conversion) {
     let mut set = |name: &str, value: &str| out.set(format!("zone.{zone}.{name}"), value, None);
     let Some(acl) = acl else { return set("acl_nomatch", "allow") };
     set("acl_nomatch", "deny");
+    // Mosquitto acknowledges a denied message.
+    set("acl_deny_action", "ignore");
     set("acl_read_check", if acl.checks_subscriptions { "both" } else { "delivery" });
     if !acl.has_shared_subscriptions {
         set("shared_subscription", "false");

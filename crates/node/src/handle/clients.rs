@@ -30,6 +30,11 @@ impl Node {
         self.ask_home(id, |client, reply| ClientCommand::History { client, reply }).await
     }
 
+    /// Returns some clients that the ACL has lately disconnected or refused, with the denied operation and topic.
+    pub fn cut_off_clients(&self) -> Vec<(String, broker::access::Operation, String)> {
+        self.shared.cut_off.recent()
+    }
+
     /// Returns the clients whose socket send buffer is full, in zones with `conn_congestion.alarm`.
     pub async fn congested_clients(&self) -> Vec<CongestedClient> {
         self.ask_all(ClientCommand::Congested).await.into_iter().flatten().collect()

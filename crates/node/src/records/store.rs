@@ -321,7 +321,7 @@ mod tests {
     }
 
     fn ban(until: u64) -> Vec<u8> {
-        let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(until) };
+        let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(until), by_tenant: false };
         serde_json::to_vec(&ban).expect("JSON")
     }
 

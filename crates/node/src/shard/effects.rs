@@ -314,6 +314,17 @@ impl NodeEffects for ShardEffects {
         tracing::warn!(clientid, filter, "at a resume, {outcome}");
     }
 
+    fn report_cut_off(&mut self, clientid: &str, operation: broker::access::Operation, topic: &str) {
+        if !operation.is_publish() {
+            tracing::warn!(
+                clientid,
+                topic,
+                "a client is refused, as the ACL denies a subscription that its session keeps"
+            );
+        }
+        self.shared.cut_off.add(clientid, operation, topic);
+    }
+
     fn log_dropped_will(&mut self, will: &MessageRef<'_>, cause: WillDropCause) {
         let clientid = str::from_utf8(will.publisher_id()).unwrap_or_default();
         tracing::warn!(clientid, topic = will.topic, cause = cause.text(), "a will is dropped");

@@ -82,6 +82,7 @@ pub struct SharedNodeState {
     pub is_divided: AtomicBool,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
+    pub cut_off: crate::cut_off::CutOffClients,
     /// The usage and the allowance of each tenant.
     pub tenants: crate::tenants::TenantMeters,
     pub deleted_tenants: crate::tenants::Deletions,

@@ -1,4 +1,4 @@
-//! Alarms about connections: listeners at their limit, clients that read too slowly, and messages that wait for other nodes.
+//! Alarms about connections: listeners at their limit, clients that read too slowly or that the ACL cuts off, and messages that wait for other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,9 +22,11 @@ type CongestionAlarms = BTreeMap<String, (Instant, Duration)>;
 /// Activates and deactivates the alarms about connections, until the future is dropped.
 pub async fn watch(node: &Node) {
     let (mut congested, mut full) = (CongestionAlarms::new(), BTreeSet::new());
+    let mut cut_off = Default::default();
     loop {
         platform::task::tick(CHECK_EVERY).await;
         check_listeners(&mut full, node.listeners(), node.alarms());
+        check_cut_off(&mut cut_off, node);
         if node.has_peers() {
             node.check_lane_lags().await;
         }
@@ -32,6 +34,39 @@ pub async fn watch(node: &Node) {
         if watches_clients || !congested.is_empty() {
             check_clients(&mut congested, node).await;
         }
+    }
+}
+
+/// Raises and clears the alarms about clients that the ACL cuts off. `named` has the clients that each alarm names.
+fn check_cut_off(named: &mut [Vec<String>; 2], node: &Node) {
+    const ALARMS: [(&str, &str); 2] = [
+        (
+            "acl_denies_session",
+            "These clients are refused, as the ACL no longer allows a subscription, and their messages wait. \
+             Add a rule that allows it, or end the session by `emqx_ctl clients kick`",
+        ),
+        (
+            "acl_denies_messages",
+            "These clients are disconnected, as the ACL denies a message that they will send again. \
+             Add a rule that allows it, or set acl_deny_action = ignore to acknowledge and drop it",
+        ),
+    ];
+    let mut found = [Vec::new(), Vec::new()];
+    for (client, operation, topic) in node.cut_off_clients() {
+        found[usize::from(operation.is_publish())].push(format!(
+            "{} ({})",
+            client.escape_debug(),
+            topic.escape_debug()
+        ));
+    }
+    for (((alarm, text), found), named) in
+        ALARMS.into_iter().zip(found).zip(named).filter(|((_, new), old)| new != *old)
+    {
+        match found.is_empty() {
+            true => node.alarms().deactivate(alarm),
+            false => node.alarms().update(alarm, json!({ "clients": found }), format!("{text}: {}", found.join(", "))),
+        }
+        *named = found;
     }
 }
 

@@ -170,6 +170,7 @@ fn encode_owner(session: &Session) -> Option<Box<[u8]>> {
         filters,
         is_reduced: facts.is_reduced,
         has_messages: session.queue().len() > 0,
+        approval: facts.approval,
     };
     codec::put(&mut bytes, &(&facts, owned));
     Some(bytes.into())

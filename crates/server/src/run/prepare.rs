@@ -85,6 +85,7 @@ impl PreparedNode {
         let interest = DoubleBuffer::new(Interest::new(seed), Interest::new(seed), Interest::apply);
         let shared = Arc::new(SharedNodeState {
             shards: count,
+            cut_off: Default::default(),
             coalesces_wakeups: settings.node.coalesce_wakeups.into(),
             tries_io_uring: settings.node.io_uring,
             interest: interest.reader(),

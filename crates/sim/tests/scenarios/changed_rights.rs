@@ -26,7 +26,7 @@ fn allowing(topic: &str) -> Rules {
 fn cluster(durability: SessionDurability, topic: &str) -> Cluster {
     Cluster::with(3, |config| {
         (config.zone.session_durability, config.alone_after_ms) = (durability, None);
-        (config.zone.acl_nomatch, config.rules) = (Verdict::Deny, Some(allowing(topic)));
+        (config.zone.acl_nomatch, config.rules) = (Some(Verdict::Deny), Some(allowing(topic)));
     })
 }
 
@@ -133,7 +133,7 @@ fn with_assignments(story: impl Fn(&Cluster, SessionDurability, ReadCheck)) {
             println!("{durability:?} {check:?}");
             let nodes = Cluster::with(3, |config| {
                 (config.zone.session_durability, config.alone_after_ms) = (durability, None);
-                (config.zone.acl_nomatch, config.rules) = (Verdict::Deny, Some(allowing("own")));
+                (config.zone.acl_nomatch, config.rules) = (Some(Verdict::Deny), Some(allowing("own")));
                 config.zone.acl_read_check = check;
             });
             let mut client = tenant(&nodes[0], "acme").open();

@@ -31,7 +31,7 @@ fn reading(filters: &[&str]) -> Rules {
 fn cluster(count: usize, mode: (SessionDurability, usize), set: impl FnOnce(&mut Config)) -> Cluster {
     Cluster::with(count, |config| {
         (config.zone.session_durability, config.session_groups, config.alone_after_ms) = (mode.0, mode.1, None);
-        (config.zone.acl_read_check, config.zone.acl_nomatch) = (ReadCheck::Delivery, Verdict::Deny);
+        (config.zone.acl_read_check, config.zone.acl_nomatch) = (ReadCheck::Delivery, Some(Verdict::Deny));
         config.rules = Some(reading(&["open/#"]));
         set(config);
     })

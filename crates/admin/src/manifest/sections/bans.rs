@@ -36,7 +36,7 @@ fn to_ban(entry: &BanEntry, plan: &mut Plan) -> std::result::Result<(EntryKey, K
     let key = EntryKey(SECTION, Ban::canonical_name(kind, &stored), entry.kind.clone(), String::new());
     plan.declare(&key)?;
     let by = entry.by.clone().unwrap_or_else(|| AUTHOR.to_owned());
-    let ban = Ban { by, reason: entry.reason.clone(), at: now_secs(), until: entry.until };
+    let ban = Ban { by, reason: entry.reason.clone(), at: now_secs(), until: entry.until, by_tenant: false };
     bans::check_texts(&stored, &ban).map_err(|why| ("", why))?;
     Ok((key, kind, ban))
 }

@@ -1,5 +1,6 @@
 //! The call for a new connection: it gets the session of its client id, wherever that is, or a new one.
 
+use model::access::AclSubject;
 use model::{ConnId, LoginCondition};
 use mqtt::packet::Connect;
 use mqtt::{Now, Reason};
@@ -28,7 +29,11 @@ impl Shard {
         }
         let checks_owner =
             self.needs_owner_check(&info, connect.clean_start) || fx.login_condition(conn) != LoginCondition::None;
-        let pending = PendingConn::new(conn, connect, info, arrived_at);
+        let who =
+            AclSubject::new(&info.client_id, connect.username, info.peer).logged_in(&info.zone, info.grant.as_deref());
+        let approval = self.permissions.approval(&who, &info.zone);
+        let mut pending = PendingConn::new(conn, connect, info, arrived_at);
+        pending.approval = approval;
         if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
     }
 }

@@ -71,7 +71,7 @@ impl Shard {
             keepalive: client.info.keepalive,
             is_stored: client.is_stored(),
             header: &header,
-            grant: &client.grant().map(Grant::encode).unwrap_or_default(),
+            grant: &client.encode_login(),
         };
         let to = self.sessions.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next_u64(), now);
         HandoffMessage::Offer(offer).send(to, &client.id, fx);

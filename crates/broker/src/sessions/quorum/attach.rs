@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
-use model::access::Grant;
+use model::access::Approval;
 use model::ownership::{OwnerIdentity, TakeoverRestriction};
 use model::{ConnId, Settings};
 use mqtt::{Now, Reason};
@@ -36,7 +36,7 @@ impl Client {
         let reader_grant = self
             .grant()
             .filter(|it| zone.checks_deliveries() && !it.has_only_names() && !it.is_superuser)
-            .map(Grant::encode);
+            .map(|grant| grant.encode(Approval::Unknown));
         let mut facts = ConnectionFacts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
@@ -67,6 +67,7 @@ impl Client {
             reader_grant: Raw(reader_grant.as_deref().unwrap_or_default()),
             is_reduced: matches!(self.state.transit(), Some(Transit::Attaching(it)) if it.is_reduced),
             proof: OwnerIdentity::from(self).proof,
+            approval: info.approval,
         };
         let mut rules =
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };

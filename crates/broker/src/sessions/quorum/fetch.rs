@@ -250,7 +250,7 @@ impl Shard {
         if is_checked && self.drops_at_resume_check(slot, &queued, rights, fx) {
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
-        if self.clients[slot].zone.checks_deliveries()
+        if !self.clients[slot].verdicts.reads_all
             && self.acl().denies_delivery(
                 slot,
                 queued.message.view().topic,

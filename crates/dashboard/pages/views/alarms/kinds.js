@@ -236,10 +236,15 @@ function kinds() {
       todo: t("Raise the limit, or add a node."),
       more: listeners,
     },
-    login_without_tenant: {
-      title: t("A login names no tenant"),
-      text: t("Such clients get in, and share their topics."),
-      todo: t("Set tenants.required to true, or to false if that is meant."),
+    acl_denies_messages: {
+      title: t("The ACL disconnects devices"),
+      text: t("They send a message that the ACL denies, and repeat it after each reconnect."),
+      todo: t("Add a rule that allows the topic, or set acl_deny_action to ignore."),
+    },
+    acl_denies_session: {
+      title: t("The ACL refuses devices"),
+      text: t("It no longer allows a subscription of their sessions. Their messages wait."),
+      todo: t("Add a rule that allows the subscription, or end the session."),
     },
     tenant_labels_full: {
       title: t("Tenants share a label in the metrics"),

@@ -72,7 +72,7 @@ fn a_name_in_the_files_of_two_listeners_is_two_users() {
         ("b", "topic guest\nuser mid\ntopic b\nuser new\ntopic b"),
     ]);
     assert_settings(&out, "zone.port1.user_group = port1\nzone.port2.user_group = -\nzone.port3.user_group = port3");
-    assert_settings(&out, "acl_read_check = delivery\nzone.port3.acl_read_check = subscribe");
+    assert_settings(&out, "acl_read_check = delivery\nzone.port3.acl_read_check = auto");
     assert_settings(&out, "allow_anonymous = false\nzone.port2.allow_anonymous = -\nzone.port3.allow_anonymous = true");
     assert!(verify(&user(&out, "port1", "mid").unwrap().hash, b"pw-old") && user(&out, "port1", "new").is_none());
     assert!(verify(&user(&out, "", "mid").unwrap().hash, b"pw-mid"));

@@ -108,6 +108,7 @@ mod tests {
         let shared = SharedNodeState {
             watchers: Default::default(),
             tenants: Default::default(),
+            cut_off: Default::default(),
             deleted_tenants: Default::default(),
             shards: 2,
             coalesces_wakeups: false.into(),

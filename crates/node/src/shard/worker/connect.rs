@@ -296,6 +296,7 @@ impl Worker {
         tracing::warn!(clientid = client_id, "a client connects too often and is banned for a while");
         let now = self.effects.epoch.0;
         let ban = Ban {
+            by_tenant: false,
             by: "flapping detector".to_owned(),
             reason: "flapping is detected".to_owned(),
             at: now / 1_000,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use model::Options;
-use model::access::Grant;
 use model::routing::frame::{put_bytes, put_text};
 use mqtt::session::InflightEntry;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
@@ -81,7 +80,8 @@ impl LogEntryWriter {
     }
 
     pub fn write_header(&mut self, slot: u32, client: &Client) {
-        if let Some(payload) = &client.grant().map(Grant::encode).filter(|bytes| !bytes.is_empty()) {
+        let payload = &client.encode_login();
+        if !payload.is_empty() {
             let login = MessageRef {
                 topic: "login",
                 payload,

@@ -79,6 +79,7 @@ impl Client {
             listener: Endpoint::from_listener_id(&header.listener),
             clean_start: header.clean_start,
             discards_older: header.discards_older,
+            approval: header.grant.as_ref().map(|grant| grant.stored_approval).unwrap_or_default(),
             keepalive: 0,
             created_at: header.created_at,
             connected_at: header.connected_at,
