@@ -56,6 +56,8 @@ start() {
 	echo "published on node 3, arrived on node 1: $got"
 	cat <<-T
 
+	Dashboard: http://127.0.0.1:18091, user admin, password $("$dir/1/bin/emqx_ctl" admins password 2>/dev/null || echo "as you have set it")
+
 	Try next
 	  mosquitto_sub -p 18831 -t 'hello/#' -v &
 	  mosquitto_pub -p 18833 -t hello/world -m hi

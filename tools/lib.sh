@@ -79,7 +79,7 @@ set_key() {
 }
 
 # make_node DIR NAME KEY=VALUE... : copies the release to the directory and sets the node's name and these settings. Unless AS_SHIPPED is
-# set, the node admits clients without a login, and allows the topics that no rule names.
+# set, the node admits clients without a login, allows the topics that no rule names, and has the accounts admin:public.
 make_node() {
 	local to=$1 kv
 	mkdir -p "$to/data" "$to/log"
@@ -89,6 +89,8 @@ make_node() {
 	set_key "$to/etc/emqx.conf" node.name "$2"
 	shift 2
 	[[ -n ${AS_SHIPPED:-} ]] || set -- allow_anonymous=true acl_nomatch=allow "$@"
+	[[ -n ${AS_SHIPPED:-} ]] || set_key "$to/etc/plugins/emqx_dashboard.conf" dashboard.default_user.password public
+	[[ -n ${AS_SHIPPED:-} ]] || set_key "$to/etc/plugins/emqx_management.conf" management.default_application.secret public
 	for kv in "$@"; do set_key "$to/etc/emqx.conf" "${kv%%=*}" "${kv#*=}"; done
 }
 

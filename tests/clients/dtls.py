@@ -206,14 +206,15 @@ def shipped_settings() -> None:
     publishes("ALL", "-mtu 256 -maxfraglen 512")
     refused(s_client("ALL").replace("-dtls1_2", "-dtls1"), "protocol version", "unsupported protocol")
     refused(s_client(CCM8, KEY), "handshake failure", "no shared cipher")
-    load("coap", ciphers=None, psk_ciphers="PSK-AES128-CBC-SHA")
+    load("coap", psk_ciphers="PSK-AES128-CBC-SHA")
     publishes("RSA-PSK-AES128-CBC-SHA", KEY)
 
 
 def rsa_and_keys() -> None:
     run("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout rsa.key -out rsa.pem")
     keyed = ["RSA-PSK-AES256-GCM-SHA384", "PSK-AES128-CBC-SHA", "ECDHE-PSK-AES128-CBC-SHA256"]
-    load("coap", certfile="rsa.pem", keyfile="rsa.key", psk_ciphers=",".join(keyed))
+    certified = "ECDHE-RSA-AES128-GCM-SHA256,AES128-SHA"
+    load("coap", certfile="rsa.pem", keyfile="rsa.key", ciphers=certified, psk_ciphers=",".join(keyed))
     for suite in [*keyed, CCM8, "RSA-PSK-AES128-CBC-SHA"]:
         publishes(suite, KEY)
     for suite in ("ECDHE-RSA-AES128-GCM-SHA256", "AES128-SHA"):
@@ -265,7 +266,7 @@ def lwm2m_without_a_certificate() -> None:
 
     answered: set[bytes] = set()
     Path("etc/psk.txt").write_text("pump-1:0123456789abcdef\nother:1\n")
-    load("lwm2m", certfile=None, keyfile=None, ciphers=None, psk_ciphers="PSK-AES128-CBC-SHA")
+    load("lwm2m", certfile=None, keyfile=None, psk_ciphers="PSK-AES128-CBC-SHA")
     for library in ("openssl", "gnutls"):
         libcoap(library, f"{COAP_KEY} -m post -t 40 -e </3/0> coaps://127.0.0.1:{PORT}/rd?ep=pump-1&by={library}&lt=900&lwm2m=1.0")
         assert json.loads(application.receive())["data"]["by"] == library
@@ -287,7 +288,7 @@ def lwm2m_without_a_certificate() -> None:
             assert device.ask(POST, "rd/pump-1") == CHANGED
             is_read(device, options)
     # After a restart of the gateway the handshake is enough.
-    load("lwm2m", certfile=None, keyfile=None, ciphers=None, psk_ciphers=CCM8)
+    load("lwm2m", certfile=None, keyfile=None, psk_ciphers=CCM8)
     with Device(CCM8, KEY) as device:
         shown("bin/emqx_ctl clients show pump-1", "peername=127.0.0.1:")
         shown("../b/bin/emqx_ctl routes show lwm2m/pump-1/dn/#", "-> a")

@@ -77,8 +77,14 @@ gateway_ports() {
 		file=$nodes/${n%%:*}/etc/plugins/$1.conf
 		gateway=$(($(port "$n") + 8)) gateway_dtls=$(($(port "$n") + 9))
 		case $1 in
-		emqx_sn) set_key "$file" mqtt.sn.port "127.0.0.1:$gateway" ;;
-		emqx_stomp) set_key "$file" stomp.listener "127.0.0.1:$gateway" ;;
+		emqx_sn)
+			set_key "$file" mqtt.sn.port "127.0.0.1:$gateway"
+			set_key "$file" mqtt.sn.predefined.topic.2 /predefined/topic/name/nice
+			;;
+		emqx_stomp)
+			set_key "$file" stomp.listener "127.0.0.1:$gateway"
+			set_key "$file" stomp.default_user.passcode guest
+			;;
 		*)
 			set_key "$file" "${1#emqx_}.bind.udp.1" "127.0.0.1:$gateway"
 			set_key "$file" "${1#emqx_}.bind.dtls.1" "127.0.0.1:$gateway_dtls"

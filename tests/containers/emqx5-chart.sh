@@ -14,12 +14,13 @@ fi
 IMAGE_OPTION=--emqx5 sandbox
 start_kubernetes
 image=$(tar -xOf "$DIR"/new/*.tar manifest.json | jq -r '.[0].RepoTags[0]')
-install_chart "$DIR/chart" --set "image.repository=${image%:*},image.tag=${image##*:}"
+install_chart "$DIR/chart" --set "image.repository=${image%:*},image.tag=${image##*:}" \
+	--set emqxConfig.EMQX_DASHBOARD__DEFAULT_PASSWORD=chart-secret1
 
 # api METHOD PATH BODY : calls /api/v5 of any pod, with the token of a login at any other.
 api() {
 	local token
-	token=$(curl -fsS --json '{"username": "admin", "password": "public"}' "$service:18083/api/v5/login" | jq -r .token)
+	token=$(curl -fsS --json '{"username": "admin", "password": "chart-secret1"}' "$service:18083/api/v5/login" | jq -r .token)
 	curl -sS --fail-with-body --oauth2-bearer "$token" -X "$1" ${3:+--json "$3"} "$service:18083/api/v5/$2"
 }
 [[ $(api GET nodes | jq '[.[] | select(.node_status == "running")] | length') == 3 ]] || fail "the API lacks nodes"

@@ -37,7 +37,8 @@ says "Node 'emqx@$($NET addr s1)'" inside plain emqx ctl status
 prints pong inside plain emqx ping
 says "max_inflight = 7" inside plain emqx ctl conf show mqtt
 says "uid=1000(emqx)" inside plain bash -c id
-prints 200 login s1 18083 admin public
+prints 401 login s1 18083 admin public
+prints 200 login s1 18083 admin "$(inside plain emqx ctl admins password)"
 publish s1
 
 says "Node 'broker@127.0.0.1'" inside account emqx_ctl status

@@ -254,7 +254,8 @@ fn the_shipped_file_works_with_tls_and_the_commands() {
     let (server, own) = (authority.issue("far", &["far.example"]), authority.issue("edge", &[]));
     let files = format!("cafile {}\ncertfile {}\nkeyfile {}", authority.file(), server.cert(), server.key());
     let _broker = mosquitto(&node, &format!("listener {} 127.0.0.1\nrequire_certificate true\n{files}", node.port(7)));
-    let shipped = fs::read_to_string(node.root.join(format!("etc/plugins/{PLUGIN}.conf"))).unwrap();
+    let distributed = include_str!("../../crates/config/src/distributed-plugins.conf").lines();
+    let shipped = Vec::from_iter(distributed.filter(|line| line.starts_with("bridge."))).join("\n");
     configure(&node, PLUGIN, &format!("{shipped}\nbridge.mqtt.b.address = hub@plant.example"));
     node.emqx(&["check_conf"]).has("Erlang RPC");
     bridges(node.start(), "start b").has("Erlang RPC: use HOST:PORT");
@@ -263,8 +264,7 @@ fn the_shipped_file_works_with_tls_and_the_commands() {
 
     for (name, outcome) in [("other.example", "TLS: "), ("far.example", "Start bridge successfully.")] {
         let files = format!("cacertfile = {}; certfile = {}; keyfile = {}", authority.file(), own.cert(), own.key());
-        let tls =
-            lines("aws", node.port(7), &format!("ssl = on; verify = true; server_name_indication = {name}; {files}"));
+        let tls = lines("aws", node.port(7), &format!("ssl = on; server_name_indication = {name}; {files}"));
         configure(&node, PLUGIN, &format!("{shipped}\n{tls}"));
         change(&node, "reload", PLUGIN).ok();
         assert_eq!(bridges(&node, "list").ok(), "name: aws     status: Stopped");

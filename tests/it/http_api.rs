@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::carriers::{client_config, tls};
 use crate::client::{LIMIT, prop};
-use crate::node::Node;
+use crate::node::{Node, PUBLIC_KEY};
 
 /// Ports of a node.
 pub const API: u16 = 8;
@@ -228,7 +228,7 @@ fn the_api_is_also_served_over_tls_and_may_ask_for_certificates() {
     let conf = node.root.join("etc/plugins/emqx_management.conf");
     let https = format!(
         "management.listener.https = 127.0.0.1:{}\nmanagement.listener.https.keyfile = etc/certs/key.pem\n\
-         management.listener.https.certfile = etc/certs/cert.pem\nmanagement.listener.https.cacertfile = etc/certs/cacert.pem\n",
+         management.listener.https.certfile = etc/certs/cert.pem\nmanagement.listener.https.cacertfile = etc/certs/cacert.pem\n{PUBLIC_KEY}",
         node.port(7)
     );
     std::fs::write(&conf, &https).unwrap();
@@ -251,8 +251,10 @@ fn the_api_is_also_served_over_tls_and_may_ask_for_certificates() {
 #[test]
 fn further_connections_wait_until_others_end() {
     let mut node = Node::new();
-    let conf =
-        format!("management.listener.http = 127.0.0.1:{}\nmanagement.listener.http.max_clients = 1\n", node.port(API));
+    let conf = format!(
+        "management.listener.http = 127.0.0.1:{}\nmanagement.listener.http.max_clients = 1\n{PUBLIC_KEY}",
+        node.port(API)
+    );
     std::fs::write(node.root.join("etc/plugins/emqx_management.conf"), conf).unwrap();
     node.start();
     let connect = || TcpStream::connect(("127.0.0.1", node.port(API))).unwrap();
@@ -303,7 +305,7 @@ fn a_browser_gets_the_pages_and_logs_in_once() {
 fn a_client_that_does_not_read_is_closed() {
     let mut node = Node::new();
     let conf = format!(
-        "management.listener.http = 127.0.0.1:{}\nmanagement.listener.http.max_clients = 1\nmanagement.listener.http.send_timeout = 1s\n",
+        "management.listener.http = 127.0.0.1:{}\nmanagement.listener.http.max_clients = 1\nmanagement.listener.http.send_timeout = 1s\n{PUBLIC_KEY}",
         node.port(API)
     );
     std::fs::write(node.root.join("etc/plugins/emqx_management.conf"), conf).unwrap();

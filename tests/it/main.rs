@@ -40,6 +40,7 @@ mod emqx5;
 mod endurance;
 mod exclusive;
 mod failing_requests;
+mod first_password;
 mod fleet;
 mod flockmq;
 mod following;

@@ -92,6 +92,9 @@ zone.internal.idle_timeout = 10m
 listener.tcp.internal.zone = internal
 listener.tcp.internal.send_timeout = 10m";
 
+/// The line for the API key `admin:public`. The user of the dashboard has that password too.
+pub const PUBLIC_KEY: &str = "management.default_application.secret = public\n";
+
 static COUNT: AtomicU32 = AtomicU32::new(0);
 /// The nodes of this process that exist.
 static NODES: AtomicU32 = AtomicU32::new(0);
@@ -129,6 +132,11 @@ impl Node {
     pub fn named(prefix: &str) -> Self {
         let node = Self::with_own_ports(prefix);
         node.line(OPEN);
+        for (plugin, line) in [("management", PUBLIC_KEY), ("dashboard", "dashboard.default_user.password = public\n")]
+        {
+            let file = node.root.join(format!("etc/plugins/emqx_{plugin}.conf"));
+            fs::write(&file, fs::read_to_string(&file).expect("written") + line).expect("etc/plugins can be written");
+        }
         node.set("listener.tcp.internal", &format!("127.0.0.1:{}", node.port(1)));
         node
     }

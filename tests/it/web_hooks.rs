@@ -205,6 +205,40 @@ fn waiting_events_outlive_reloads_a_restart_and_an_unload() {
 }
 
 #[test]
+fn events_wait_while_the_certificate_of_the_server_is_refused() {
+    let mut node = Node::new();
+    let authority = Authority::new(&node.root, "hooks");
+    let (server, client) = (authority.issue("server", &["hooks.test"]), authority.issue("client", &["node.test"]));
+    let receiver = Receiver::start(&node, &[authority.file(), server.cert(), server.key()]);
+    node.start();
+    let url = Receiver::url(&node, "/").replace("http", "https");
+    let own = format!("web.hook.ssl.certfile = {}\nweb.hook.ssl.keyfile = {}\n", client.cert(), client.key());
+    let use_lines = |lines: &str| load(&node, &url, "client.connected", &format!("{own}{lines}"));
+    let trusted = format!("web.hook.ssl.cacertfile = {}\n", authority.file());
+    for (lines, id, why) in
+        [("", "unknown authority", "issuer"), (trusted.as_str(), "wrong name", "not valid for name")]
+    {
+        use_lines(lines);
+        node.client(id).close();
+        until_within(LIMIT, "the error names its cause and the ways out", || {
+            let status = status(&node).to_string();
+            [why, "cacertfile", "verify = false"].iter().all(|part| status.contains(part))
+        });
+    }
+    assert!(receiver.bodies(&json!({})).is_empty());
+    assert!(!node.ctl(&["security"]).out.contains("can pass for it"));
+
+    use_lines("web.hook.ssl.verify = false");
+    for id in ["unknown authority", "wrong name"] {
+        receiver.gets(json!({"clientid": id}));
+    }
+    assert_eq!(rest(&node, "GET /web_hook/dead_letters", Value::Null), json!([]));
+    let config = json!({"url": url, "certfile": client.cert(), "keyfile": client.key(), "verify": false});
+    rest(&node, "POST /resources", json!({"id": "lax", "type": "web_hook", "config": config}));
+    node.ctl(&["security"]).has("web.hook.ssl.verify is off").has("The resource lax does not verify");
+}
+
+#[test]
 fn a_refused_event_is_a_dead_letter_that_can_be_sent_again_over_tls() {
     let mut node = Node::new();
     let authority = Authority::new(&node.root, "hooks");

@@ -23,7 +23,7 @@ step "the guide"
 examples=() texts=()
 while IFS= read -r line; do
 	if [[ $line == '$ '* ]]; then examples+=("${line#'$ '}") texts+=(''); else texts[-1]+=$line$'\n'; fi
-done < <(awk '$0 == "```console" {on = 1; next} $0 == "```" {on = 0} on' docs/guide/settings.md | sed 's/example\.com/emqx.io/g')
+done < <(awk '$0 == "```console" {on = 1; next} $0 == "```" {on = 0} on' docs/guide/settings.md | sed 's/example\.com/emqx.io/g; s/admin:SECRET/admin:public/')
 ((${#examples[@]} >= 12)) || fail "the guide has only ${#examples[@]} commands"
 for i in "${!examples[@]}"; do check "${examples[i]}" "${texts[i]}"; done
 says "THE NODES DIFFER" ctl s2 conf show retainer.max_retained_messages

@@ -1,6 +1,5 @@
 //! The security report of this node, and the alarms and warnings from it (ADR 0100). The node stays ready with any of them.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +12,6 @@ use serde_json::json;
 use crate::rest::refusal::run_blocking;
 use crate::state::Admin;
 
-/// The alarm about a login from another host with the default password.
-pub const PUBLIC_PASSWORD_ALARM: &str = "open_access/public_password";
-
-/// Interval between two checks whether such a password has changed.
-const PASSWORD_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Interval between two checks whether the sources of authentication and ACL were replaced.
 const SOURCES_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Maximum number of accounts whose slow hashes a report compares with the default password.
@@ -86,6 +80,9 @@ pub async fn report(admin: &Admin) -> Option<Report> {
     };
     let mut report = run_blocking(examine).await.ok()?;
     report.findings.extend(security::hidden_passwords(&hidden));
+    let resources = admin.rules.lock().await.ok()?.resources.all();
+    let unverified = resources.iter().filter(|it| integration::environment::skips_verification(&it.config));
+    report.findings.extend(unverified.map(|it| security::unverified_resource(&it.id)));
     Some(report)
 }
 
@@ -114,27 +111,4 @@ pub async fn maintain_alarms(node: Arc<Node>) {
             }
         }
     }
-}
-
-/// Raises the alarm about the default password. It ends when the user has another password, or is removed.
-pub fn report_public_password(admin: &Arc<Admin>, user: &str, from: IpAddr) {
-    if !admin.users_with_public_password.lock().insert(user.to_owned()) {
-        return;
-    }
-    let text = format!(
-        "The dashboard user {user} has logged in from {from} with the password `public`, as everybody in a private network \
-         can. Set another one: emqx_ctl admins passwd {user} NEW"
-    );
-    admin.node.alarms().update(PUBLIC_PASSWORD_ALARM, json!({"cause": "public_password", "user": user}), text);
-    let (admin, user, credential) = (admin.clone(), user.to_owned(), admin.accounts.session_digest("", user));
-    platform::task::spawn(async move {
-        while admin.accounts.session_digest("", &user) == credential {
-            tokio::time::sleep(PASSWORD_CHECK_EVERY).await;
-        }
-        let mut users = admin.users_with_public_password.lock();
-        users.remove(&user);
-        if users.is_empty() {
-            admin.node.alarms().deactivate(PUBLIC_PASSWORD_ALARM);
-        }
-    });
 }

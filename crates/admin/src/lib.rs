@@ -33,6 +33,7 @@ mod usage;
 pub mod v5;
 mod watches;
 
+pub use access::first_password::read_first_password;
 pub use rule_engine::declared::check_definitions;
 pub use rule_engine::import::RuleImport;
 pub use service::Service;

@@ -75,7 +75,6 @@ impl Service {
             discovery,
             accounts: Accounts::new(node.clone()),
             dashboard_sessions: Default::default(),
-            users_with_public_password: Default::default(),
             tenant_rates: Default::default(),
             audit: Audit::open(settings.log.audit.as_ref()),
             donor,
@@ -109,6 +108,7 @@ impl Service {
                 admin.clone(),
                 node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster)),
             )),
+            boxed_local(follow_first_password(admin.clone())),
             boxed_local(admin.rules.clone().run_apply_loop()),
             boxed_local(crate::api::rules::admit_clients_after_joins(admin.clone())),
             boxed_local(crate::rule_engine::declared::run(admin.clone())),
@@ -268,6 +268,10 @@ fn register_query_responder(admin: &Arc<Admin>) {
             }
         });
     });
+}
+
+async fn follow_first_password(admin: Arc<Admin>) {
+    admin.accounts.follow_first_password().await;
 }
 
 /// Recreates the configured users and applications each time that this node has left a cluster and deleted its data.

@@ -1,6 +1,5 @@
 //! The state that endpoints, queries and background tasks share.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
@@ -36,8 +35,6 @@ pub struct Admin {
     pub discovery: Arc<DiscoveryHandle>,
     pub accounts: Accounts,
     pub dashboard_sessions: Mutex<Sessions>,
-    /// The users who have logged in from another host with the default password, and still have it.
-    pub users_with_public_password: Mutex<BTreeSet<String>>,
     pub tenant_rates: TenantRates,
     pub audit: Audit,
     pub donor: Arc<Donor>,

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster_values;
+mod default_sets;
 mod difference;
 mod emqx5;
 mod environment;

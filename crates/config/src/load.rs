@@ -21,7 +21,7 @@ use crate::settings::modules::Modules;
 use crate::table::Kind;
 use crate::values::Values;
 use crate::warnings::warnings;
-use crate::{emqx5, lines, shipped, suggest, text_file, value};
+use crate::{default_sets, emqx5, lines, shipped, suggest, text_file, value};
 
 /// The value of `plugins.etc_dir` with which `etc/emqx.conf` also has the settings of the plugins.
 pub(crate) const NO_PLUGIN_FILES: &str = "none";
@@ -330,7 +330,7 @@ impl<'a> Loader<'a> {
             && shipped::fallback_text(&path).is_none()
             && !known.iter_with_origins().any(|(.., origin)| is_from_it(origin))
         {
-            return;
+            return default_sets::add(plugin, &mut self.values);
         }
         let Some(text) = self.read_file(shown, None) else { return };
         let lines = lines::parse(&text, shown);
@@ -344,6 +344,7 @@ impl<'a> Loader<'a> {
             self.add_problem(Phase::Parsing, Some(origin), None, text);
         }
         self.add_file_settings(lines.settings, shown, Some(plugin));
+        default_sets::add(plugin, &mut self.values);
     }
 
     /// Reports a file of another product as one problem, instead of one problem per line. Returns whether it did.

@@ -16,7 +16,7 @@ pub enum Origin {
     Variable(String),
     /// The cluster-wide values.
     Cluster,
-    /// A default of a [`FrontEnd`](crate::FrontEnd).
+    /// A default of a [`FrontEnd`](crate::FrontEnd), or one of a set that counts only together.
     Default,
 }
 

@@ -210,6 +210,11 @@ pub(crate) fn string(setting: &Setting) -> String {
     setting.text().unwrap_or_default().to_owned()
 }
 
+/// Returns the text of a setting whose default is part of a set. The loader has set it if it counts: see `default_sets`.
+pub(crate) fn written(setting: &Setting) -> Option<String> {
+    setting.written.map(str::to_owned)
+}
+
 pub(crate) fn list(setting: &Setting) -> Vec<String> {
     value::split_list(&string(setting))
 }

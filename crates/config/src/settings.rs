@@ -115,6 +115,14 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// True if the keys with this prefix, such as `web.hook.`, describe an outgoing connection with TLS.
+    pub fn has_outgoing_tls(&self, prefix: &str) -> bool {
+        let mut own = self.values.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
+        own.any(|(key, value)| {
+            (key == "ssl" && ["on", "true"].contains(&value)) || (key.ends_with("url") && value.starts_with("https:"))
+        })
+    }
+
     /// Reads all groups of settings. The caller fills in `files`, `layers` and `warnings`.
     pub(crate) fn read(reader: &Reader, environment: &Environment, running: Option<&Modules>) -> Settings {
         let zones = zone::read_zones(reader, listener::zone_names(reader.values));

@@ -28,7 +28,6 @@ pub const FILES: &[(&str, &str)] = shipped! {
     "etc/plugins/emqx_coap.conf"
     "etc/plugins/emqx_dashboard.conf"
     "etc/plugins/emqx_exhook.conf"
-    "etc/plugins/emqx_exproto.conf"
     "etc/plugins/emqx_lwm2m.conf"
     "etc/plugins/emqx_management.conf"
     "etc/plugins/emqx_prometheus.conf"
@@ -37,7 +36,6 @@ pub const FILES: &[(&str, &str)] = shipped! {
     "etc/plugins/emqx_rule_engine.conf"
     "etc/plugins/emqx_sn.conf"
     "etc/plugins/emqx_stomp.conf"
-    "etc/plugins/emqx_telemetry.conf"
     "etc/plugins/emqx_web_hook.conf"
     "etc/ssl_dist.conf"
 };

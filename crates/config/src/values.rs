@@ -37,7 +37,9 @@ impl Values {
 
     /// Returns the lines that the files of EMQ X 4.4 and of earlier releases have before anybody edits them.
     pub(crate) fn distributed() -> &'static Values {
-        static LINES: LazyLock<Values> = LazyLock::new(|| Values::parse([("", include_str!("distributed.conf"))]));
+        static LINES: LazyLock<Values> = LazyLock::new(|| {
+            Values::parse([("", include_str!("distributed.conf")), ("", include_str!("distributed-plugins.conf"))])
+        });
         &LINES
     }
 

@@ -252,7 +252,7 @@ fn why_no_server(topology: &TopologyDescription) -> String {
 }
 
 fn truncated_error_text(why: &ErrorKind) -> String {
-    why.to_string().chars().take(300).collect()
+    net::tls::outbound::with_advice(why.to_string().chars().take(300).collect())
 }
 
 fn to_driver_address(server: &ServerAddress) -> mongodb::options::ServerAddress {

@@ -10,7 +10,7 @@ import { store, useStore } from "./store.js";
 import { useState } from "./vendor/preact.js";
 import { t } from "./words.js";
 
-/** The shipped password. Everybody knows it, so that the node takes it only from its own host. */
+/** The password of EMQ X. Everybody knows it, so that the node takes it only from its own host. */
 const KNOWN_PASSWORD = "public";
 
 /** True after a login with the known password, until there is a new one or it is put off. */
@@ -39,7 +39,7 @@ export function Login() {
         <${Input} field=${{ name: "password", label: t("Password"), type: "password", required: true }} />
         ${state.error && html`<p class="message bad" role="alert">${state.error}</p>`}
         <button class="main" disabled=${state.isBusy}>${t("Log in")}</button>
-        <small>${t("On the host of the node, admin with the password public works until you set another one.")}</small>
+        <small>${t("On the host of a node, this command shows the first password of admin: flockmq admins password")}</small>
         <footer><${Preferences} /></footer>
       </form>
     </main>
@@ -75,7 +75,7 @@ export function KnownPassword() {
   if (!useStore(isKnown)) return null;
   return html`
     <div class="message warn banner" role="status">
-      <span>${t("Your password is the shipped one, which everybody knows.")}</span>
+      <span>${t("Your password is one that everybody knows.")}</span>
       <button onClick=${() => askPassword(name, KNOWN_PASSWORD)}>${t("Set a new password")}</button>
       <button onClick=${() => isKnown.set(false)}>${t("Later")}</button>
     </div>

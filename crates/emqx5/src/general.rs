@@ -17,14 +17,12 @@ use crate::entry::Entry;
 use crate::keys::extend;
 use crate::translation::{Listener, OWN_SECTION, Translation};
 pub(crate) use cluster::{DATA_DIR, node_name};
-pub use dashboard::UNKNOWN_PASSWORD;
 
 /// Translates these sections, and returns the listeners and gateways that are on.
 pub(crate) fn translate<'a>(root: &Entry<'a>, environment: &Environment, out: &mut Translation) -> Vec<Listener<'a>> {
     cluster::translate(root, environment, out);
     log::translate(&root.get("log"), environment, out);
     zones::translate(root, out);
-    tls::set_node_defaults(out);
     dashboard::translate(root, out);
     features::translate(root, out);
     let mut all = listeners::translate(root, out);

@@ -29,7 +29,7 @@ pub use changes::{
 };
 pub use configuration::{Configuration, is_on, select_mode};
 pub use entry::{Entry, Findings, Leftover, Reading, translate_json};
-pub use general::{UNKNOWN_PASSWORD, to_document};
+pub use general::to_document;
 pub use keys::UNLIMITED_CONNECTIONS;
 pub use layers::is_section;
 pub use translation::{DEFAULT_ZONE, Listener, Translation, key_word};

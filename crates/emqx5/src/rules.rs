@@ -88,6 +88,7 @@ fn report_invalid(reader: &mut Reader<'_>, environment: &Environment) {
 /// Removes the files and the client ids that depend on the node. The alarm of the resource shows their faults.
 fn without_values_of_a_node(mut resource: Resource) -> Resource {
     resource.config.0.shift_remove("static_clientids");
-    resource.config.0.extend(["cacertfile", "certfile", "keyfile", "verify"].map(|name| (name.to_owned(), "".into())));
+    resource.config.0.extend(["cacertfile", "certfile", "keyfile"].map(|name| (name.to_owned(), "".into())));
+    resource.config.0.insert("verify".to_owned(), false.into());
     resource
 }

@@ -40,7 +40,7 @@ pub const VERIFY: Field = Field::new(
     ["Verify the server", "校验服务器"],
     ["Checks the certificate and the name of the server.", "校验服务器的证书和名称。"],
 )
-.default("false");
+.default("true");
 pub const SERVER_NAME: Field = Field::new(
     "server_name_indication",
     FieldKind::Text,
@@ -50,6 +50,13 @@ pub const SERVER_NAME: Field = Field::new(
         "TLS 握手中的名称，或 `disable`。留空则使用地址中的主机名。",
     ],
 );
+
+/// True if a resource speaks TLS, and accepts any server.
+pub fn skips_verification(config: &Params) -> bool {
+    let has_https = ["url", "server"].iter().any(|name| config.text(name).trim().starts_with("https:"));
+    let has_tls = has_https || config.flag("ssl") || config.flag("https_enabled");
+    has_tls && !config.scalar(VERIFY.name).is_empty() && !config.flag(VERIFY.name)
+}
 
 /// The node information that is passed to a resource or an action while it is opened. Uploaded files are deleted from disk
 /// when this value is dropped, so a sink must read them immediately.

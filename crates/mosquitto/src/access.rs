@@ -21,12 +21,10 @@ pub(crate) use check::ConvertedAcl;
 use providers::Providers;
 
 /// The settings of every import. They also hold for the listeners and gateways that are added later.
-const FIXED: [(&str, &str); 6] = [
+const FIXED: [(&str, &str); 4] = [
     ("uniform_login_refusal", "on"),
     ("acl_percent_placeholders", "off"),
-    ("stomp.allow_anonymous", "auto"),
     ("broker.refuse_control_topics", "on"),
-    ("node.partial_chains", "deny"),
     ("node.client_cert_purpose", "strict"),
 ];
 

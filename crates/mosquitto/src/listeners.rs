@@ -29,7 +29,7 @@ pub(crate) fn convert(conf: &Conf, out: &mut Conversion) {
         convert_admission(conf, listener, out);
         convert_mount_point(listener, out);
     }
-    tls::refuse_weak_certificates(conf, out);
+    tls::note_weak_certificates(conf, out);
     psk::convert(conf, out);
 }
 

@@ -11,14 +11,16 @@ mod report;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod unverified;
 
 use auth::{AccessControl, AccountKind, Sources};
 use config::Settings;
 
 pub use changes::{StoredChange, hidden_passwords, overridden_setting, unused_change};
 pub use report::{Acl, Cause, Finding, Login, Port, Report, Service};
+pub use unverified::unverified_resource;
 
-/// The password of the shipped accounts.
+/// The password of the accounts that EMQ X ships.
 pub const PUBLIC_PASSWORD: &str = "public";
 
 /// All that decides about access to a node.
@@ -38,6 +40,7 @@ pub fn examine(setup: Setup<'_>) -> Report {
     let others = ports::of_operators_and_peers(setup.settings);
     let mut findings = [secrets::findings(setup), open_ports::findings(setup.settings, &clients)].concat();
     findings.extend(findings::of_ports(setup, &clients, &others));
+    findings.extend(unverified::findings(setup.settings));
     findings.sort_by_key(|finding| finding.alarm.is_none());
     Report {
         node: setup.settings.node.name.clone(),

@@ -106,12 +106,10 @@ pub(crate) fn deciding_key(settings: &Settings, listener: &Listener, general: &s
 /// Returns the key that decides about clients that no source knows.
 pub(crate) fn anonymous_key(settings: &Settings, listener: &Listener) -> String {
     let authn = format!("{}.enable_authn", listener.key());
-    match options_of(settings, listener) {
-        _ if settings.values.text(&authn) == Some("false") => authn,
-        Some(Options::Stomp(_)) if settings.values.text("stomp.allow_anonymous").is_none() => {
-            "stomp.allow_anonymous".to_owned()
-        }
-        _ => deciding_key(settings, listener, "allow_anonymous"),
+    if settings.values.text(&authn) == Some("false") {
+        authn
+    } else {
+        deciding_key(settings, listener, "allow_anonymous")
     }
 }
 

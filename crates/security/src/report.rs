@@ -32,6 +32,7 @@ impl Report {
     pub fn correct_by(&mut self, running: Report) {
         let depends_on_records = |finding: &Finding| match finding.id.as_str() {
             "default_password" | "hidden_file" | "hidden_password" | "shared_login" | "open_acl" => true,
+            "unverified_server" => true,
             "unused_source" => running.has_edited_acl,
             _ => false,
         };

@@ -21,7 +21,7 @@ pub(crate) fn findings(Setup { settings, public_accounts, .. }: Setup<'_>) -> Ve
 fn jwt_secret(settings: &Settings) -> Option<Finding> {
     let source = settings.back_ends.all.iter().find(|source| source.name == "jwt")?;
     let Ok(BackEndSettings::Jwt(jwt)) = source.settings() else { return None };
-    Some(Finding::new("jwt_secret", Vec::new(), jwt.exposure()?, "change auth.jwt.secret").with_alarm("emqx_auth_jwt"))
+    Some(Finding::new("default_password", Vec::new(), jwt.exposure()?, "change auth.jwt.secret"))
 }
 
 fn default_password(settings: &Settings, kind: AccountKind, name: &str) -> Option<Finding> {
@@ -31,7 +31,7 @@ fn default_password(settings: &Settings, kind: AccountKind, name: &str) -> Optio
     let ports: Vec<String> = listeners.map(|listener| listener.name.clone()).collect();
     let (account, remedy) = match kind {
         AccountKind::User => ("dashboard user", format!("emqx_ctl admins passwd {name} PASSWORD")),
-        AccountKind::Application if management.first_application.name == name => {
+        AccountKind::Application if management.has_first_application && management.first_application.name == name => {
             ("API application", "change management.default_application.secret".to_owned())
         }
         AccountKind::Application => ("API application", format!("emqx_ctl mgmt delete {name}")),

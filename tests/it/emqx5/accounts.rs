@@ -173,23 +173,22 @@ fn logins_have_the_guards_of_version_4() {
 }
 
 #[test]
-fn the_default_password_counts_in_private_networks_and_raises_an_alarm() {
+fn a_line_with_the_password_public_counts_only_on_the_host() {
     let node = with_keys("");
-    // A request that names the node as a sibling container does is not local.
-    let named = |api: Api| api.with_header("Host", "emqx:18083");
     let login = |api: &Api| api.post("login", json!({"username": "admin", "password": "public"})).status;
-    let (sibling, has_alarm) =
-        (named(Api::open(&node)), || node.ctl(&["alarms", "list"]).out.contains("open_access/public_password"));
-    assert_eq!(login(&sibling.with_header("Origin", "http://emqx:18083")), 401, "a page under a name");
-    assert_eq!(named(Api::key(&node, "admin:public")).get("/api/v4/nodes").status, 401, "only a login may");
-    assert_eq!((login(&Api::open(&node)), has_alarm()), (200, false));
-    assert_eq!(login(&sibling), 200);
-    until("the alarm is active", has_alarm);
-    assert_eq!(sibling.get("/ready").status, 200);
-    node.ctl(&["conf", "set", "dashboard.public_password_from", "host"]).ok();
-    assert_eq!(login(&sibling), 401);
-    node.ctl(&["admins", "passwd", "admin", "longer-secret1"]).ok();
-    until("the alarm has ended", || !has_alarm());
+    // A request that names the node as a sibling container does is not local.
+    assert_eq!(login(&Api::open(&node).with_header("Host", "emqx:18083")), 401);
+    assert_eq!(login(&Api::open(&node)), 200);
+}
+
+#[test]
+fn without_a_line_the_password_is_random() {
+    let mut node = installation::new();
+    let base = std::fs::read_to_string(node.root.join("etc/base.hocon")).unwrap();
+    std::fs::write(node.root.join("etc/base.hocon"), base.replace("dashboard.default_password", "#")).unwrap();
+    node.start();
+    Api::open(&node).post("login", json!({"username": "admin", "password": "public"})).expect(401);
+    Api::user(&node, "admin", node.ctl(&["admins", "password"]).ok()).get("nodes").expect(200);
 }
 
 #[test]

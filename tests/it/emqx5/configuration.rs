@@ -212,7 +212,7 @@ fn a_text_in_the_place_of_a_section_stops_the_start() {
 fn an_empty_default_password_admits_nobody() {
     let mut node = installation::new();
     node.env("EMQX_DASHBOARD__DEFAULT_PASSWORD", "");
-    node.emqx(&["check_conf"]).has("the default user cannot log in").ok();
+    node.emqx(&["check_conf"]).has("the default user gets a random password").ok();
     node.start();
     for password in ["public", ""] {
         assert_ne!(Api::open(&node).post("login", json!({"username": "admin", "password": password})).status, 200);

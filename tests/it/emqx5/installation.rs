@@ -12,7 +12,7 @@ use crate::node::{Node, copy_folder};
 const PORTS: [(u16, u16); 8] =
     [(1883, 0), (1884, 0), (8883, 2), (8083, 3), (8084, 4), (18083, 9), (18085, 9), (18090, 9)];
 
-/// The lowest layer. It moves the shipped listeners to the node's ports, and gives slow machines time.
+/// The lowest layer. It moves the shipped listeners to the node's ports, gives slow machines time, and sets the password of the tests.
 const BASE: &str = r#"
 listeners {
   tcp.default { bind = "127.0.0.1:1883", tcp_options.send_timeout = 10m }
@@ -21,6 +21,7 @@ listeners {
   wss.default.bind = "127.0.0.1:8084"
 }
 mqtt.idle_timeout = 10m
+dashboard.default_password = public
 "#;
 
 /// Returns the path of an installation or an archive in `installations/`.

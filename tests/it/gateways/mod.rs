@@ -27,12 +27,12 @@ pub fn dtls_address(node: &Node) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, node.port(7)))
 }
 
-/// Writes the shipped file of a plugin, with ports of this node and further lines.
+/// Writes the shipped file of a plugin, with ports of this node, the example logins of EMQ X, and further lines.
 pub fn configure(node: &Node, plugin: &str, lines: &str) {
     let (plain, dtls) = (address(node), dtls_address(node));
     let ports = match plugin.trim_start_matches("emqx_") {
-        "sn" => format!("mqtt.sn.port = {plain}"),
-        "stomp" => format!("stomp.listener = {plain}"),
+        "sn" => format!("mqtt.sn.port = {plain}\nmqtt.sn.username = mqtt_sn_user\nmqtt.sn.password = abc"),
+        "stomp" => format!("stomp.listener = {plain}\nstomp.default_user.passcode = guest"),
         name => format!("{name}.bind.udp.1 = {plain}\n{name}.bind.dtls.1 = {dtls}"),
     };
     let shipped = fs::read_to_string(format!("{}/release/etc/plugins/{plugin}.conf", env!("CARGO_MANIFEST_DIR")));

@@ -10,10 +10,12 @@ use config::foreign_file::{self, ExpectedFormat};
 use config::{InitialAccount, Management, Secret, text_file};
 use node::{Node, RecordKind};
 use parking_lot::RwLock;
+use security::PUBLIC_PASSWORD;
 use serde_json::json;
 use tokio::sync::watch;
 
 use super::configured_passwords::{Line, LineState, SeenPasswords};
+use super::first_password::{self, FIRST_PASSWORDS};
 use super::records;
 use super::tenant_state::check_tenant;
 use crate::http::sessions::{Digest, digest};
@@ -22,11 +24,17 @@ use crate::rest::refusal::{Refusal, Result, run_blocking};
 /// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Interval between two checks whether another node has changed the password of the default user.
+const PASSWORD_CHECK_EVERY: Duration = Duration::from_secs(1);
+
 const BOOTSTRAP_WITH_TENANT: &str =
     "a key in management.bootstrap_apps_file cannot belong to a tenant, or have belonged to one: remove its line";
 
 /// Marks the ids of removed API keys of tenants. A customer may still know the secret in a line of the bootstrap file.
 const FORMER_TENANT_KEYS: RecordKind = RecordKind("former_tenant_key1");
+
+/// Marks the ids of removed API keys that the configuration defines. Only another secret in their line brings them back.
+const REMOVED_KEYS: RecordKind = RecordKind("removed_key1");
 
 /// Returns the key of the mark for the API key that has this record key.
 pub fn former_key_mark(account_key: &[u8]) -> Vec<u8> {
@@ -45,6 +53,8 @@ pub struct Accounts {
     is_bootstrapped: watch::Sender<bool>,
     /// The ids of the applications in that file.
     bootstrap_ids: RwLock<BTreeSet<String>>,
+    /// The first password and the hash of the default user, as they were at the last update of the password's file.
+    in_file: tokio::sync::Mutex<Option<(String, String)>>,
 }
 
 impl Accounts {
@@ -52,53 +62,103 @@ impl Accounts {
         let settings = node.settings();
         let is_bootstrapped = watch::Sender::new(settings.management.bootstrap_apps_file.is_none());
         Accounts {
-            first_accounts: RwLock::new(DefaultAccounts::new(&settings.management)),
+            first_accounts: RwLock::new(DefaultAccounts::new(&settings.management, "")),
             is_bootstrapped,
             bootstrap_ids: RwLock::default(),
+            in_file: Default::default(),
             node,
         }
     }
 
     /// Replaces the default accounts that the configuration defines.
     pub fn configure(&self, settings: &Management) {
-        *self.first_accounts.write() = DefaultAccounts::new(settings);
+        let mut accounts = self.first_accounts.write();
+        *accounts =
+            DefaultAccounts::new(settings, if accounts.is_generated { accounts.user_password.reveal() } else { "" });
+    }
+
+    /// Repeats [`Accounts::update_first_password`] after each change.
+    pub async fn follow_first_password(&self) {
+        let has_news = self.node.watch_records(&[FIRST_PASSWORDS]);
+        loop {
+            self.update_first_password().await;
+            let _ = tokio::time::timeout(PASSWORD_CHECK_EVERY, has_news.notified()).await;
+        }
+    }
+
+    /// Gives the default user the password of the cluster, unless a setting names one. Returns it, or an empty text.
+    async fn update_first_password(&self) -> String {
+        let mut in_file = self.in_file.lock().await;
+        let is_generated = self.first_accounts.read().is_generated;
+        let password = if is_generated { first_password::of_cluster(&self.node).await } else { String::new() };
+        self.first_accounts.write().set_generated_password(&password);
+        let name = self.first_accounts.read().user.0.clone();
+        let now = (password.clone(), self.find(AccountKind::User, &name).map(|it| it.hash).unwrap_or_default());
+        if in_file.replace(now.clone()).as_ref() != Some(&now) {
+            first_password::update_file(&self.node, now.0, now.1).await;
+        }
+        password
     }
 
     /// Applies a changed password of a default account to the stored account of its name, which any edit by the API creates.
     pub async fn apply_default_passwords(&self) {
+        let generated = self.update_first_password().await;
         let (mut seen, settings) = (SeenPasswords::load(&self.node).await, self.node.settings());
         let Management { first_user, first_application, has_first_application, .. } = &settings.management;
         let mut defaults = vec![(AccountKind::User, "default_user", first_user)];
-        defaults.extend(has_first_application.then_some((
-            AccountKind::Application,
-            "default_application",
-            first_application,
-        )));
+        if *has_first_application || first_application.password.reveal().is_empty() {
+            defaults.push((AccountKind::Application, "default_application", first_application));
+        }
         for (kind, role, InitialAccount { name, password }) in defaults {
-            let (line, password) = (Line::new(&self.node, role, name, password.reveal()), password.reveal());
-            // A lost line or variable must not bring the shipped password back.
-            let is_chosen = !["", "public", emqx5::UNKNOWN_PASSWORD.as_str()].contains(&password);
+            let (line, mut password) =
+                (Line::new(&self.node, role, name, password.reveal()), password.reveal().to_owned());
             let stored = || self.node.access_control().lists().account(kind, name).cloned();
-            let state = seen.see(&line);
-            if is_chosen
-                && stored().is_some_and(|account| line.replaces(state, &account.hash))
-                && let Ok(hash) = hash_password(password).await
+            let has_lost_public = password.is_empty() && seen.was(&line, PUBLIC_PASSWORD);
+            // A shipped file of an earlier release must not bring its password back.
+            let (state, is_chosen) = (seen.see(&line), !["", PUBLIC_PASSWORD].contains(&password.as_str()));
+            let mut replaces = is_chosen && stored().is_some_and(|account| line.replaces(state, &account.hash));
+            if let Some(Account { hash, .. }) = stored().filter(|_| has_lost_public) {
+                replaces =
+                    run_blocking(move || passwords::verify(&hash, PUBLIC_PASSWORD.as_bytes())).await.unwrap_or(false);
+                password = if kind == AccountKind::User && !generated.is_empty() {
+                    generated.clone()
+                } else {
+                    random_secret()
+                };
+            }
+            if replaces
+                && let Ok(hash) = hash_password(&password).await
                 && let Some(account) = stored()
             {
                 match self.write(kind, name, Some(Account { hash: hash.clone(), ..account })).await {
-                    Ok(()) => line.record(&hash).await,
+                    Ok(()) if is_chosen => line.record(&hash).await,
+                    Ok(()) => {}
                     Err(why) => tracing::error!(name, why = why.message, "an account may keep its old password"),
                 }
+            }
+            if is_chosen && state == LineState::Changed && self.is_removed(kind, name) {
+                self.node.write_records_low_priority(vec![(REMOVED_KEYS.key(&derived_id(name)), None)]).await;
             }
         }
         seen.save().await;
     }
 
+    /// True if an operator has removed this API key of the configuration.
+    fn is_removed(&self, kind: AccountKind, id: &str) -> bool {
+        kind == AccountKind::Application && self.node.records(REMOVED_KEYS).get(&derived_id(id)).is_some()
+    }
+
+    /// Returns the default account of a kind with its name, unless it was removed.
+    fn default_account(&self, kind: AccountKind) -> Option<(String, Account)> {
+        let first = self.first_accounts.read().for_kind(kind).cloned();
+        first.filter(|(name, _)| !self.is_removed(kind, name))
+    }
+
     /// The accounts of a kind, sorted by name.
     pub fn list(&self, kind: AccountKind) -> Vec<(String, Account)> {
+        let first = self.default_account(kind);
         let lists = self.node.access_control().lists();
         let mut all: Vec<_> = lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
-        let first = self.first_accounts.read().for_kind(kind).cloned();
         let missing = first.filter(|(first, _)| all.iter().all(|(name, _)| name != first));
         all.extend(missing);
         all
@@ -107,8 +167,7 @@ impl Accounts {
     /// Finds an account by name. The default account from the configuration is used unless a stored account has its name.
     pub fn find(&self, kind: AccountKind, name: &str) -> Option<Account> {
         let known = self.node.access_control().lists().account(kind, name).cloned();
-        let first = self.first_accounts.read().for_kind(kind).cloned();
-        known.or(first.filter(|(first, _)| first == name).map(|(_, account)| account))
+        known.or_else(|| self.default_account(kind).filter(|(first, _)| first == name).map(|(_, account)| account))
     }
 
     /// Finds an account that may log in now. Its tenant must be active.
@@ -127,8 +186,22 @@ impl Accounts {
         if kind == AccountKind::Application && self.is_or_was_of_tenant(name) {
             writes.push((former_key_mark(&key), account.is_none().then(|| json!({}))));
         }
+        let (is_default, is_removal) = (self.is_default(kind, name), account.is_none());
+        let is_configured_key =
+            kind == AccountKind::Application && (is_default || self.bootstrap_ids.read().contains(name));
+        if (is_configured_key && is_removal) || (self.is_removed(kind, name) && !is_removal) {
+            writes.push((REMOVED_KEYS.key(&derived_id(name)), is_removal.then(|| json!({}))));
+        }
         writes.push((key, account.map(|account| json!(account))));
-        records::write(&self.node, writes).await
+        let written = records::write(&self.node, writes).await;
+        if kind == AccountKind::User && is_default {
+            // The default user returns after its removal, but not with a password that it had before.
+            if is_removal {
+                first_password::remove(&self.node, 0).await;
+            }
+            self.update_first_password().await;
+        }
+        written
     }
 
     /// True for the name of the account that the configuration defines.
@@ -262,6 +335,9 @@ impl Accounts {
         }
         let line = Line::new(&self.node, "application", id, secret);
         let is_unchanged = seen.see(&line) == LineState::Unchanged;
+        if self.is_removed(kind, id) && line.was_in_force() {
+            return Ok(());
+        }
         if is_unchanged && (lines == Lines::Edited || (known.is_some() && line.is_outdated())) {
             return Ok(());
         }
@@ -328,15 +404,17 @@ struct DefaultAccounts {
     application: Option<(String, Account)>,
     user: (String, Account),
     user_password: Secret,
+    /// True if no setting names the password of the user.
+    is_generated: bool,
     /// The default secret for new applications that are created without one.
     application_secret: Option<Secret>,
 }
 
 impl DefaultAccounts {
-    fn new(settings: &Management) -> DefaultAccounts {
+    fn new(settings: &Management, generated: &str) -> DefaultAccounts {
         let account = |InitialAccount { name, password }: &InitialAccount, title: &str, description: &str| {
             let account = Account {
-                hash: quick_hash(password.reveal()),
+                hash: if password.reveal().is_empty() { String::new() } else { quick_hash(password.reveal()) },
                 role: Role::Administrator,
                 name: title.to_owned(),
                 description: description.to_owned(),
@@ -347,13 +425,22 @@ impl DefaultAccounts {
             };
             (name.clone(), account)
         };
-        DefaultAccounts {
+        let mut accounts = DefaultAccounts {
             application: settings
                 .has_first_application
                 .then(|| account(&settings.first_application, "Default", "Application user")),
             user: account(&settings.first_user, "", "administrator"),
             user_password: settings.first_user.password.clone(),
+            is_generated: settings.first_user.password.reveal().is_empty(),
             application_secret: settings.application_secret.clone(),
+        };
+        accounts.set_generated_password(generated);
+        accounts
+    }
+
+    fn set_generated_password(&mut self, password: &str) {
+        if self.is_generated && !password.is_empty() && self.user_password.reveal() != password {
+            (self.user.1.hash, self.user_password) = (quick_hash(password), Secret::new(password.to_owned()));
         }
     }
 

@@ -39,6 +39,11 @@ impl SeenPasswords {
         SeenPasswords { file, hashes: read.ok().flatten().unwrap_or_default(), has_changed: false, _turn }
     }
 
+    /// True if the line had this password when it was last seen.
+    pub fn was(&self, line: &Line<'_>, password: &str) -> bool {
+        self.hashes.get(&line.id).is_some_and(|hash| verify(hash, password.as_bytes()))
+    }
+
     /// Notes the password of a line, and compares it with the previous one.
     pub fn see(&mut self, line: &Line<'_>) -> LineState {
         let state = match self.hashes.get(&line.id) {
@@ -114,6 +119,10 @@ impl<'a> Line<'a> {
     /// True if the line of another node has replaced this password.
     pub fn is_outdated(&self) -> bool {
         self.age() > Some(0)
+    }
+
+    pub fn was_in_force(&self) -> bool {
+        self.age().is_some()
     }
 
     pub fn has_created_user(&self) -> bool {

@@ -5,6 +5,7 @@ pub mod acl;
 pub mod bans;
 pub mod closing_acl;
 mod configured_passwords;
+pub mod first_password;
 pub mod import_jobs;
 pub mod latches;
 pub(crate) mod moved_users;

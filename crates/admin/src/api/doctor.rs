@@ -59,7 +59,7 @@ async fn open_access_findings(admin: &Admin) -> Vec<Finding> {
     let mut all: BTreeSet<_> = own.map(row).collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let is_warning = |name: &str| {
-            ["access_settings_ignored", exposures::PUBLIC_PASSWORD_ALARM].contains(&name)
+            name == "access_settings_ignored"
                 || (name.starts_with(security::Finding::ALARM) && node != admin.node.name())
         };
         let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));

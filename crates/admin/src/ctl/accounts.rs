@@ -7,6 +7,7 @@ use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::escape_control_characters;
+use crate::access::first_password::{new_password, read_first_password};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -20,6 +21,9 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "admins add <Username> <Password>" => add_user, "Add a user of the dashboard. Options: --tenant NAME, --role viewer, operator or administrator";
     "admins add <Username> <Password> <Tags>" => add_user, "Add a user of the dashboard with a remark";
     "admins passwd <Username> <Password>" => change_password, "Change the password of a user";
+    "admins password" => show_first_password, "Show the password that the cluster has made for the user admin";
+    "admins password reset" => reset_password, "Give the user admin a new random password, and show it";
+    "admins password reset <Username>" => reset_password, "The same for another user";
     "admins del <Username>" => delete_user, "Remove a user of the dashboard";
 };
 
@@ -111,6 +115,23 @@ fn add_user(call: &mut CommandCall<'_>) -> Outcome {
 fn change_password(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"new_pwd": call.arg(1)});
     send_account_change(call, Method::PUT, "change_pwd", Some(body))
+}
+
+/// The password is in a private file. No request returns it.
+fn show_first_password(call: &mut CommandCall<'_>) -> Outcome {
+    let Some(password) = read_first_password(call.api.data_dir()).filter(|_| !call.api.is_remote()) else {
+        let why = "this host has no such password: a setting or a command has chosen another one, or no node has started here";
+        let text = format!("Error: {why}. `{} admins password reset` makes a new one.\n", call.api.own_name());
+        return Err(Failure::message("no_first_password", why, text));
+    };
+    call.print(&json!({"password": password}), format!("{password}\n"))
+}
+
+fn reset_password(call: &mut CommandCall<'_>) -> Outcome {
+    let (name, password) = (call.args.first().copied().unwrap_or("admin"), new_password());
+    let (path, body) = (format!("/api/v4/change_pwd/{}", percent_encode(name)), json!({"new_pwd": password}));
+    let _: Done = call.api.send(Method::PUT, &path, Some(body)).map_err(with_emqx4_error_text)?;
+    call.print(&json!({"password": password}), format!("{password}\n"))
 }
 
 fn delete_user(call: &mut CommandCall<'_>) -> Outcome {

@@ -24,14 +24,13 @@ use super::guard::{LoginAttempt, LoginThrottle};
 use super::pages::is_page;
 use super::paths::{METRICS, OPEN};
 use super::preferences::{STRICT, prefers};
-use super::public_password::{KNOWN_PASSWORD, is_from_private_network, is_local};
+use super::public_password::{KNOWN_PASSWORD, is_local};
 use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
 use super::roles::{needed_role, reaches_accounts};
 use super::{cookie, cross_site, tenancy, tenant_rate};
 use crate::access::people;
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
-use crate::exposures;
 use crate::rest::request::{AccountName, AccountTenant, ApiKeyMarker, HttpPortMarker};
 use crate::state::Admin;
 
@@ -154,26 +153,6 @@ impl Authenticator {
         }
         let account = account.ok_or(AuthFailure::Unknown)?;
         Ok(Principal::new(kind, name, account))
-    }
-
-    /// Checks the login that starts a session of a user. Only here can the default password count beyond the host: a page of
-    /// another site can send it by Basic authentication without an `Origin`.
-    pub async fn log_in_user(
-        &self,
-        (name, password): (&str, &str),
-        peer: Peer,
-        headers: &HeaderMap,
-    ) -> Result<Principal, AuthFailure> {
-        let kind = AccountKind::User;
-        let trusts_networks = self.admin.node.settings().management.public_password_in_private_networks;
-        match self.login(kind, (name, password), peer, headers).await {
-            Err(AuthFailure::KnownPassword(_)) if trusts_networks && is_from_private_network(peer, headers) => {
-                let account = self.admin.accounts.find_admitted(kind, name).ok_or(AuthFailure::Unknown)?;
-                exposures::report_public_password(&self.admin, name, peer.address.ip());
-                Ok(Principal::new(kind, name, account))
-            }
-            outcome => outcome,
-        }
     }
 
     /// Returns the account of a browser that has logged in.
@@ -371,7 +350,7 @@ pub(super) async fn check_login(
     };
     let status = if prefers(&headers, STRICT) { StatusCode::FORBIDDEN } else { StatusCode::OK };
     let refuse = |message: &str| (status, Json(json!({"message": message}))).into_response();
-    match authenticator.log_in_user((&given.username, &given.password), peer, &headers).await {
+    match authenticator.login(AccountKind::User, (&given.username, &given.password), peer, &headers).await {
         Ok(principal) => {
             let key = cookie::new_key();
             dashboard_sessions::start(&authenticator.admin, &key, &principal.name).await;

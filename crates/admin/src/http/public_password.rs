@@ -1,4 +1,4 @@
-//! The well-known default password, and the places from which it counts.
+//! The well-known password of EMQ X. An account that has it can log in only on the host of the node.
 
 use std::net::IpAddr;
 
@@ -17,23 +17,6 @@ pub(super) fn is_local(peer: Peer, headers: &HeaderMap) -> bool {
         origin == host(headers) || ["localhost", "127.0.0.1", "::1"].contains(&without_port(origin))
     });
     peer.is_this_host && !is_forwarded(headers) && has_plain_host(headers) && is_page_here
-}
-
-/// True if a POST request comes straight from a private network. A program may name the node as it likes. A browser, which
-/// sends `Origin` with each POST, must show a page of the node under its address, because any site can point a name there.
-pub(super) fn is_from_private_network(peer: Peer, headers: &HeaderMap) -> bool {
-    let is_own_page = |origin| origin == host(headers) && has_plain_host(headers);
-    is_private(peer.address.ip()) && !is_forwarded(headers) && cross_site::origin(headers).is_none_or(is_own_page)
-}
-
-fn is_private(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        // 100.64.0.0/10 (RFC 6598) is common for pods.
-        IpAddr::V4(v4) => {
-            v4.is_private() || v4.is_loopback() || v4.is_link_local() || matches!(v4.octets(), [100, 64..128, ..])
-        }
-        IpAddr::V6(v6) => v6.is_unique_local() || v6.is_loopback() || v6.is_unicast_link_local(),
-    }
 }
 
 fn is_forwarded(headers: &HeaderMap) -> bool {
@@ -77,19 +60,5 @@ mod tests {
         assert!(!is_local_with(&[("host", "localhost"), ("x-forwarded-for", "10.0.0.1")]), "a proxy");
         assert!(!is_local_with(&[("host", "evil.example:8081")]), "a name that leads here");
         assert!(!is_local(peer("10.0.0.1"), &headers(&[("host", "localhost")])));
-    }
-
-    #[test]
-    fn private_networks_end_at_their_borders_and_at_proxies_and_named_pages() {
-        let from = |address| is_from_private_network(peer(address), &headers(&[("host", "emqx:18083")]));
-        let private = "10.1.2.3 172.16.0.1 172.31.255.1 192.168.0.1 100.64.0.1 100.127.0.1 169.254.0.1 127.0.0.9 ::1 fd00::1 fe80::1 ::ffff:10.0.0.1";
-        private.split(' ').for_each(|address| assert!(from(address), "{address}"));
-        let public = "172.32.0.1 100.63.0.1 100.128.0.1 192.0.2.1 2001:db8::1 ::ffff:192.0.2.1";
-        public.split(' ').for_each(|address| assert!(!from(address), "{address}"));
-        let with = |pairs: &[_]| is_from_private_network(peer("172.17.0.1"), &headers(pairs));
-        assert!(with(&[("host", "localhost:18083"), ("origin", "http://localhost:18083")]));
-        assert!(!with(&[("host", "evil.example:18083"), ("origin", "http://evil.example:18083")]));
-        assert!(!with(&[("host", "10.0.0.2:18083"), ("origin", "https://proxy.example")]));
-        assert!(!with(&[("host", "10.0.0.2:18083"), ("via", "1.1 proxy")]));
     }
 }

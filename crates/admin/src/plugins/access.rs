@@ -12,6 +12,13 @@ use crate::state::Admin;
 pub(super) fn prepare_back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
+    let has_no_key = |source: &config::BackEndSource| match source.settings() {
+        Ok(config::BackEndSettings::Jwt(jwt)) => jwt.secret.is_none() && jwt.pubkey.is_none() && jwt.jwks.is_none(),
+        _ => false,
+    };
+    if change.is_command && own.clone().any(has_no_key) {
+        return Err("no token could log in: set auth.jwt.secret, auth.jwt.pubkey or auth.jwt.jwks".to_owned());
+    }
     let opened = own.map(auth::open_back_end).collect::<Result<_, _>>()?;
     let sources = admin.node.access_control().prepare_back_ends(&change.after, opened)?;
     Ok(Box::pin(install_auth_sources(admin, sources)))

@@ -77,7 +77,7 @@ fn login_error(failure: AuthFailure, code: &'static str, message: &str) -> Error
 async fn login(admin: &Admin, request: Request) -> Result<Reply> {
     let LoginBody { username, password } = request.body()?;
     let (port, peer) = request.port.as_ref().ok_or_else(|| Error::bad_request("the Unix socket needs no token"))?;
-    let outcome = port.log_in_user((&username, &password), *peer, &request.headers).await;
+    let outcome = port.login(AccountKind::User, (&username, &password), *peer, &request.headers).await;
     let user = outcome.map_err(|failure| login_error(failure, "BAD_USERNAME_OR_PWD", "Auth failed"))?;
     let lifetime = admin.node.settings().management.token_lifetime;
     let token = new_token(Clock::epoch().0.saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)));

@@ -43,7 +43,7 @@ impl JwtVerifier {
         if let Some(secret) = &settings.secret {
             let exposure = settings.exposure().inspect(|warning| tracing::warn!("{warning}"));
             if exposure.is_none() && settings.has_shipped_secret() {
-                tracing::warn!("auth.jwt.secret is the shipped one, which everybody knows, and is not used");
+                tracing::warn!("auth.jwt.secret is the published one of EMQ X, which everybody knows, and is not used");
             } else {
                 fixed.extend(keys::from_secret(secret.reveal().as_bytes()));
             }
@@ -56,6 +56,9 @@ impl JwtVerifier {
             .as_ref()
             .map(|(url, interval)| KeySet::new(url, *interval, settings.jwks_timeout))
             .transpose()?;
+        if fixed.is_empty() && key_set.is_none() {
+            tracing::warn!("no token can log in: set auth.jwt.secret, auth.jwt.pubkey or auth.jwt.jwks");
+        }
         Ok(JwtVerifier { settings: settings.clone(), fixed, key_set })
     }
 

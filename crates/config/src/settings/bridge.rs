@@ -102,7 +102,7 @@ settings! {
             /// Private key of this certificate.
             "bridge.mqtt.$name.keyfile": Text;
             /// `true`: the certificate of the other broker is checked.
-            "bridge.mqtt.$name.verify": Boolean = "false";
+            "bridge.mqtt.$name.verify": Boolean = "true";
             /// Name that the certificate must have, if it is not the one in the address. `disable`: any name.
             "bridge.mqtt.$name.server_name_indication": Text;
         };

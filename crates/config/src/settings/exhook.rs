@@ -34,8 +34,10 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct HookServer(reader, word: &str) @ AtOnce {
         name: String = word.to_owned();
-        /// Address of a server, such as `http://127.0.0.1:9000`; `https` for TLS. Servers are asked in the order of their names.
-        url: String = http_url, ["exhook.server.$name.url": Text];
+        /// Address of a server; `https` for TLS. Servers are asked in the order of their names. If the file names none, the server
+        /// `default` has the default address.
+        url: String = |it| it.written.map(|_| http_url(it)).unwrap_or_default(),
+            ["exhook.server.$name.url": Text = "http://127.0.0.1:9000"];
         tls: BackEndTls = |it| BackEndTls::read(it.each_ref()), {
             /// Certificates of the authorities that may vouch for the server, for `ssl.verify`. Without a file, those of the system count.
             "exhook.server.$name.ssl.cacertfile": Text;
@@ -44,7 +46,7 @@ settings! {
             /// Private key of this certificate.
             "exhook.server.$name.ssl.keyfile": Text;
             /// `true`: the certificate of the server is checked. EMQ X 4.4 never checks it.
-            "exhook.server.$name.ssl.verify": Boolean = "false";
+            "exhook.server.$name.ssl.verify": Boolean = "true";
             /// Name that the certificate must have, if it is not the one in the URL. `disable`: any name.
             "exhook.server.$name.ssl.server_name_indication": Text;
         };

@@ -21,26 +21,24 @@ settings! {
         /// File with applications, a line `id:secret` for each. They are created at each start, with these secrets.
         /// With `dashboard.api_v5` a secret has no colon, and `:ROLE` may follow it.
         bootstrap_apps_file: Option<PathBuf> = optional(path), ["management.bootstrap_apps_file": File];
-        /// Whether the default application exists.
-        has_first_application: bool = flag, ["management.default_application.enable": Flag = "on"];
         first_application: InitialAccount = read_initial_account, {
-            /// Application that can log in to the HTTP API while no application has this id.
+            /// Id of the default application, which can log in to the HTTP API until it is removed.
             "management.default_application.id": Text = "admin";
-            /// Secret of that application. `public` counts only for requests from this host.
-            "management.default_application.secret": Text = "public";
+            /// Secret of that application. Without this line it does not exist. `public` counts only for requests from this host.
+            "management.default_application.secret": Text;
         };
+        /// With `off` the default application does not exist, even if it has a secret.
+        has_first_application: bool = |it| flag(it) && !first_application.password.reveal().is_empty(),
+            ["management.default_application.enable": Flag = "on"];
         /// Secret of new applications that name none. Without it they get a random one.
         application_secret: Option<Secret> = optional(secret), ["management.application.default_secret": Text];
         first_user: InitialAccount = read_initial_account, {
             /// User who can log in while no user has this name.
             "dashboard.default_user.login": Text = "admin";
-            /// Password of that user. `public` counts only for requests from this host, or as `dashboard.public_password_from` says.
-            "dashboard.default_user.password": Text = "public";
+            /// Password of that user. Without this line the cluster makes one, which `flockmq admins password` shows. `public` counts
+            /// only for requests from this host.
+            "dashboard.default_user.password": Text;
         };
-        /// Places from which a user of the dashboard can log in with the password `public`. `private_networks` adds private
-        /// addresses, unless a proxy has forwarded the request. Such a login raises an alarm.
-        public_password_in_private_networks: bool = |it| it.has_value("private_networks"),
-            ["dashboard.public_password_from": OneOf["host", "private_networks"] = "host"];
         /// Also serves `/api/v5` and `/status` on the dashboard's port, and lets applications log in there as API keys.
         api_v5: bool = flag, ["dashboard.api_v5": Flag = "off"];
         /// Lifetime of a token from `POST /api/v5/login`; at most 30 days.
@@ -173,6 +171,7 @@ const IGNORED: &[Row] = rows! {
     "management.listener.https.proxy_header": Boolean = "false" => Later("the HTTP API does not have it yet");
     "management.listener.https.key_password": Text => Later("the HTTP API does not have it yet");
     "management.listener.https.ciphers": Text => Later("the HTTP API does not have it yet");
+    "dashboard.public_password_from": OneOf["host", "private_networks"] => NoEffect("the password `public` counts only on the host of the node");
     "dashboard.listener.http.acceptors": Integer = "4" => NoEffect("the system has good values");
     "dashboard.listener.http.ipv6_v6only": Boolean = "false" => NoEffect("the system has good values");
     "dashboard.listener.https.acceptors": Integer = "8" => NoEffect("the system has good values");

@@ -30,7 +30,7 @@ settings! {
         /// sends none.
         server: String = string, ["prometheus.push.gateway.server": Text];
         /// Time between two pushes, in milliseconds.
-        interval: Duration = |it| Duration::from_millis(number(it)), ["prometheus.interval": Integer = "5000"];
+        interval: Duration = |it| Duration::from_millis(number(it)), ["prometheus.interval": Integer = "15000"];
     }
 }
 
@@ -60,13 +60,13 @@ const NO_TELEMETRY: &str = "FlockMQ never sends usage data";
 /// `etc/plugins/emqx_telemetry.conf`.
 pub(crate) const TELEMETRY: &[Row] = rows! {
     "telemetry.enabled": Boolean = "true" => NoEffect(NO_TELEMETRY);
-    "telemetry.url": Text = "https://telemetry.emqx.io/api/telemetry" => NoEffect(NO_TELEMETRY);
+    "telemetry.url": Text => NoEffect(NO_TELEMETRY);
     "telemetry.report_interval": Seconds = "7d" => NoEffect(NO_TELEMETRY);
 };
 
 /// The telemetry keys that EMQ X 4.4 also has in `etc/emqx.conf`, where their defaults differ.
 pub(crate) const CORE_TELEMETRY: &[Row] = rows! {
     "telemetry.enabled": Boolean = "false" => NoEffect(NO_TELEMETRY);
-    "telemetry.url": Text = "https://telemetry-emqx-io.bigpar.vercel.app/api/telemetry" => NoEffect(NO_TELEMETRY);
+    "telemetry.url": Text => NoEffect(NO_TELEMETRY);
     "telemetry.report_interval": Seconds = "7d" => NoEffect(NO_TELEMETRY);
 };

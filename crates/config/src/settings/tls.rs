@@ -94,12 +94,13 @@ settings! {
             /// Maximum time for an answer of the OCSP responder.
             "listener.{ssl,quic}.$name.ocsp_refresh_http_timeout": Duration = "15s";
         };
-        /// Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a
-        /// warning for each kind once a day and names a client.
-        refuse_weak: bool = |it| it.has_value("deny"), ["node.weak_tls": OneOf["allow", "deny"] = "allow"];
+        /// Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` warns once
+        /// a day of each kind. Without this line a listener whose `tls_versions` names such a version allows all three.
+        refuse_weak: bool = |it| it.has_value("deny") && !asks_for_weak_tls(reader, &versions),
+            ["node.weak_tls": OneOf["allow", "deny"] = "deny"];
         /// `allow` trusts every certificate of a `cacertfile`. With `deny` the chain of a client must end at a root of that file, on
         /// all listeners, gateways and HTTPS ports. Only an `ssl` listener with `partial_chain` is exempt.
-        needs_root: bool = |it| it.has_value("deny"), ["node.partial_chains": OneOf["allow", "deny"] = "allow"];
+        needs_root: bool = |it| it.has_value("deny"), ["node.partial_chains": OneOf["allow", "deny"] = "deny"];
         /// `strict` lets listeners and gateways refuse a client if `nsCertType` or an extended key usage anywhere in its chain is not
         /// for clients. `basic` checks only the usages of the client's own certificate.
         has_strict_purpose: bool = |it| it.has_value("strict"), ["node.client_cert_purpose": OneOf["basic", "strict"] = "basic"];
@@ -184,6 +185,11 @@ pub struct RevocationLists {
 /// Returns true if these are the cipher suites in the files of EMQ X 4.4.
 pub fn are_shipped_ciphers(names: &[String]) -> bool {
     Values::distributed().iter().any(|(key, text)| key.ends_with(".ciphers") && value::split_list(text) == names)
+}
+
+/// True if a listener's own line names a version below 1.2, and no line of the node forbids that.
+pub(super) fn asks_for_weak_tls(reader: &Reader, versions: &[String]) -> bool {
+    reader.values.text("node.weak_tls").is_none() && versions.iter().any(|it| it == "tlsv1" || it == "tlsv1.1")
 }
 
 pub(super) fn verify_peer(setting: &Setting) -> bool {

@@ -36,7 +36,7 @@ settings! {
             /// Private key of this certificate.
             "web.hook.ssl.keyfile": Text;
             /// `true`: the certificate of the web server is checked.
-            "web.hook.ssl.verify": Boolean = "false";
+            "web.hook.ssl.verify": Boolean = "true";
             /// Name that the certificate must have, if it is not the one in the URL. `disable`: any name.
             "web.hook.ssl.server_name_indication": Text;
             /// Older name of `web.hook.ssl.cacertfile`.

@@ -27,7 +27,7 @@ impl ClientLog {
         // Remove a misleading hint: librdkafka suspects a very old broker version whenever a broker hangs.
         let text = text.split(": probably due to broker version").next().unwrap_or(text);
         if facility == "FAIL" {
-            *self.failure.lock() = Some(text.to_owned());
+            *self.failure.lock() = Some(net::tls::outbound::with_advice(text.to_owned()));
         }
         // Configuration warnings (`CONFWARN`) are only debug lines, as an operator cannot change those settings.
         if level as u8 <= RDKafkaLogLevel::Warning as u8 && facility != "CONFWARN" {

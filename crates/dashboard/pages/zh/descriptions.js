@@ -101,8 +101,8 @@ export const descriptions = {
     "没有持久磁盘的节点请选择 `replicant`。它为客户端提供服务，但不参与复制会话的投票。",
   "Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.":
     "本节点所在可用区或机架的名称。复制会话的投票节点会从不同的可用区中选出。",
-  "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a warning for each kind once a day and names a client.":
-    "客户端的过时 TLS：低于 1.2 的版本、SHA-1 签名的证书、不足 2,048 位的 RSA 密钥。`allow` 每天对每类记录一次警告并指出一个客户端。",
+  "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` warns once a day of each kind. Without this line a listener whose `tls_versions` names such a version allows all three.":
+    "客户端的过时 TLS：低于 1.2 的版本、SHA-1 签名的证书、小于 2,048 位的 RSA 密钥。`allow` 对每一类每天警告一次。没有此行时，`tls_versions` 中列出此类版本的监听器允许这三类。",
   "Number of threads that serve clients; 0 is one for each core.": "服务客户端的线程数；0 表示每核一个。",
   "Interval of the backups in `data/backup`, such as `1d`.": "备份到 `data/backup` 的间隔，如 `1d`。",
   "Number of these backups that are kept.": "保留的定时备份数量。",
@@ -400,8 +400,8 @@ export const descriptions = {
   "Time between two requests.": "两次请求的间隔。",
   "Sends the metrics of `GET /metrics`.": "发送 `GET /metrics` 的指标。",
   "Sends the message traces, as spans.": "把被跟踪的消息作为 span 发送。",
-  "URL that is asked whether a client may connect, with `http` or `https`. Without it, no client is asked about.":
-    "认证请求的 URL，`http` 或 `https`。未设置时不发起认证请求。",
+  "URL that is asked whether a client may connect, with `http` or `https`. The two default URLs count only if the file has none of them.":
+    "认证请求的 URL，`http` 或 `https`。两个默认 URL 仅在文件中一个都未设置时生效。",
   "Method of this request: `post` sends the parameters in the body, `get` behind the path.":
     "此请求的方法：`post` 把参数放在请求体中，`get` 放在路径之后。",
   "Header of this request. The first `_` of its name stands for `-`. With `post`, `content_type` selects the form of the body: `application/x-www-form-urlencoded`, which counts without a line, or `application/json`.":
@@ -413,8 +413,7 @@ export const descriptions = {
   "Method of this request.": "此请求的方法。",
   "Header of this request.": "此请求的头。",
   "Parameters of this request, as for `auth_req`.": "此请求的参数，同 `auth_req`。",
-  "URL that is asked whether a client may publish or subscribe. Without it, nobody is asked.":
-    "发布和订阅授权请求的 URL。未设置时不询问。",
+  "URL that is asked whether a client may publish or subscribe.": "发布和订阅授权请求的 URL。",
   "Parameters of this request, as for `auth_req`, without a password. `%A` is 1 for subscribing and 2 for publishing, `%t` is the topic or the filter, `%Q` the QoS and `%R` the retain flag, 0 or 1.":
     "此请求的参数，同 `auth_req`，但没有密码。`%A` 订阅为 1、发布为 2，`%t` 是主题或过滤器，`%Q` 是 QoS，`%R` 是保留标志（0 或 1）。",
   "Time limit for an answer. A number without a unit is in milliseconds.": "响应时限。不带单位时为毫秒。",
@@ -429,8 +428,8 @@ export const descriptions = {
     "`true`：验证服务的证书。否则中间人可以读取所有密码。",
   "Name that the certificate must have, if it is not the one in the URL. `disable`: any name.":
     "证书须包含的名称（与 URL 不同时）。`disable`：任意名称。",
-  "Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows the shipped one: it does not count beside a public key or a key set.":
-    "HS256、HS384 或 HS512 令牌的密钥。出厂密钥人人皆知：设置了公钥或密钥集时它不生效。",
+  "Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows `emqxsecret`: it does not count beside a public key or a key set.":
+    "用 HS256、HS384 或 HS512 签名的令牌的密钥。`emqxsecret` 众所周知：与公钥或密钥集同时存在时不生效。",
   "URL of a key set (JWKS). Tokens that name one of its keys (`kid`) are checked with that key.":
     "密钥集（JWKS）的 URL。令牌用其 `kid` 指定的密钥验证。",
   "Time after which the node fetches the key set again. It also does so when a token names an unknown key.":
@@ -515,16 +514,14 @@ export const descriptions = {
   "Collection with the clients' passwords.": "存放客户端密码的集合。",
   "Field with the password hash, or `password,salt` for two fields.": "存放密码哈希的字段，两个字段时写作 `password,salt`。",
   "Form of the stored passwords, as in `auth.redis.password_hash`.": "密码的存储形式，同 `auth.redis.password_hash`。",
-  "Fields that a client's document must have, as in `username=%u, clientid=%c`. A value is a text or a placeholder: `%u` user name, `%c` client id, `%C` common name or `%d` subject of the client's certificate. Without a line, no client is asked about.":
-    "客户端文档须匹配的字段，如 `username=%u, clientid=%c`。值为文本或占位符：`%u` 用户名，`%c` 客户端 ID，`%C` 证书 CN，`%d` 证书主体。未设置时不查询。",
+  "Fields that a client's document must have, as in `username=%u, clientid=%c`. A value is a text or a placeholder: `%u` user name, `%c` client id, `%C` common name or `%d` subject of the client's certificate. The three default selectors count only if the file has none of them.":
+    "客户端文档须匹配的字段，如 `username=%u, clientid=%c`。值为文本或占位符：`%u` 用户名，`%c` 客户端 ID，`%C` 证书 CN，`%d` 证书主体。三个默认选择器仅在文件中一个都未设置时生效。",
   "Collection with the superusers.": "存放超级用户的集合。",
   "Field that is `true` for a superuser.": "超级用户取值为 `true` 的字段。",
-  "Fields that the document must have, as for passwords. Without a line nobody is a superuser.":
-    "文档须匹配的字段，写法同密码查询。未设置时没有超级用户。",
+  "Fields that the document must have, as for passwords.": "文档须匹配的字段，写法同密码查询。",
   "Collection with the ACL: lists of topic filters in the fields `publish`, `subscribe` and `pubsub`.":
     "存放权限的集合：字段 `publish`、`subscribe` 和 `pubsub` 是主题过滤器列表。",
-  "Fields that a document with ACL rules must have, as for passwords. Without a line the database is not used for authorization.":
-    "权限文档须匹配的字段，写法同密码查询。未设置时不查询权限。",
+  "Fields that a document with ACL rules must have, as for passwords.": "权限文档须匹配的字段，写法同密码查询。",
   "More selectors: the ACL rules of all documents count that fit one of them.": "更多选择器：匹配其中任一个的文档的权限都生效。",
   "Address of the server. Of several, separated by commas, the first that answers is used.":
     "服务器地址。多个以逗号分隔，使用第一个有响应的。",
@@ -546,11 +543,10 @@ export const descriptions = {
   "Form of the stored hashes: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`, with a salt as in `salt,sha256` or `sha256,salt`, or `pbkdf2,MAC,ROUNDS,BYTES`.":
     "哈希的存储形式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`，加盐写作 `salt,sha256` 或 `sha256,salt`；或 `pbkdf2,MAC,ROUNDS,BYTES`。",
   "Query that returns the integer 1 for a superuser, who may do everything.": "对超级用户返回整数 1 的查询。超级用户不受限制。",
-  "Query for the ACL of a client: the columns allow, ipaddr, username, clientid, access and topic; two more, qos and retain, may follow. The last row that fits decides. Without the query the database is not used for authorization.":
-    "查询客户端权限：列 allow、ipaddr、username、clientid、access 和 topic，其后可加 qos 和 retain。最后一条匹配的行生效。未设置时不查询权限。",
+  "Query for the ACL of a client: the columns allow, ipaddr, username, clientid, access and topic; two more, qos and retain, may follow. The last row that fits decides. The three default queries count only if the file has none of them.":
+    "查询客户端权限：列 allow、ipaddr、username、clientid、access 和 topic，其后可加 qos 和 retain。最后一条匹配的行生效。三条默认查询仅在文件中一条都未设置时生效。",
   "Address of the server, or of a proxy such as PgBouncer. Of several, separated by commas, the first that answers is used.":
     "服务器或 PgBouncer 等代理的地址。多个以逗号分隔，使用第一个有响应的。",
-  "Name of the database. Without it, the name of the user.": "数据库名称。未设置时同用户名。",
   "Time limit for an answer.": "响应时限。",
   "Query for the password hash of a client, and the salt in a second column. A client without a row is unknown. Its names are `'%u'` (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate), always with the quotes.":
     "查询客户端的密码哈希，第二列为盐。没有结果行表示未知客户端。占位符须带引号：`'%u'`（用户名）、`'%c'`（客户端 ID）、`'%a'`（地址）、`'%C'` 和 `'%d'`（证书 CN 和主体）。",
@@ -566,8 +562,8 @@ export const descriptions = {
     "节点在 Redis 6 及以上的用户名。未设置时使用默认用户。",
   "Password of the servers. It is not sent to sentinels.": "服务器密码。不会发给哨兵。",
   "`on`: all connections use TLS, also those to sentinels.": "`on`：所有连接都使用 TLS，包括到哨兵的连接。",
-  "Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. Without a line, no client is asked about.":
-    "返回客户端密码哈希（或哈希与盐的列表）的命令。占位符可在词中任意位置：`%u` 用户名，`%c` 客户端 ID，`%C` 证书 CN，`%d` 证书主体。未设置时不查询。",
+  "Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. The three default commands count only if the file has none of them.":
+    "返回客户端密码哈希（或哈希与盐的列表）的命令。占位符可在词中任意位置：`%u` 用户名，`%c` 客户端 ID，`%C` 证书 CN，`%d` 证书主体。三条默认命令仅在文件中一条都未设置时生效。",
   "Form of the stored passwords: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`; `salt,` in front or `,salt` behind it if there is one; or `pbkdf2,MAC,ROUNDS,BYTES`.":
     "密码的存储形式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`；有盐时前加 `salt,` 或后加 `,salt`；或 `pbkdf2,MAC,ROUNDS,BYTES`。",
   "Command that returns `1` for a superuser. A list, as from `HMGET`, makes none.":
@@ -618,7 +614,8 @@ export const descriptions = {
     "预定义主题 ID（1 到 65534）对应的主题。ID 0 为保留值。",
   "Sends REGISTER for the subscribed topics when a device resumes its session.": "设备恢复会话时，为已订阅的主题发送 REGISTER。",
   "Login of a user that needs no entry among the built-in users or in a back end.": "无需在内置用户或后端中登记的用户的登录名。",
-  "Passcode of that user.": "该用户的密码。",
+  "Passcode of `stomp.default_user.login`. Without this line there is no such user.":
+    "`stomp.default_user.login` 的密码。没有此行则不存在该用户。",
   "Maximum number of headers in a frame.": "一帧中的最大头部数量。",
   "Maximum length of a header, in bytes.": "头部的最大长度（字节）。",
   "Maximum length of a body, in bytes.": "消息体的最大长度（字节）。",
@@ -630,8 +627,8 @@ export const descriptions = {
     "队列模式的设备在最后一次通信后的多少秒内可立即收到命令。",
   "Objects that the gateway observes after a registration: `off`, `on` for all, or paths such as `/3/0,/3303/0`.":
     "注册后网关自动观察的对象：`off`、`on`（全部），或 `/3/0,/3303/0` 这样的路径。",
-  "Prefix of the five topics of a device; `%e` stands for its endpoint name, `%a` for its IP address.":
-    "设备五个主题的前缀；`%e` 代表端点名称，`%a` 代表 IP 地址。",
+  "Prefix of the five topics of a device; `%e` stands for its endpoint name, `%a` for its IP address. The default precedes only topics without `%e`.":
+    "设备五个主题的前缀；`%e` 代表端点名称，`%a` 代表 IP 地址。默认值只加在不含 `%e` 的主题之前。",
   "Topic filter of the commands for a device.": "发往设备的命令的主题过滤器。",
   "Topic of the answers to commands.": "命令应答的主题。",
   "Topic of notifications.": "通知的主题。",
@@ -672,8 +669,8 @@ export const descriptions = {
     "大于 0 时先于用户和认证系统询问这些服务器，小于 0 时排在它们和 `acl_file` 之后。为 0 时按 `data/loaded_plugins` 的顺序。",
   "Connections to each server; without a line, one for each processor core. The calls about one client use one connection.":
     "到每台服务器的连接数，未设置时每个处理器核心一个。同一客户端的调用使用同一连接。",
-  "Address of a server, such as `http://127.0.0.1:9000`; `https` for TLS. Servers are asked in the order of their names.":
-    "服务器地址，如 `http://127.0.0.1:9000`；TLS 用 `https`。按名称顺序询问各服务器。",
+  "Address of a server; `https` for TLS. Servers are asked in the order of their names. If the file names none, the server `default` has the default address.":
+    "服务器地址；TLS 使用 `https`。按名称顺序询问各服务器。如果文件中未指定任何服务器，则服务器 `default` 使用默认地址。",
   "Certificates of the authorities that may vouch for the server, for `ssl.verify`. Without a file, those of the system count.":
     "用于 `ssl.verify` 的受信任 CA 证书。未设置时使用系统的 CA。",
   "`true`: the certificate of the server is checked. EMQ X 4.4 never checks it.":
@@ -845,9 +842,10 @@ export const descriptions = {
     "请求没有 `_limit` 时列表的条数。每次请求最多 10,000 条，此值更大时以此值为准。",
   "File with applications, a line `id:secret` for each. They are created at each start, with these secrets.":
     "应用文件，每行一个 `id:secret`。每次启动时按这些密钥创建。",
-  "Application that can log in to the HTTP API while no application has this id.":
-    "没有同 ID 的应用时，可登录 HTTP API 的默认应用。",
-  "Secret of that application. `public` counts only for requests from this host.": "默认应用的密钥。`public` 只对本机请求有效。",
+  "Id of the default application, which can log in to the HTTP API until it is removed.":
+    "默认应用的 ID；该应用在被删除前可登录 HTTP API。",
+  "Secret of that application. Without this line it does not exist. `public` counts only for requests from this host.":
+    "默认应用的密钥。没有此行则该应用不存在。`public` 只对本机请求有效。",
   "Secret of new applications that name none. Without it they get a random one.":
     "新应用未指定密钥时使用的密钥。未设置时随机生成。",
   "Address of the HTTP API. Without it the API is only on the Unix socket in the data directory.":
@@ -867,7 +865,8 @@ export const descriptions = {
   "Refuses clients without a certificate.": "拒绝没有证书的客户端。",
   "Versions of TLS: `tlsv1.3`, `tlsv1.2`. Without it both.": "TLS 版本：`tlsv1.3`、`tlsv1.2`。未设置时两者都启用。",
   "User who can log in while no user has this name.": "没有同名用户时可登录的默认用户。",
-  "Password of that user. `public` counts only for requests from this host.": "默认用户的密码。`public` 只对本机请求有效。",
+  "Password of that user. Without this line the cluster makes one, which `flockmq admins password` shows. `public` counts only for requests from this host.":
+    "该用户的密码。没有此行则由集群生成，可用 `flockmq admins password` 查看。`public` 只对本机请求有效。",
   "Address of the dashboard, with the HTTP API for its users.": "Dashboard 及其用户的 HTTP API 的地址。",
   "Address of the dashboard over TLS.": "Dashboard 的 TLS 地址。",
   "Lists all paths.": "列出所有路径。",
@@ -1238,7 +1237,7 @@ export const descriptions = {
     "设为 `false` 时，此监听器不经认证即接受所有客户端；封禁和 ACL 仍然生效。`quick_deny_anonymous` 在其他检查之前拒绝没有用户名或用户名为空的客户端。",
   "File with applications, a line `id:secret` for each. They are created at each start, with these secrets. With `dashboard.api_v5` a secret has no colon, and `:ROLE` may follow it.":
     "应用文件，每个应用一行 `id:secret`。每次启动时都会用这些密钥创建它们。开启 `dashboard.api_v5` 时密钥不能含冒号，其后可以跟 `:ROLE`。",
-  "Whether the default application exists.": "是否存在默认应用。",
+  "With `off` the default application does not exist, even if it has a secret.": "设为 `off` 时默认应用不存在，即使它有密钥。",
   "Also serves `/api/v5` and `/status` on the dashboard's port, and lets applications log in there as API keys.":
     "在控制台端口上同时提供 `/api/v5` 和 `/status`，并允许应用作为 API 密钥在此登录。",
   "Lifetime of a token from `POST /api/v5/login`; at most 30 days.": "`POST /api/v5/login` 所发令牌的有效期，最长 30 天。",
@@ -1323,7 +1322,6 @@ export const descriptions = {
     '包含请求参数的 JSON 对象，例如 `{"user":"${username}"}`。',
   "JSON object with the headers of the request.": "包含请求头的 JSON 对象。",
   "Field of the CONNECT packet with the token.": "CONNECT 报文中携带令牌的字段。",
-  "Secret of tokens that are signed with HS256, HS384 or HS512.": "用 HS256、HS384 或 HS512 签名的令牌的密钥。",
   "`true`: the secret is written in base64.": "`true`：密钥以 base64 编码书写。",
   "The public key itself, in PEM format with blanks in place of line ends.": "公钥本身，PEM 格式，用空格代替换行。",
   "URL of a key set (JWKS).": "密钥集（JWKS）的 URL。",
@@ -1383,10 +1381,6 @@ export const descriptions = {
     "可为服务器作保的证书颁发机构的证书。未设置时使用系统的证书。",
   "`false`: the certificate of the server is not checked, and anybody between the node and the server can pass for it.":
     "`false`：不校验服务器的证书，节点与服务器之间的任何人都可以冒充它。",
-  "Password of that user. `public` counts only for requests from this host, or as `dashboard.public_password_from` says.":
-    "该用户的密码。`public` 只对本机请求有效，或按 `dashboard.public_password_from` 的规定。",
-  "Places from which a user of the dashboard can log in with the password `public`. `private_networks` adds private addresses, unless a proxy has forwarded the request. Such a login raises an alarm.":
-    "控制台用户可以从哪些位置用密码 `public` 登录。`private_networks` 增加私有地址，但经代理转发的请求除外。这样的登录会触发告警。",
   "With `extended`, messages about clients have `protocol` and no `connack`, and their `expiry_interval` is in milliseconds. Messages of gateways are below `gateway/NAME/clients`, and the names below `stats` have slashes in place of dots.":
     "取 `extended` 时，关于客户端的消息带有 `protocol` 而没有 `connack`，其 `expiry_interval` 以毫秒为单位。网关的消息位于 `gateway/NAME/clients` 之下，`stats` 之下的名称用斜杠代替点号。",
   "Returns a token for a user of the dashboard. Fields: username, password.": "为控制台用户返回令牌。字段：username、password。",
@@ -1565,8 +1559,8 @@ export const descriptions = {
   "Checks the access rules for each publish and subscribe.": "对每次发布和订阅检查访问规则。",
   "Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name. It may also have the `${…}` placeholders of ACL rules, such as `${client_attrs.tenant}/`. `none` is no prefix.":
     "客户端所有主题的前缀；`%c` 表示客户端 ID，`%u` 表示用户名。也可以使用 ACL 规则的 `${…}` 占位符，例如 `${client_attrs.tenant}/`。`none` 表示没有前缀。",
-  "Accepts clients without a login. With `auto` they, and the shipped user `guest`, get in only if `allow_anonymous` of the zone admits everybody.":
-    "接受未登录的客户端。设为 `auto` 时，只有 Zone 的 `allow_anonymous` 允许任何人接入，它们和出厂用户 `guest` 才能接入。",
+  "`true` accepts clients without a login, and `false` refuses them. Without this line `allow_anonymous` of the zone decides.":
+    "`true` 接受未登录的客户端，`false` 拒绝它们。没有此行则由区域的 `allow_anonymous` 决定。",
   "Returns who gets in at each port of this node, and the weaknesses with their remedies.":
     "返回本节点各端口允许谁接入，以及存在的弱点和解决办法。",
   "Returns the security report of one node.": "返回一个节点的安全报告。",

@@ -670,8 +670,6 @@ export const reports = {
   "default value": "默认值",
   "Rules or resources of the configuration cannot run: {+problems}": "配置中的规则或资源无法运行：{+problems}",
   "A source refuses it.": "有数据源拒绝它。",
-  "The dashboard user {user} has logged in from {from} with the password `public`, as everybody in a private network can. Set another one: emqx_ctl admins passwd {name} NEW":
-    "控制台用户 {user} 从 {from} 使用密码 `public` 登录，私有网络中的任何人都可以这样做。请设置其他密码：emqx_ctl admins passwd {name} NEW",
 
   // The security report.
   "{+text}. Remedy: {+remedy}": "{+text}。解决办法：{+remedy}",
@@ -682,6 +680,12 @@ export const reports = {
   "The {+account} `{name}` has the default password. It works for all programs of this host, also for a proxy that adds no header":
     "{+account} `{name}` 仍使用默认密码。本机的所有程序都能使用它，包括不添加转发头的代理",
   "{file} is a test certificate": "{file} 是测试证书",
+  "{key} is off, so anybody on the way to that server can pass for it": "{key} 已关闭，链路上的任何人都可以冒充该服务器",
+  "remove that line, and name the server's authority in cacertfile": "请删除该行，并在 cacertfile 中指定服务器的 CA",
+  "The resource {id} does not verify its server, so anybody on the way can pass for it":
+    "资源 {id} 不校验其服务器，链路上的任何人都可以冒充它",
+  "set its verify to true, and name the server's authority in cacertfile":
+    "请将其 verify 设为 true，并在 cacertfile 中指定服务器的 CA",
   "replace it by one that your clients trust": "请换成客户端信任的证书",
   "{listener} on {address} admits everybody, although the node refuses anonymous clients":
     "节点拒绝匿名客户端，但 {address} 上的 {listener} 允许任何人接入",

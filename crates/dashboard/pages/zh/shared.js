@@ -45,9 +45,9 @@ export const shared = {
   "User name": "用户名",
   Password: "密码",
   "Log in": "登录",
-  "On the host of the node, admin with the password public works until you set another one.":
-    "修改密码之前，可在节点主机上使用用户名 admin 和密码 public 登录。",
-  "Your password is the shipped one, which everybody knows.": "您正在使用众所周知的默认密码。",
+  "On the host of a node, this command shows the first password of admin: flockmq admins password":
+    "在节点主机上执行此命令可查看 admin 的初始密码：flockmq admins password",
+  "Your password is one that everybody knows.": "您的密码是众所周知的密码。",
   "Set a new password": "设置新密码",
   Later: "稍后",
   "Old password": "旧密码",

@@ -1,8 +1,5 @@
 //! `dashboard`, `api_key` and `prometheus`: the one HTTP port, and its callers.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::LazyLock;
-
 use config::Settings;
 use serde_json::{Value, json};
 
@@ -21,22 +18,16 @@ const KEYS: &[Key] = &[
 const LISTENER: &[Key] =
     &[key("max_connections", "max_clients", Form::Integer).default("512"), key("inet6", "inet6", Form::Boolean)];
 
-/// A password that nobody knows. It lasts as long as the process, so that a reload finds no change.
-pub static UNKNOWN_PASSWORD: LazyLock<String> =
-    LazyLock::new(|| [0, 1].map(|part| format!("{:016x}", RandomState::new().hash_one(part))).concat());
-
 pub(super) fn translate(root: &Entry, out: &mut Translation) {
     let dashboard = root.get("dashboard");
     keys::apply(KEYS, root, "", out);
-    // EMQX 5 creates no user then. Here an empty value would bring back the account that everybody knows.
+    // EMQX 5 creates no user then, so a password of the configuration must not count.
     for entry in ["default_username", "default_password"].map(|word| dashboard.get(word)).iter().filter(|it| it.is(""))
     {
-        entry.warn("it is empty, so the default user cannot log in until `emqx ctl admins passwd` sets a password");
-        out.set("dashboard.default_user.password", &*UNKNOWN_PASSWORD, entry);
+        entry.warn("it is empty, so the default user gets a random password: `emqx ctl admins password`");
+        out.set("dashboard.default_user.password", "", entry);
     }
     out.set_default("dashboard.api_v5", "on");
-    out.set_default("dashboard.public_password_from", "private_networks");
-    out.set_default("management.default_application.enable", "off");
     for scheme in ["http", "https"] {
         translate_listener(&dashboard.get("listeners").get(scheme), scheme, out);
     }

@@ -77,9 +77,6 @@ const NO_SETTING: &str = "this gateway has no such setting";
 pub(super) fn translate<'a>(section: &Entry<'a>, out: &mut Translation) -> Vec<Listener<'a>> {
     // A gateway with a section has only the logins of that section, as in EMQX 5. Others must not open the node when they are loaded.
     let unnamed: Vec<_> = GATEWAYS.iter().map(|it| it.name).filter(|name| !section.get(name).is_set()).collect();
-    if unnamed.contains(&"stomp") {
-        out.set_default("stomp.allow_anonymous", "auto");
-    }
     out.set_default("auth_gateways", unnamed.join(", "));
     let mut all = Vec::new();
     for (name, section) in section.members() {
@@ -145,15 +142,11 @@ fn keep_closed(gateway: &Gateway, section: &Entry, out: &mut Translation) {
     let (id, key) = (gateway.name.to_owned(), gateway.key.to_owned());
     let zone = out.own_zone(&Listener { id, key, section: section.clone(), is_gateway: true });
     out.set_default(format!("{zone}.allow_anonymous"), "false");
-    if gateway.name == "stomp" {
-        out.set_default("stomp.allow_anonymous", "false");
-        out.set_default("stomp.default_user.login", "none");
-    }
 }
 
 fn translate_protocol(name: &str, section: &Entry, out: &mut Translation) {
     match name {
-        "stomp" => out.set_default("stomp.default_user.login", "none"),
+        "stomp" => {}
         "coap" => section.warn("devices call /mqtt/TOPIC?c=ID&u=USER&p=PASSWORD here, and not /ps/TOPIC"),
         "mqttsn" => {
             for element in section.get("predefined").items() {

@@ -38,11 +38,6 @@ const CHECKS: &[Key] = &[
     key("enable_crl_check", "enable_crl_check", Form::Boolean),
 ];
 
-/// EMQX 5 trusts only the roots of a `cacertfile`, unless a listener has `partial_chain`. That holds for later listeners too.
-pub(super) fn set_node_defaults(out: &mut Translation) {
-    out.set_default("node.partial_chains", "deny");
-}
-
 pub(super) fn translate(listener: &Entry, protocol: Protocol, prefix: &str, out: &mut Translation) {
     let options = listener.get("ssl_options");
     if protocol == Protocol::Quic {
@@ -67,6 +62,10 @@ pub(super) fn translate(listener: &Entry, protocol: Protocol, prefix: &str, out:
 pub(super) fn translate_basic(options: &Entry, prefix: &str, out: &mut Translation) {
     options.get("verify").word(&["verify_none", "verify_peer"]);
     keys::apply(BASIC, options, prefix, out);
+    if verifies_clients(prefix, out) {
+        // EMQX 5 may have admitted devices with short keys, or with certificates that SHA-1 has signed.
+        out.set_default("node.weak_tls", "allow");
+    }
     // The shipped authority may be missing beside the operator's own certificate. It is needed only to verify clients.
     if verifies_clients(prefix, out) || out.value(&format!("{prefix}certfile")) == Some(CERTIFICATE) {
         out.set_default(format!("{prefix}cacertfile"), AUTHORITY);

@@ -149,6 +149,9 @@ impl<'a> Reader<'a> {
             values.set("reconnect_interval", "2s");
             ("bridge_mqtt", values.params.flag("ssl"))
         };
+        if has_tls && !entry.get("ssl.verify").is_set() {
+            values.set("verify", true);
+        }
         check_tls(&entry.get("ssl"), has_tls);
         self.add_resource(protocol.id(name), type_name, entry, values)
     }

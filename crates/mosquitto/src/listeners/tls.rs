@@ -123,14 +123,13 @@ fn has_version(listener: &Listener, version: &str) -> bool {
 }
 
 /// The OpenSSL of Mosquitto refuses weak client certificates on most systems. Our setting for that also ends TLS 1.1.
-pub(super) fn refuse_weak_certificates(conf: &Conf, out: &mut Conversion) {
+pub(super) fn note_weak_certificates(conf: &Conf, out: &mut Conversion) {
     let verifies = |listener: &&Listener| out.settings.contains_key(&format!("{}.verify", listener.key()));
     let Some(listener) = conf.listeners.iter().find(verifies) else { return };
     let subject = "client certificates with SHA-1 or an RSA key below 2,048 bits";
     if conf.listeners.iter().any(|listener| has_version(listener, "tlsv1.1")) {
-        out.note(&listener.place, format!("{subject} are accepted, because a listener has tlsv1.1. See node.weak_tls"));
+        out.note(&listener.place, format!("{subject} are accepted where a listener has tlsv1.1. See node.weak_tls"));
     } else {
-        out.set("node.weak_tls", "deny", Some(&listener.place));
         out.note(&listener.place, format!("{subject} are refused. If devices have them, set node.weak_tls = allow"));
     }
 }

@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use super::endpoint::{self, TlsFiles, crypto_provider};
 use super::error::TlsError;
 use super::pem;
-use super::server_auth::{ServerCertChecks, Verifier};
+use super::server_auth::{ADVICE, ServerCertChecks, Verifier};
 use crate::dial::AsyncStream;
 use psk::PskClient;
 
@@ -114,10 +114,15 @@ impl OutboundTls {
     }
 }
 
+/// Adds the ways out to the error of a library that checks certificates with OpenSSL itself.
+pub fn with_advice(error: String) -> String {
+    if error.contains("certificate verify failed") { format!("{error}. {ADVICE}") } else { error }
+}
+
 /// Returns the given CA file, or else the system's CA bundle.
 pub fn ca_file_or_system_default(cacertfile: Option<&Path>) -> Result<PathBuf, &'static str> {
     let file = cacertfile.or_else(|| SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists()));
-    file.map(Path::to_owned).ok_or("the certificate of the server cannot be checked: no file of authorities")
+    file.map(Path::to_owned).ok_or("the certificate of the server cannot be checked: this system has no authorities. Set cacertfile, or verify = false")
 }
 
 fn load_client_certificate(certfile: &Path, keyfile: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {

@@ -25,6 +25,9 @@ use super::error::TlsError;
 use super::pem;
 use super::weak::has_forgeable_signature;
 
+/// The ways out if a server's certificate is refused.
+pub const ADVICE: &str = "Check the server's name and cacertfile, or accept any server with verify = false";
+
 /// Checks of a server's certificate.
 pub(super) struct ServerCertChecks {
     authorities: X509Store,
@@ -115,11 +118,10 @@ impl ServerCertVerifier for Verifier {
         };
         let others = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
         let own = parse(end_entity)?;
-        checks
-            .verify_chain(&own, others)
-            .map_err(|why| Error::General(format!("the server's certificate is refused: {why}")))?;
+        let refused = |why: String| Error::General(format!("the server's certificate is refused: {why}. {ADVICE}"));
+        checks.verify_chain(&own, others).map_err(refused)?;
         if checks.name {
-            check_name(end_entity, &own, server_name)?;
+            check_name(end_entity, &own, server_name).map_err(|why| refused(why.to_string()))?;
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -138,7 +138,7 @@ fn only_other_names_than_the_default_user_go_to_the_back_ends() {
         ("login:guest|", true, None),
         ("login:joe|passcode:guest|", true, Some(false)),
     ] {
-        let mut client = Client::with(Stomp { allow_anonymous, ..Stomp::default() });
+        let mut client = Client::with(Stomp { allow_anonymous: Some(allow_anonymous), ..Stomp::default() });
         if let [Call::Open { is_authenticated, .. }] = client.send(&format!("CONNECT|{headers}|@"))[..] {
             assert_eq!(Some(is_authenticated), expected, "{headers}");
             client.event(Event::Ended(Reason::NotAuthorized));

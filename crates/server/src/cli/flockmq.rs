@@ -106,6 +106,10 @@ fn summary(settings: &Settings) -> String {
             if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
         lines.push((title.to_owned(), format!("{scheme}://{host}")));
     }
+    if let Some(password) = admin::read_first_password(&settings.node.data_dir) {
+        lines.push(("Dashboard user".to_owned(), settings.management.first_user.name.clone()));
+        lines.push(("Dashboard password".to_owned(), password));
+    }
     lines.push(("Data".to_owned(), settings.node.data_dir.display().to_string()));
     let lines = String::from_iter(lines.iter().map(|(title, text)| format!("  {title:<19}{text}\n")));
     format!(

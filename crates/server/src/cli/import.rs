@@ -4,6 +4,7 @@
 
 mod certificates;
 mod files;
+mod former_tls;
 mod old_data;
 mod report;
 
@@ -91,7 +92,7 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
     let is = |own: &Path, old: &Path| fs::canonicalize(own).is_ok_and(|own| own == old);
     let has_other_etc = arguments.old.as_ref().is_some_and(|(etc, _)| !is(&install.root.join("etc"), etc));
     // Files from other directories are checked in a temporary copy, in the form that the import would give them.
-    let files = match &arguments.old {
+    let mut files = match &arguments.old {
         Some((etc, data)) if has_other_etc => {
             Some(ImportedFiles::read(etc)?.with_rewritten_paths(etc, &data.dir).with_data_files(data)?)
         }
@@ -114,6 +115,13 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
 
     let mut report = ImportReport::new(&settings, shown);
     report.installation.clone_from(&install.root);
+    for (file, line) in former_tls::missing_lines(&settings) {
+        let is_added = files.as_mut().is_some_and(|files| files.append_line(&file, &line));
+        report.notes.push(match is_added {
+            true => format!("{file} gets the line `{line}`, as EMQ X does not check that. Remove it to be safer"),
+            false => format!("TLS is checked more strictly here. If logins then fail, add `{line}` to {file}"),
+        });
+    }
     report.files = files.as_ref().map_or(0, ImportedFiles::len);
     let mut data = ImportedData::default();
     let found = Database::find(database, &settings.node.name)?;

@@ -12,8 +12,9 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct HttpBackEnd(reader) @ AtOnce {
         login: Option<HttpRequest> = read_http_request, {
-            /// URL that is asked whether a client may connect, with `http` or `https`. Without it, no client is asked about.
-            "auth.http.auth_req.url": Text;
+            /// URL that is asked whether a client may connect, with `http` or `https`. The two default URLs count only if the file
+            /// has none of them.
+            "auth.http.auth_req.url": Text = "http://127.0.0.1:80/mqtt/auth";
             /// Method of this request: `post` sends the parameters in the body, `get` behind the path.
             "auth.http.auth_req.method": OneOf["post", "get"] = "post";
             /// Header of this request. The first `_` of its name stands for `-`. With `post`, `content_type` selects the form of the body:
@@ -22,7 +23,7 @@ settings! {
             /// Parameters of this request, as `name=value,name=value`. These values are replaced: `%u` user name, `%c` client id, `%P`
             /// password, `%a` address of the client, `%p` port of the listener, `%r` protocol, `%C` common name and `%d` subject of its
             /// certificate, `%m` mountpoint.
-            "auth.http.auth_req.params": Text;
+            "auth.http.auth_req.params": Text = "clientid=%c,username=%u,password=%P";
         };
         superuser: Option<HttpRequest> = read_http_request, {
             /// URL that is asked whether a client that may connect is a superuser. Without it there are none.
@@ -35,22 +36,22 @@ settings! {
             "auth.http.super_req.params": Text;
         };
         acl: Option<HttpRequest> = read_http_request, {
-            /// URL that is asked whether a client may publish or subscribe. Without it, nobody is asked.
-            "auth.http.acl_req.url": Text;
+            /// URL that is asked whether a client may publish or subscribe.
+            "auth.http.acl_req.url": Text = "http://127.0.0.1:80/mqtt/acl";
             /// Method of this request.
             "auth.http.acl_req.method": OneOf["post", "get"] = "post";
             /// Header of this request.
             "auth.http.acl_req.headers.$field": Text;
             /// Parameters of this request, as for `auth_req`, without a password. `%A` is 1 for subscribing and 2 for publishing, `%t`
             /// is the topic or the filter, `%Q` the QoS and `%R` the retain flag, 0 or 1.
-            "auth.http.acl_req.params": Text;
+            "auth.http.acl_req.params": Text = "access=%A,username=%u,clientid=%c,ipaddr=%a,topic=%t,mountpoint=%m";
         };
         /// Time limit for an answer. A number without a unit is in milliseconds.
         timeout: Duration = time_limit, ["auth.http.timeout": IntegerOrDuration = "5s"];
         /// Time limit for a new connection.
         connect_timeout: Duration = time_limit, ["auth.http.connect_timeout": IntegerOrDuration = "5s"];
         /// Most connections for each of the three requests. They stay open. Each has one request at a time.
-        pool_size: usize = positive_number, ["auth.http.pool_size": Integer = "8"];
+        pool_size: usize = positive_number, ["auth.http.pool_size": Integer = "32"];
         tls: BackEndTls = |it| BackEndTls::read(it.each_ref()), {
             /// Certificates of the authorities that may vouch for the service. Without a file, those of the system count.
             "auth.http.ssl.cacertfile": Text;
@@ -60,7 +61,7 @@ settings! {
             "auth.http.ssl.keyfile": Text;
             /// `true`: the certificate of the service is checked. Otherwise anybody between the node and the service can read all
             /// passwords.
-            "auth.http.ssl.verify": Boolean = "false";
+            "auth.http.ssl.verify": Boolean = "true";
             /// Name that the certificate must have, if it is not the one in the URL. `disable`: any name.
             "auth.http.ssl.server_name_indication": Text;
         };
@@ -95,7 +96,7 @@ fn time_limit(setting: &Setting) -> Duration {
 fn read_http_request([url, method, fields, pairs]: &[Setting; 4]) -> Option<HttpRequest> {
     let is_post = !method.has_value("get");
     let (headers, params) = (headers(fields, is_post), params(pairs));
-    url.text()?;
+    url.written?;
     Some(HttpRequest { key: url.key.clone(), url: Secret::new(http_url(url)), is_post, headers, params })
 }
 

@@ -12,7 +12,7 @@ settings! {
     /// `auth.jwt.*`.
     #[derive(Debug, Clone)]
     pub struct JwtBackEnd(reader) @ AtOnce {
-        /// Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows the shipped one: it does not count beside a public
+        /// Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows `emqxsecret`: it does not count beside a public
         /// key or a key set.
         secret: Option<Secret> = nonempty_secret, ["auth.jwt.secret": Text];
         /// URL of a key set, and the time after which it is fetched again.
@@ -44,7 +44,7 @@ settings! {
 }
 
 impl JwtBackEnd {
-    /// True if the secret is that of the shipped configuration, which everybody knows.
+    /// True if the secret is that of EMQ X, which everybody knows.
     pub fn has_shipped_secret(&self) -> bool {
         self.secret.as_ref().is_some_and(|secret| secret.reveal() == "emqxsecret")
     }
@@ -52,7 +52,7 @@ impl JwtBackEnd {
     /// Returns a warning if the shipped secret verifies tokens. It does not beside a public key or a key set.
     pub fn exposure(&self) -> Option<&'static str> {
         (self.has_shipped_secret() && self.pubkey.is_none() && self.jwks.is_none())
-            .then_some("auth.jwt.secret is the shipped one: everybody can sign tokens with it")
+            .then_some("auth.jwt.secret is the published one of EMQ X: everybody can sign tokens with it")
     }
 }
 

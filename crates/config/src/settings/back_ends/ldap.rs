@@ -23,7 +23,7 @@ settings! {
         /// Account that searches for the clients. It needs permission to read their password hashes, except with `bind_as_user`.
         bind_dn: String = string, ["auth.ldap.bind_dn": Text = "cn=root,dc=emqx,dc=io"];
         /// Password of this account.
-        bind_password: Secret = secret, ["auth.ldap.bind_password": Text = "public"];
+        bind_password: Secret = secret, ["auth.ldap.bind_password": Text];
         /// Time for an answer.
         timeout: Duration = time_limit, ["auth.ldap.timeout": Duration = "30s"];
         /// Time limit for a new connection, with DNS, TLS and the authentication of the node.
@@ -40,7 +40,7 @@ settings! {
             "auth.ldap.ssl.cacertfile": Text;
             /// `verify_peer`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read all
             /// passwords.
-            "auth.ldap.ssl.verify": OneOf["verify_none", "verify_peer"] = "verify_none";
+            "auth.ldap.ssl.verify": OneOf["verify_none", "verify_peer"] = "verify_peer";
             /// Name that the certificates must have, if it is not that of the server's address. `disable`: any name.
             "auth.ldap.ssl.server_name_indication": Text;
         };

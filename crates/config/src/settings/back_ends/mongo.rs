@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::server::{BackEndTls, ServerAddress, addresses, password_hash_scheme, time_limit};
+use super::server::{BackEndTls, ServerAddress, addresses, time_limit};
 use crate::reader::{Setting, flag, list, number, optional, secret, string};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
@@ -46,7 +46,7 @@ settings! {
             /// Certificates of the authorities that may vouch for the servers, besides those of the system.
             "auth.mongo.ssl.cacertfile": Text;
             /// `true`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read the hashes.
-            "auth.mongo.ssl.verify": Boolean = "false";
+            "auth.mongo.ssl.verify": Boolean = "true";
             /// `disable`: the certificates may have any name. Otherwise it must be that of the server's address.
             "auth.mongo.ssl.server_name_indication": Text;
             /// Older name of `auth.mongo.ssl.keyfile`.
@@ -64,28 +64,27 @@ settings! {
             /// Collection with the clients' passwords.
             "auth.mongo.auth_query.collection": Text = "mqtt_user";
             /// Fields that a client's document must have, as in `username=%u, clientid=%c`. A value is a text or a placeholder: `%u`
-            /// user name, `%c` client id, `%C` common name or `%d` subject of the client's certificate. Without a line, no client is
-            /// asked about.
-            "auth.mongo.auth_query.selector": Text;
+            /// user name, `%c` client id, `%C` common name or `%d` subject of the client's certificate. The three default selectors
+            /// count only if the file has none of them.
+            "auth.mongo.auth_query.selector": Text = "username=%u";
         };
         /// Field with the password hash, or `password,salt` for two fields.
         password_fields: Vec<String> = list, ["auth.mongo.auth_query.password_field": Text = "password"];
         /// Form of the stored passwords, as in `auth.redis.password_hash`.
-        password_hash: String = |it| password_hash_scheme(it, "sha256"), ["auth.mongo.auth_query.password_hash": Text];
+        password_hash: String = string, ["auth.mongo.auth_query.password_hash": Text = "sha256"];
         superuser: MongoQuery = read_query, {
             /// Collection with the superusers.
             "auth.mongo.super_query.collection": Text = "mqtt_user";
-            /// Fields that the document must have, as for passwords. Without a line nobody is a superuser.
-            "auth.mongo.super_query.selector": Text;
+            /// Fields that the document must have, as for passwords.
+            "auth.mongo.super_query.selector": Text = "username=%u";
         };
         /// Field that is `true` for a superuser.
         superuser_field: String = string, ["auth.mongo.super_query.super_field": Text = "is_superuser"];
         acl: MongoQuery = acl_query, {
             /// Collection with the ACL: lists of topic filters in the fields `publish`, `subscribe` and `pubsub`.
-            "auth.mongo.acl_query.collection": Text = "mqtt_user";
-            /// Fields that a document with ACL rules must have, as for passwords. Without a line the database is not used for
-            /// authorization.
-            "auth.mongo.acl_query.selector": Text;
+            "auth.mongo.acl_query.collection": Text = "mqtt_acl";
+            /// Fields that a document with ACL rules must have, as for passwords.
+            "auth.mongo.acl_query.selector": Text = "username=%u";
             /// More selectors: the ACL rules of all documents count that fit one of them.
             "auth.mongo.acl_query.selector.$id": Text;
         };
@@ -158,7 +157,7 @@ fn acl_query([collection, first, more]: &[Setting; 3]) -> MongoQuery {
 
 /// Parses `field=%u, field2=%c`. As in 4.4, a part without `=` means `username=%u`.
 fn selector(setting: &Setting) -> Option<MongoSelector> {
-    let parts = setting.text()?.split(',').filter(|part| !part.trim().is_empty());
+    let parts = setting.written?.split(',').filter(|part| !part.trim().is_empty());
     let pairs = parts.map(|part| part.split_once('=').unwrap_or(("username", "%u")));
     let selector: Vec<_> = pairs.map(|(field, value)| (field.trim().into(), value.trim().into())).collect();
     (!selector.is_empty()).then_some(selector)

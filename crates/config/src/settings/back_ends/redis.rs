@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::server::{BackEndTls, ServerAddress, addresses, password_hash_scheme, time_limit};
+use super::server::{BackEndTls, ServerAddress, addresses, time_limit};
 use crate::reader::{Setting, flag, nonempty_secret, number, optional, string};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
@@ -37,7 +37,7 @@ settings! {
             /// Private key of this certificate.
             "auth.redis.ssl.keyfile": Text;
             /// `true`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read the hashes.
-            "auth.redis.ssl.verify": Boolean = "false";
+            "auth.redis.ssl.verify": Boolean = "true";
             /// Name that the certificates must have, if it is not that of the server's address. `disable`: any name.
             "auth.redis.ssl.server_name_indication": Text;
             /// Older name of `auth.redis.ssl.cacertfile`.
@@ -53,7 +53,7 @@ settings! {
         connect_timeout: Duration = time_limit, ["auth.redis.connect_timeout": Duration = "5s"];
         /// Form of the stored passwords: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`; `salt,` in front or `,salt` behind it if
         /// there is one; or `pbkdf2,MAC,ROUNDS,BYTES`.
-        password_hash: String = |it| password_hash_scheme(it, "plain"), ["auth.redis.password_hash": Text];
+        password_hash: String = string, ["auth.redis.password_hash": Text = "plain"];
         commands: RedisCommands = RedisCommands::read(reader);
     }
 
@@ -61,13 +61,13 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct RedisCommands(reader) @ AtOnce {
         /// Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere
-        /// in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. Without a line, no
-        /// client is asked about.
-        auth: Option<Vec<String>> = optional(read_command_words), ["auth.redis.auth_cmd": Text];
+        /// in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. The three default
+        /// commands count only if the file has none of them.
+        auth: Option<Vec<String>> = read_command_words, ["auth.redis.auth_cmd": Text = "HMGET mqtt_user:%u password"];
         /// Command that returns `1` for a superuser. A list, as from `HMGET`, makes none.
-        superuser: Option<Vec<String>> = optional(read_command_words), ["auth.redis.super_cmd": Text];
+        superuser: Option<Vec<String>> = read_command_words, ["auth.redis.super_cmd": Text = "HGET mqtt_user:%u is_superuser"];
         /// Command that returns the ACL of a client: topic filters, each with 1 (subscribe), 2 (publish) or 3 (both).
-        acl: Option<Vec<String>> = optional(read_command_words), ["auth.redis.acl_cmd": Text];
+        acl: Option<Vec<String>> = read_command_words, ["auth.redis.acl_cmd": Text = "HGETALL mqtt_acl:%u"];
     }
 }
 
@@ -106,8 +106,8 @@ fn read_tls([on, ca, cert, key, verify, name, old_ca, old_cert, old_key]: &[Sett
 }
 
 /// Splits a command into words. Placeholders are filled in later, so a space in a client's name cannot add a word.
-fn read_command_words(setting: &Setting) -> Vec<String> {
-    string(setting).split_whitespace().map(str::to_owned).collect()
+fn read_command_words(setting: &Setting) -> Option<Vec<String>> {
+    Some(setting.written?.split_whitespace().map(str::to_owned).collect())
 }
 
 /// Settings of EMQ X 4.4 without an effect.

@@ -71,9 +71,3 @@ pub(super) fn time_limit(setting: &Setting) -> Duration {
     setting.require(!limit.is_zero(), "must be a time such as 5s");
     limit
 }
-
-/// Reads the hash scheme of the stored passwords, in the syntax of EMQ X 4.4.
-pub(super) fn password_hash_scheme(setting: &Setting, example: &str) -> String {
-    setting.require(setting.text().is_some(), &format!("must be set, for example to {example}"));
-    string(setting)
-}

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::server::{BackEndTls, ServerAddress, addresses, password_hash_scheme, time_limit};
-use crate::reader::{Reader, Setting, flag, nonempty_secret, number, optional, string};
+use super::server::{BackEndTls, ServerAddress, addresses, time_limit};
+use crate::reader::{Reader, Setting, flag, nonempty_secret, number, optional, string, written};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
 
@@ -20,15 +20,15 @@ settings! {
         /// Most connections to the server. Each runs one query at a time.
         pool: usize = |it| number::<u16>(it).into(), ["auth.{mysql,pgsql}.pool": Integer = "8"];
         /// Account of the node in the database. It needs to read the tables of the queries, and nothing else.
-        username: String = string, ["auth.{mysql,pgsql}.username": Text];
+        username: String = string, [
+            "auth.mysql.username": Text;
+            /// Account of the node in the database. It needs to read the tables of the queries, and nothing else.
+            "auth.pgsql.username": Text = "root"
+        ];
         /// Password of this account.
         password: Option<Secret> = nonempty_secret, ["auth.{mysql,pgsql}.password": Text];
         /// Name of the database.
-        database: String = string, [
-            "auth.mysql.database": Text = "mqtt";
-            /// Name of the database. Without it, the name of the user.
-            "auth.pgsql.database": Text
-        ];
+        database: String = string, ["auth.{mysql,pgsql}.database": Text = "mqtt"];
         /// Time limit for an answer. Without a line: 15 seconds.
         query_timeout: Duration = |it| optional(time_limit)(it).unwrap_or(Duration::from_secs(15)), [
             "auth.mysql.query_timeout": Text;
@@ -52,7 +52,7 @@ settings! {
             /// Private key of this certificate.
             "auth.{mysql,pgsql}.ssl.keyfile": Text;
             /// `true`: the certificate of the server is checked. Otherwise anybody between the node and the server can pass for the server.
-            "auth.{mysql,pgsql}.ssl.verify": Boolean = "false";
+            "auth.{mysql,pgsql}.ssl.verify": Boolean = "true";
             /// Name that the certificate must have, if it is not that of the server's address. `disable`: any name.
             "auth.{mysql,pgsql}.ssl.server_name_indication": Text;
             /// Older name of `auth.pgsql.ssl.keyfile`.
@@ -65,25 +65,26 @@ settings! {
         /// Query for the column `password` of a client, and perhaps `salt`. A client without a row is unknown. Its names are `'%u'`
         /// (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate), always
         /// with the quotes.
-        auth_query: Option<String> = optional(string), [
-            "auth.mysql.auth_query": Text;
+        auth_query: Option<String> = written, [
+            "auth.mysql.auth_query": Text = "select password from mqtt_user where username = '%u' limit 1";
             /// Query for the password hash of a client, and the salt in a second column. A client without a row is unknown. Its names are
             /// `'%u'` (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate),
             /// always with the quotes.
-            "auth.pgsql.auth_query": Text
+            "auth.pgsql.auth_query": Text = "select password from mqtt_user where username = '%u' limit 1"
         ];
         /// Form of the stored hashes: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`, with a salt as in `salt,sha256` or
         /// `sha256,salt`, or `pbkdf2,MAC,ROUNDS,BYTES`.
-        password_hash: String = |it| password_hash_scheme(it, "sha256"), ["auth.{mysql,pgsql}.password_hash": Text];
+        password_hash: String = string, ["auth.{mysql,pgsql}.password_hash": Text = "sha256"];
         /// Query that returns the integer 1 for a superuser, who may do everything.
-        super_query: Option<String> = optional(string), [
-            "auth.mysql.super_query": Text;
+        super_query: Option<String> = written, [
+            "auth.mysql.super_query": Text = "select is_superuser from mqtt_user where username = '%u' limit 1";
             /// Query that returns the boolean `true` for a superuser, who may do everything.
-            "auth.pgsql.super_query": Text
+            "auth.pgsql.super_query": Text = "select is_superuser from mqtt_user where username = '%u' limit 1"
         ];
         /// Query for the ACL of a client: the columns allow, ipaddr, username, clientid, access and topic; two more, qos and retain,
-        /// may follow. The last row that fits decides. Without the query the database is not used for authorization.
-        acl_query: Option<String> = optional(string), ["auth.{mysql,pgsql}.acl_query": Text];
+        /// may follow. The last row that fits decides. The three default queries count only if the file has none of them.
+        acl_query: Option<String> = written,
+            ["auth.{mysql,pgsql}.acl_query": Text = "select allow, ipaddr, username, clientid, access, topic from mqtt_acl where ipaddr = '%a' or username = '%u' or username = '$all' or clientid = '%c'"];
     }
 }
 
@@ -96,11 +97,7 @@ pub(super) fn read_mysql(reader: &Reader) -> SqlBackEnd {
 }
 
 pub(super) fn read_pgsql(reader: &Reader) -> SqlBackEnd {
-    let settings = SqlBackEnd::read(&reader.with_scope(&["auth", "pgsql"]), 5432);
-    if settings.username.is_empty() {
-        reader.report_invalid("auth.pgsql.username", "must be set");
-    }
-    settings
+    SqlBackEnd::read(&reader.with_scope(&["auth", "pgsql"]), 5432)
 }
 
 fn read_tls(settings: &[Setting; 11]) -> Option<BackEndTls> {

@@ -150,20 +150,19 @@ pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, options: &mut Opt
     let reader = reader.with_scope(&kind.key_prefix().split('.').collect::<Vec<_>>());
     let Ports { all, _names, max_connections, mut zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
         Ports::read(&reader, kind, zones);
-    if let Options::Stomp(stomp) = options
-        && reader.values.text("stomp.allow_anonymous") == Some("auto")
-    {
+    if let Options::Stomp(stomp) = options {
         let (stomp, is_open) = (Arc::make_mut(stomp), zone.allow_anonymous == AnonymousPolicy::Allow);
-        stomp.allow_anonymous = is_open || zone.allow_anonymous == AnonymousPolicy::WithoutUsername;
-        if stomp.has_guest() && !is_open {
+        // Everybody knows the user `guest` of older files, so it counts as anonymous if the zone decides.
+        if stomp.allow_anonymous.is_none() && stomp.has_guest() && !is_open {
             stomp.login = None;
         }
-    }
-    // STOMP refuses a user name that no back end knows, as EMQ X 4.4 does, and admits anonymous clients itself. If it has no
-    // login of its own at all, the zone decides about user names.
-    if matches!(options, Options::Stomp(stomp) if stomp.login.is_some() || !stomp.allow_anonymous) {
-        let zone = Arc::make_mut(&mut zone);
-        (zone.allow_anonymous, zone.bypass_auth_plugins) = (AnonymousPolicy::Deny, false);
+        // With a login of its own STOMP refuses a user name that no back end knows, as EMQ X 4.4 does, and admits anonymous
+        // clients itself.
+        if stomp.login.is_some() || stomp.allow_anonymous == Some(false) {
+            stomp.allow_anonymous.get_or_insert(is_open || zone.allow_anonymous == AnonymousPolicy::WithoutUsername);
+            let zone = Arc::make_mut(&mut zone);
+            (zone.allow_anonymous, zone.bypass_auth_plugins) = (AnonymousPolicy::Deny, false);
+        }
     }
     let listener = |(protocol, name, address): ListenerBinding| Listener {
         gateway: Some(kind),
@@ -270,5 +269,6 @@ fn read_listener_tls(reader: &Reader, kind: Kind) -> ListenerTls {
         reader.report_invalid("stomp.listener.certfile", "must be set, as the listener speaks TLS");
     }
     let StreamTls { versions, handshake_timeout, reuse_sessions, honor_cipher_order } = StreamTls::read(reader);
-    ListenerTls { versions, handshake_timeout, reuse_sessions, honor_cipher_order, ..tls }
+    let refuse_weak = tls.refuse_weak && !tls::asks_for_weak_tls(reader, &versions);
+    ListenerTls { versions, refuse_weak, handshake_timeout, reuse_sessions, honor_cipher_order, ..tls }
 }

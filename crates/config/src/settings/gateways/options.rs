@@ -17,7 +17,7 @@ settings! {
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Sn(reader) @ AtOnce {
         /// Interval at which the gateway broadcasts ADVERTISE.
-        advertise_duration: Duration = duration, ["mqtt.sn.advertise_duration": Duration = "15s"];
+        advertise_duration: Duration = duration, ["mqtt.sn.advertise_duration": Duration = "15m"];
         /// Id of the gateway in ADVERTISE and GWINFO, from 0 to 255.
         gateway_id: u8 = number, ["mqtt.sn.gateway_id": Integer = "1"];
         /// User name with which all devices log in. MQTT-SN has none of its own.
@@ -40,13 +40,13 @@ settings! {
     /// `stomp.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Stomp(reader) @ AtOnce {
+        /// Passcode of `stomp.default_user.login`. Without this line there is no such user.
+        passcode: Secret = secret, ["stomp.default_user.passcode": Text];
         /// Login of a user that needs no entry among the built-in users or in a back end. With `none` there is no such user.
-        login: Option<String> = |it| Some(string(it)).filter(|login| login != "none"), ["stomp.default_user.login": Text = "guest"];
-        /// Passcode of that user.
-        passcode: Secret = secret, ["stomp.default_user.passcode": Text = "guest"];
-        /// Accepts clients without a login. With `auto` they, and the shipped user `guest`, get in only if `allow_anonymous` of the
-        /// zone admits everybody.
-        allow_anonymous: bool = |it| flag(it) || it.has_value("auto"), ["stomp.allow_anonymous": OneOf["true", "false", "auto"] = "true"];
+        login: Option<String> = |it| Some(string(it)).filter(|login| login != "none" && !passcode.reveal().is_empty()),
+            ["stomp.default_user.login": Text = "guest"];
+        /// `true` accepts clients without a login, and `false` refuses them. Without this line `allow_anonymous` of the zone decides.
+        allow_anonymous: Option<bool> = read_own_policy, ["stomp.allow_anonymous": Atom];
         /// Maximum number of headers in a frame.
         max_headers: usize = positive_number, ["stomp.frame.max_headers": Integer = "10"];
         /// Maximum length of a header, in bytes.
@@ -68,25 +68,26 @@ settings! {
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Lwm2m(reader) @ AtOnce {
         /// Shortest lifetime that a device may register with.
-        lifetime_min: Duration = duration, ["lwm2m.lifetime_min": Seconds];
+        lifetime_min: Duration = duration, ["lwm2m.lifetime_min": Seconds = "1s"];
         /// Longest lifetime that a device may register with.
-        lifetime_max: Duration = |it| read_lifetime_max(it, lifetime_min), ["lwm2m.lifetime_max": Seconds = "315360000s"];
+        lifetime_max: Duration = |it| read_lifetime_max(it, lifetime_min), ["lwm2m.lifetime_max": Seconds = "86400s"];
         /// Seconds after its last contact in which a device in queue mode gets commands at once.
         qmode_time_window: Duration = |it| Duration::from_secs(number::<u32>(it).into()), ["lwm2m.qmode_time_window": Integer = "0"];
         /// Objects that the gateway observes after a registration: `off`, `on` for all, or paths such as `/3/0,/3303/0`.
         auto_observe: AutoObserve = auto_observe, ["lwm2m.auto_observe": Text = "off"];
-        /// Prefix of the five topics of a device; `%e` stands for its endpoint name, `%a` for its IP address.
-        mountpoint: String = topic_name, ["lwm2m.mountpoint": Text];
+        /// Prefix of the five topics of a device; `%e` stands for its endpoint name, `%a` for its IP address. The default
+        /// precedes only topics without `%e`.
+        mountpoint: String = |it| it.written.map(|_| topic_name(it)).unwrap_or_default(), ["lwm2m.mountpoint": Text = "lwm2m/%e/"];
         /// Topic filter of the commands for a device.
-        command: String = topic_filter, ["lwm2m.topics.command": Text = "lwm2m/%e/dn/#"];
+        command: String = |it| below_default_mountpoint(reader, topic_filter(it)), ["lwm2m.topics.command": Text = "dn/#"];
         /// Topic of the answers to commands.
-        response: String = topic_name, ["lwm2m.topics.response": Text = "lwm2m/%e/up/resp"];
+        response: String = |it| below_default_mountpoint(reader, topic_name(it)), ["lwm2m.topics.response": Text = "up/resp"];
         /// Topic of notifications.
-        notify: String = topic_name, ["lwm2m.topics.notify": Text = "lwm2m/%e/up/notify"];
+        notify: String = |it| below_default_mountpoint(reader, topic_name(it)), ["lwm2m.topics.notify": Text = "up/notify"];
         /// Topic of registrations.
-        register: String = topic_name, ["lwm2m.topics.register": Text = "lwm2m/%e/up/resp"];
+        register: String = |it| below_default_mountpoint(reader, topic_name(it)), ["lwm2m.topics.register": Text = "up/resp"];
         /// Topic of the updates of a registration.
-        update: String = topic_name, ["lwm2m.topics.update": Text = "lwm2m/%e/up/resp"];
+        update: String = |it| below_default_mountpoint(reader, topic_name(it)), ["lwm2m.topics.update": Text = "up/resp"];
         /// Updates that are published: those with a list of objects, or all.
         update_msg_publish_condition: UpdateCondition = choice_converter([UpdateCondition::ContainsObjectList, UpdateCondition::Always]),
             ["lwm2m.update_msg_publish_condition": OneOf["contains_object_list", "always"] = "contains_object_list"];
@@ -104,17 +105,17 @@ settings! {
     }
 }
 
-macro_rules! default_as_shipped {
+macro_rules! default_as_distributed {
     ($($name:ident)*) => {$(
         impl Default for $name {
-            /// Returns the settings of the shipped file.
+            /// Returns settings for tests: those of the file of EMQ X 4.4, with its example logins and topics.
             fn default() -> Self {
-                Self::read(&Reader::from_values(Values::shipped()))
+                Self::read(&Reader::from_values(Values::distributed()))
             }
         }
     )*};
 }
-default_as_shipped!(Sn Stomp Coap Lwm2m);
+default_as_distributed!(Sn Stomp Coap Lwm2m);
 
 /// The objects that the LwM2M gateway observes without a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,7 +143,7 @@ pub enum UpdateCondition {
 }
 
 impl Stomp {
-    /// Returns true if the default user is that of the shipped file, which everybody knows.
+    /// Returns true if the default user is that of EMQ X, which everybody knows.
     pub fn has_guest(&self) -> bool {
         self.login.as_deref() == Some("guest") && self.passcode.reveal() == "guest"
     }
@@ -150,10 +151,17 @@ impl Stomp {
     /// Returns whether the gateway itself admits a client; `None` if the node's sources decide.
     pub fn own_verdict(&self, username: Option<&str>, has_right_passcode: bool) -> Option<bool> {
         match username {
-            None => Some(self.allow_anonymous),
+            None => self.allow_anonymous,
             Some(_) => (username == self.login.as_deref()).then_some(has_right_passcode),
         }
     }
+}
+
+/// Files of earlier releases have `auto`, which means the same as no line.
+fn read_own_policy(setting: &Setting) -> Option<bool> {
+    let word = setting.text().filter(|word| *word != "auto")?;
+    setting.require(["true", "false"].contains(&word), "must be true or false");
+    Some(word == "true")
 }
 
 fn read_predefined_topics(setting: &Setting) -> BTreeMap<u16, String> {
@@ -179,6 +187,15 @@ fn auto_observe(setting: &Setting) -> AutoObserve {
         None | Some("off" | "false") => AutoObserve::Off,
         Some("on" | "true") => AutoObserve::On,
         Some(_) => AutoObserve::Paths(list(setting)),
+    }
+}
+
+/// Gives each device a topic of its own if no line sets a mount point.
+fn below_default_mountpoint(reader: &Reader, topic: String) -> String {
+    if topic.contains("%e") || reader.values.text("lwm2m.mountpoint").is_some() {
+        topic
+    } else {
+        format!("lwm2m/%e/{topic}")
     }
 }
 

@@ -10,7 +10,7 @@ use rules::{Dialect, Escape, Template, Value};
 
 use super::echoes::ExpectedEchoes;
 use super::fixed_session::FixedSession;
-use super::target::{Address, EXAMPLE_FILES, Mountpoint, parse_mqtt_version, with_random_suffix};
+use super::target::{Address, Mountpoint, parse_mqtt_version, with_random_suffix};
 use super::{MqttSink, mark};
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
@@ -52,9 +52,7 @@ pub const BRIDGE_MQTT: ResourceType = ResourceType {
         Field::new("bridge_mode", FieldKind::Flag, ["Bridge mode", "桥接模式"],
             ["Tells the other broker that the client is a bridge. Some brokers refuse it.", "告知对端此客户端是桥接。部分服务器会拒绝。"]).default("false"),
         Field::new("ssl", FieldKind::Flag, ["TLS", "TLS"], ["Connects with TLS 1.2 or 1.3.", "使用 TLS 1.2 或 1.3 连接。"]).default("false"),
-        CACERTFILE.default(EXAMPLE_FILES[0]),
-        CERTFILE.default(EXAMPLE_FILES[1]),
-        KEYFILE.default(EXAMPLE_FILES[2]),
+        CACERTFILE, CERTFILE, KEYFILE,
         Field::new("ciphers", FieldKind::Text, ["Cipher suites", "加密套件"],
             ["No effect: the node offers its safe suites.", "不起作用：节点使用自身的安全套件。"]).default(CIPHERS),
         VERIFY,

@@ -12,8 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const INFLIGHT_DEFAULT: u16 = 32;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const ANSWER_LIMIT_DEFAULT: Duration = Duration::from_secs(20);
-/// The example TLS files that are the defaults in EMQ X 4.4. An installation may not have them.
-pub const EXAMPLE_FILES: [&str; 3] = ["etc/certs/cacert.pem", "etc/certs/client-cert.pem", "etc/certs/client-key.pem"];
+/// The example TLS files that resources and bridges of EMQ X 4.4 name. An installation may not have them.
+const EXAMPLE_FILES: [&str; 2] = ["etc/certs/client-cert.pem", "etc/certs/client-key.pem"];
 
 /// The address of another broker.
 pub struct Address(pub ServerAddress);

@@ -40,7 +40,7 @@ pub const BACKEND_S3: ResourceType = ResourceType {
         Field::new("pool_size", FieldKind::Number(1, 256), ["Connections", "连接数"], ["The most connections of each node.", "每个节点的最大连接数。"]).default("8"),
         Field::new("request_timeout", FieldKind::Duration, ["Request timeout", "请求超时"],
             ["The time for an upload of up to 1 MB. A slow link needs more.", "上传最多 1 MB 的时限。链路较慢时应调大。"]).default("5s"),
-        CACERTFILE, KEYFILE, CERTFILE, VERIFY.default("true"), SERVER_NAME,
+        CACERTFILE, KEYFILE, CERTFILE, VERIFY, SERVER_NAME,
     ],
     open,
 };

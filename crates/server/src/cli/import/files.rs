@@ -98,6 +98,13 @@ impl ImportedFiles {
         Ok(trial)
     }
 
+    /// Adds a line to a file. Returns false if it is missing, or a link.
+    pub fn append_line(&mut self, path: &str, line: &str) -> bool {
+        let Some(FileContent::Bytes { bytes, .. }) = self.0.get_mut(Path::new(path)) else { return false };
+        bytes.extend(format!("\n{line}\n").bytes());
+        true
+    }
+
     /// Returns the number of files.
     pub fn len(&self) -> usize {
         self.0.len()

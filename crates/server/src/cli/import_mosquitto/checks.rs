@@ -29,9 +29,6 @@ const SHIPPED_SECRETS: [(&str, &str); 3] = [
     ("management.default_application.secret", "public"),
 ];
 
-/// A line that releases up to 0.4 have shipped. It is not the choice of the operator.
-const FORMERLY_SHIPPED: (&str, &str) = ("stomp.allow_anonymous", "true");
-
 /// Returns the settings of the conversion, and those that make this node as closed as Mosquitto was.
 pub(super) fn wanted_settings(
     install: &Installation,
@@ -52,7 +49,7 @@ pub(super) fn wanted_settings(
         wanted.insert(format!("plugins.preset.{name}"), own(if *is_on { "on" } else { "off" }));
     }
     for (key, shipped) in SHIPPED_SECRETS {
-        if before.values.entry(key).is_none_or(|(value, _)| value == shipped) {
+        if before.values.text(key).map_or(key == "node.cookie", |value| value == shipped) {
             let file = install.root.join(etc::secret_file(key));
             // The secret of an earlier import stays, because other nodes may have it already.
             let earlier = text_file::read(&file, None).ok().filter(|text| !text.trim().is_empty());
@@ -95,7 +92,7 @@ pub(super) fn report_lost_settings(before: &Settings, wanted: &WantedSettings, r
     let files = &before.layers.files;
     for (key, value) in files.iter().filter(|(key, _)| etc::is_replaced(key, wanted) && !files.is_as_shipped(key)) {
         let is_wanted = wanted.get(key).is_some_and(|setting| setting.value == value);
-        let is_shipped = SHIPPED_SECRETS.contains(&(key, value)) || (key, value) == FORMERLY_SHIPPED;
+        let is_shipped = SHIPPED_SECRETS.contains(&(key, value));
         if let Some((_, origin)) = files.entry(key).filter(|_| !is_wanted && !is_shipped) {
             report.obstacles.push(format!("{origin}: your value of {key} would be lost. {}", remedy(origin)));
         }

@@ -7,7 +7,7 @@ use config::{Environment, shipped};
 
 use super::files::{self, NewFile};
 use super::host::Host;
-use super::state::{Secrets, State, random_secret};
+use super::state::{Secrets, State};
 
 pub(super) const MAIN: &str = "etc/emqx.conf";
 const LOGIN_KEY: &str = "etc/login.key";
@@ -15,17 +15,6 @@ const COOKIE: &str = "node.cookie";
 const DASHBOARD_PASSWORD: &str = "dashboard.default_user.password";
 const API_SECRET: &str = "management.default_application.secret";
 const STRICT_MODE: [&str; 2] = ["mqtt.strict_mode", "zone.external.strict_mode"];
-
-/// These keys are left out, with all keys below them: the open zone, and the shipped secrets that need no replacement.
-const REMOVED: [&str; 7] = [
-    "zone.internal",
-    "listener.tcp.internal",
-    "auth.jwt.secret",
-    "auth.ldap.bind_password",
-    "bridge.mqtt.aws.password",
-    "mqtt.sn.username",
-    "mqtt.sn.password",
-];
 
 /// The first level is fixed, so that a user with a name such as `$SYS` gets no topics of the broker.
 const ACL: &str = r#"%% Who may publish and subscribe to what. The first rule that matches decides: docs/guide/acl.md.
@@ -61,7 +50,7 @@ pub(super) fn files(host: &Host, state: &State, model: Option<&Path>) -> Result<
             ("etc/acl.conf", Some(model)) => NewFile::private(path, files::read(&model.join(path))?),
             ("etc/acl.conf", None) => NewFile::private(path, ACL),
             ("etc/ssl_dist.conf", _) => NewFile::private(path, SSL_DIST),
-            _ => NewFile::private(path, with_values(&without_removed_keys(text), &values(path, host, state))),
+            _ => NewFile::private(path, with_values(text, &values(path, host, state))),
         })
     };
     let key = model.and_then(|model| files::read(&model.join(LOGIN_KEY)).ok());
@@ -125,13 +114,7 @@ fn values(path: &str, host: &Host, state: &State) -> Vec<(&'static str, String)>
             vec![(DASHBOARD_PASSWORD, dashboard.clone()), ("dashboard.listener.http", local(18083))]
         }
         "emqx_management.conf" => vec![(API_SECRET, api.clone()), ("management.listener.http", local(8081))],
-        "emqx_stomp.conf" => vec![
-            ("stomp.listener", local(61613)),
-            ("stomp.allow_anonymous", "false".into()),
-            ("stomp.default_user.login", "none".into()),
-            // Without this line, a login that is set later would have the passcode `guest`.
-            ("stomp.default_user.passcode", random_secret()),
-        ],
+        "emqx_stomp.conf" => vec![("stomp.listener", local(61613))],
         "emqx_sn.conf" => vec![("mqtt.sn.port", local(1884))],
         "emqx_coap.conf" => vec![("coap.bind.udp.1", local(5683)), ("coap.bind.dtls.1", public(5684))],
         "emqx_lwm2m.conf" => vec![("lwm2m.bind.udp.1", local(5683)), ("lwm2m.bind.dtls.1", public(5684))],
@@ -142,24 +125,6 @@ fn values(path: &str, host: &Host, state: &State) -> Vec<(&'static str, String)>
 /// Returns the key that a line sets.
 fn key_of(line: &str) -> Option<&str> {
     line.split_once('=').map(|(key, _)| key.trim()).filter(|key| !key.starts_with('#'))
-}
-
-/// Drops the lines of the removed keys, and the comments and headings that describe nothing else.
-fn without_removed_keys(text: &str) -> String {
-    let is_removed = |key: &str| REMOVED.iter().any(|name| key == *name || key.starts_with(&format!("{name}.")));
-    let mut paragraphs: Vec<String> = Vec::new();
-    for paragraph in text.split("\n\n") {
-        let mut keys = paragraph.lines().filter_map(key_of).peekable();
-        if keys.peek().is_some() && keys.all(is_removed) {
-            continue;
-        }
-        if paragraph.starts_with("##==") {
-            paragraphs.pop_if(|last| last.starts_with("##==") && last.ends_with("=="));
-        }
-        let lines: Vec<&str> = paragraph.lines().filter(|line| !key_of(line).is_some_and(is_removed)).collect();
-        paragraphs.push(lines.join("\n"));
-    }
-    paragraphs.join("\n\n")
 }
 
 /// Puts each value in the place of the line that sets its key, or else of a comment that shows the key, or else at the end.

@@ -40,7 +40,7 @@ pub(super) struct Secrets {
 }
 
 /// Returns 128 random bits as a text that needs no quotes in a shell or a file of settings.
-pub(super) fn random_secret() -> String {
+fn random_secret() -> String {
     format!("{:032x}", u128::from_ne_bytes(platform::random::bytes()))
 }
 
