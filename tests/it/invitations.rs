@@ -81,7 +81,8 @@ fn a_member_returns_with_its_secret_and_without_its_disk() {
     b.join(&a);
     add_user(&a, &[&b]);
     b.kill();
-    b.start().sees(&[&a, &b], &[]);
+    b.start();
+    b.sees(&[&a, &b], &[]);
     b.kill();
     std::fs::remove_dir_all(b.root.join("data")).unwrap();
     std::fs::create_dir(b.root.join("data")).unwrap();
