@@ -82,7 +82,6 @@ impl Machine {
             frame::LEAVE_NOTICE => self.handle_leave_notice(from, body, fx),
             frame::LEAVE_NOTICE_ACK => self.handle_leave_notice_ack(from, body),
             frame::HEARTBEAT => {
-                // The first release sends empty heartbeats.
                 if let (Some(peer), Some(sent_at)) = (self.peers.get_mut(&from), Reader(body).u64()) {
                     peer.flaps.record_heartbeat(sent_at, self.now.at);
                 }

@@ -106,8 +106,7 @@ impl FlapDetector {
         at < self.steady_loss_until
     }
 
-    /// Whether packet loss may explain a silence. Always true for peers of the first releases, whose heartbeats have no
-    /// time.
+    /// Whether packet loss may explain a silence. Always true before the first heartbeat.
     pub fn may_lose_packets(&self, at: u64) -> bool {
         self.least == [None; 2] || (at < self.loss_until && !self.is_flapping())
     }

@@ -58,7 +58,7 @@ impl SavedState {
     }
 }
 
-/// Returns the membership state if an earlier release has written it. That includes 0.5, whose cluster may have members of 0.4.
+/// Returns the membership state if an earlier release has written it. The cluster of such a node may have members that this release refuses.
 pub(super) fn read_if_of_earlier_release(data_dir: &Path) -> Option<Vec<u8>> {
     let bytes = std::fs::read(data_dir.join(STATE_FILE)).ok()?;
     verify_checksum(&bytes).filter(|state| !state.starts_with(&RELEASE_FIELD)).map(<[u8]>::to_vec)

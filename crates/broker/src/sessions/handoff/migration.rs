@@ -51,8 +51,7 @@ pub(crate) struct MovingSession {
     pub(crate) replays: Vec<RetainedReplay>,
     /// The last publication id that the old node has seen from each shard, see [`crate::routing::publication_marks`].
     pub(crate) marks: Vec<PublicationId>,
-    /// See [`crate::sessions::handoff::dedup::MigrationDedup::received_publications`]. The first releases lack this field and the
-    /// next.
+    /// See [`crate::sessions::handoff::dedup::MigrationDedup::received_publications`].
     pub(crate) received: Vec<PublicationId>,
     /// See [`crate::clients::client::LatestConnection::discards_older`].
     pub(crate) discards_older: bool,
@@ -132,14 +131,11 @@ impl MovingSession {
         for _ in 0..reader.u32()? {
             session.marks.push(PublicationId(reader.u64()?));
         }
-        // Sessions encoded by the first releases end here. Extra bytes that later releases append are skipped.
-        if reader.0.is_empty() {
-            return Some(session);
-        }
         for _ in 0..reader.u32()? {
             session.received.push(PublicationId(reader.u64()?));
         }
         session.discards_older = reader.byte()? != 0;
+        // Bytes that a later release appends are skipped.
         Some(session)
     }
 }
@@ -472,13 +468,9 @@ mod tests {
         };
         let back = MovingSession::decode(bytes).unwrap();
         assert_eq!(format!("{back:?}"), format!("{:?}", session()));
-        // The first releases end behind the marks: the list of received publications (4 + 8 bytes) and a flag are missing.
-        let first_release = bytes.len() - (4 + 8 + 1);
-        for cut in (0..bytes.len()).filter(|cut| *cut != first_release) {
+        for cut in 0..bytes.len() {
             assert!(MovingSession::decode(&bytes[..cut]).is_none(), "{cut}");
         }
-        let old = MovingSession::decode(&bytes[..first_release]).unwrap();
-        assert_eq!((old.marks.len(), old.received.len(), old.discards_older), (1, 0, false));
     }
 
     #[test]
