@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use crate::carriers::{client_config, tls};
-use crate::node::{Node, sessions_of_4_4, until};
+use crate::node::{Node, until};
 use crate::timing::on_a_quiet_machine;
 
 /// `check_conf` refuses these lines, and its message contains all of these texts.
