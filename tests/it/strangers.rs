@@ -35,6 +35,7 @@ fn answer_from(node: &Node, address: &str, login: Option<(&str, &str)>) -> (u8, 
 fn another_host_needs_a_login_and_is_told_how_to_get_one() {
     let node = shipped();
     assert!(admits_stranger(&node));
+    node.flockmq(&["security"]).has("THIS HOST, mnesia").ok();
     assert_eq!(answer_from(&node, "127.0.0.1", None).0, 0);
     for login in [None, Some(("nobody", "x"))] {
         let (reason, text) = answer_from(&node, "192.168.0.9", login);

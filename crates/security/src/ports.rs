@@ -1,6 +1,6 @@
 //! The effective policy of each port, and the settings that decide it.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use auth::{AskedSource, SourceOrigin, Stranger};
@@ -86,7 +86,8 @@ pub(crate) fn login_of(Setup { settings, sources, .. }: Setup<'_>, listener: &Li
     let keys =
         listener.tls.iter().flat_map(|tls| [("certificate", tls.certificate_is_login), ("psk", tls.psk_is_login)]);
     known_by.splice(..0, keys.filter(|(_, is_login)| *is_login).map(|(name, _)| name.to_owned()));
-    Login { anonymous, unknown_users, needs_key, sources: known_by }
+    let this_host = !anonymous && admits(Stranger { address: Ipv4Addr::LOCALHOST.into(), ..Stranger::ANONYMOUS });
+    Login { anonymous, unknown_users, this_host, needs_key, sources: known_by }
 }
 
 /// Returns the key by which a listener or its zone has its own value of a setting.

@@ -78,6 +78,9 @@ pub struct Login {
     pub anonymous: bool,
     /// The same for a client with an invented user name, or with the shipped login of STOMP.
     pub unknown_users: bool,
+    /// Programs of the node's host get in without a login, until the cluster has one.
+    #[serde(default)]
+    pub this_host: bool,
     /// The TLS handshake needs a certificate or a pre-shared key.
     pub needs_key: bool,
     /// The sources that know the logins, in their order.

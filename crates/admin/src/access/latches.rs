@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Latch;
-use config::Settings;
+use config::{Listener, Settings};
 use integration::record_kinds::RESOURCES;
 use node::{Node, RecordKind};
 
@@ -50,8 +50,8 @@ async fn store(node: &Node) {
 
 /// True if a certificate or a pre-shared key names the clients of a listener.
 fn has_logins_by_tls(settings: &Settings) -> bool {
-    settings.modules.plugins.is_on("emqx_psk_file")
-        || settings.all_listeners().any(|it| it.peer_cert_as_username.or(it.peer_cert_as_clientid).is_some())
+    let has_keys = |it: &Listener| it.tls.as_ref().is_some_and(|tls| tls.psk.is_some());
+    settings.all_listeners().any(|it| has_keys(it) || it.peer_cert_as_username.or(it.peer_cert_as_clientid).is_some())
 }
 
 /// True if the settings have a login of an operator, or send messages elsewhere.

@@ -77,7 +77,8 @@ fn row(port: &Port) -> [String; 7] {
 
 fn login_text(login: &Login) -> String {
     let sources = login.sources.iter().map(String::as_str);
-    let words = Vec::from_iter(login.is_open().then_some("ANYBODY").into_iter().chain(sources)).join(", ");
+    let strangers = login.is_open().then_some("ANYBODY").or(login.this_host.then_some("THIS HOST"));
+    let words = Vec::from_iter(strangers.into_iter().chain(sources)).join(", ");
     match (login.needs_key, words.is_empty()) {
         (true, true) => "TLS key".to_owned(),
         (true, false) => format!("TLS key + {words}"),

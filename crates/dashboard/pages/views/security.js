@@ -12,7 +12,7 @@ import { t } from "../words.js";
 
 /**
  * @import { Column } from "../parts/table.js"
- * @typedef {{ anonymous: boolean, unknown_users: boolean, needs_key: boolean, sources: string[] }} Login
+ * @typedef {{ anonymous: boolean, unknown_users: boolean, this_host?: boolean, needs_key: boolean, sources: string[] }} Login
  * @typedef {{ enabled: boolean, sources: string[], opened_by: string | null }} Acl
  * @typedef {{ name: string, address: string, tls: boolean, login: Login, acl: Acl | null, bans: boolean | null,
  *   mountpoint: string | null, decided_by: { what: string, origin: string }[] }} Port
@@ -71,9 +71,10 @@ function OfNode({ report: { node, ports, findings } }) {
 const bad = (/** @type {string} */ text) => html`<${Badge} kind="bad">${text}<//>`;
 
 /** @param {Login} login */
-function loginOf({ anonymous, unknown_users, needs_key, sources }) {
+function loginOf({ anonymous, unknown_users, this_host, needs_key, sources }) {
   const names = [...(needs_key ? [t("TLS key")] : []), ...sources].join(", ");
-  return anonymous || unknown_users ? html`${bad(t("anybody"))} ${names}` : names || t("nobody");
+  if (anonymous || unknown_users) return html`${bad(t("anybody"))} ${names}`;
+  return this_host ? html`${bad(t("programs of this host"))} ${names}` : names || t("nobody");
 }
 
 /** @param {Acl} acl */

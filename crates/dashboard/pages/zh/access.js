@@ -204,6 +204,7 @@ export const access = {
   "Findings on {node}": "{node} 的问题",
   "No findings.": "未发现问题。",
   "TLS key": "TLS 密钥",
+  "programs of this host": "本机程序",
   anybody: "任何人",
   nobody: "无人",
   "else allow": "其余允许",

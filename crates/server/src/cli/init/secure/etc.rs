@@ -97,12 +97,6 @@ fn values(path: &str, host: &Host, state: &State) -> Vec<(&'static str, String)>
             ("cluster.proto_dist", "inet_tls".into()),
             ("cluster.discovery", "static".into()),
             ("cluster.static.seeds", state.seeds(host)),
-            // These values are node-wide, so they also cover each zone, listener and gateway that is added later.
-            ("allow_anonymous", "false".into()),
-            ("acl_nomatch", "deny".into()),
-            ("enable_acl", "on".into()),
-            ("enable_ban", "on".into()),
-            ("mqtt.session_owner", "username".into()),
             (STRICT_MODE[0], state.strict_mode[0].to_string()),
             (STRICT_MODE[1], state.strict_mode[1].to_string()),
             ("listener.tcp.external", local(1883)),
