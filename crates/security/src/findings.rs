@@ -78,7 +78,7 @@ pub(crate) fn login_remedy(settings: &Settings, listener: &Listener) -> String {
     }
 }
 
-fn check_topics(Setup { settings, .. }: Setup<'_>, listener: &Listener, port: &Port, all: &mut Merged) {
+fn check_topics(Setup { settings, sources, .. }: Setup<'_>, listener: &Listener, port: &Port, all: &mut Merged) {
     let (zone, key) = (&*listener.zone, |general| deciding_key(settings, listener, general));
     if !zone.enable_acl {
         all.add("no_acl", &port.name, "no ACL is checked", format!("set {} = on", key("enable_acl")));
