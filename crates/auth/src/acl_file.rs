@@ -13,8 +13,6 @@ use model::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, R
 use model::access::{AclSubject, Operation, QoS, Verdict};
 pub use user_index::UserIndex;
 
-use crate::closing::is_allowing;
-
 /// Maximum number of regular expressions in a file. Each needs time to compile, and memory in each thread.
 const PATTERNS_MAX: usize = 2_000;
 /// The copy of a rule takes about as long as skipping this many rules.
@@ -119,11 +117,11 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
     if !wrong.is_empty() {
         return Err(wrong);
     }
-    let allows_all = |rule: &Rule| is_allowing(rule) && rule.is_fallback() && rule.operations == Operations::Both;
+    let allows_all = |rule: &Rule| rule.is_allowing() && rule.is_fallback() && rule.operations == Operations::Both;
     let denies = |rule: &Rule| rule.verdict == Verdict::Deny && !rule.topics.iter().all(Topics::are_reserved);
     Ok(RuleFile {
         index: UserIndex::new(&rules),
-        lists_allowed_topics: rules.iter().any(is_allowing) && !rules.last().is_some_and(allows_all),
+        lists_allowed_topics: rules.iter().any(Rule::is_allowing) && !rules.last().is_some_and(allows_all),
         denies_ordinary_topics: rules.iter().any(denies),
         rules: Rules(rules.into()),
         sources,

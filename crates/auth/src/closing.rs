@@ -1,23 +1,18 @@
 //! `acl_nomatch = auto`: topics without a rule are open until an allowing rule or an ACL source exists (ADR 0163).
 
 use config::Zone;
-use model::access::rules::{Rule, Topics};
+use model::access::rules::Rule;
 use model::access::{Access, AclSubject, Operation, Verdict};
 
 use crate::lists::Latch;
 use crate::sources::{AclSource, Authorizer, Sources};
-
-/// True for a rule that allows an ordinary topic. A rule for `$` topics says nothing about the others.
-pub(crate) fn is_allowing(rule: &Rule) -> bool {
-    rule.verdict == Verdict::Allow && !rule.topics.iter().all(Topics::are_reserved)
-}
 
 impl Sources {
     /// The verdict if no rule matches.
     pub fn no_match(&self, who: &AclSubject<'_>) -> Verdict {
         let of_token = who.grant.and_then(|grant| grant.acl.as_ref());
         let is_closed =
-            || self.is_acl_closed(who.tenant) || of_token.is_some_and(|acl| acl.rules.0.iter().any(is_allowing));
+            || self.is_acl_closed(who.tenant) || of_token.is_some_and(|acl| acl.rules.0.iter().any(Rule::is_allowing));
         who.no_match.unwrap_or_else(|| if is_closed() { Verdict::Deny } else { Verdict::Allow })
     }
 
@@ -60,7 +55,7 @@ impl Authorizer {
         let may_allow = |source| match source {
             AclSource::BuiltIn => self.sources.lists.read().has_allowing_entry_for(who),
             AclSource::File | AclSource::NamedFile(_) => {
-                self.sources.rules_of(source).rules_for(who).0.iter().any(|rule| is_allowing(rule) && applies(rule))
+                self.sources.rules_of(source).rules_for(who).0.iter().any(|rule| rule.is_allowing() && applies(rule))
             }
             AclSource::BackEnd(_) | AclSource::Hook => true,
         };

@@ -23,6 +23,7 @@ mod admin;
 mod after_review;
 mod answers;
 mod burst;
+mod changed_rules;
 mod connect;
 pub(crate) mod deliver;
 mod dispatch;

@@ -107,7 +107,11 @@ impl Shard {
             if client.zone.checks_deliveries() {
                 self.sessions.session_changed(slot, Changed::Subject, &mut self.clients, &self.subscriptions);
             }
-            self.recheck_or_cut_off(slot, now, fx);
+            if self.recheck_client(slot, &[], now, fx).is_none()
+                && let Some(conn) = self.clients.cut_off(slot, fx)
+            {
+                self.end_if_closing(slot, conn, now, fx);
+            }
         }
     }
 

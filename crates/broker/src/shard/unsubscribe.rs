@@ -10,7 +10,7 @@ use mqtt::topic::ParsedFilter;
 use mqtt::{Now, Properties, Reason};
 
 use super::subscribe::filter_for_event;
-use crate::clients::client::{Client, State};
+use crate::clients::client::State;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::ShardSessions;
 use crate::sessions::{Changed, HeldAnswer};
@@ -90,33 +90,6 @@ impl Shard {
         is_ended
     }
 
-    /// Ends the subscriptions that the changed ACL no longer allows, with their pending retained messages. One call checks a
-    /// part of the clients. Returns true if another call has to follow.
-    pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
-        let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
-        let (is_complete, secs) = (fx.has_complete_acl(), fx.epoch().0 as f64 / 1_000.0);
-        let has_expired =
-            |client: &Client| client.grant().and_then(|it| it.acl.as_ref()?.expires_at).is_some_and(|at| at <= secs);
-        for slot in slots {
-            let Some(client) = self.clients.get_mut(slot) else { continue };
-            client.verdicts.reads_all = false;
-            // The denials of the platform also hold for the superuser of a tenant.
-            if client.grant().is_some_and(|it| it.is_superuser) && !mqtt::tenant::is_reserved(&client.id) {
-                continue;
-            }
-            // A restored or moved session whose login is unknown or expired is checked when its client connects.
-            let is_due = |client: &Client| {
-                client.serial > 0
-                    || (client.has_known_login() && !has_expired(client) && client.is_here() && is_complete)
-            };
-            if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && is_due(client)) {
-                self.will_rules_changed(slot, now);
-                self.recheck_or_cut_off(slot, now, fx);
-            }
-        }
-        true
-    }
-
     /// Ends the subscriptions to topics of tenants that a client has inherited, as from a platform client with its client id.
     pub(super) fn end_barred_subscriptions(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
@@ -130,17 +103,6 @@ impl Shard {
             );
             self.end_subscription(slot, key, Properties::NONE, fx);
             self.sessions.session_changed(slot, Changed::Permission, &mut self.clients, &self.subscriptions);
-        }
-    }
-
-    /// Like [`Shard::recheck_client`], and closes the connection of a client whose session keeps a denied subscription.
-    pub(super) fn recheck_or_cut_off(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        if self.recheck_client(slot, &[], now, fx).is_none()
-            && let State::Connected { conn, session } = &mut self.clients[slot].state
-        {
-            let conn = *conn;
-            session.close(Reason::NotAuthorized, fx.out(conn));
-            self.end_if_closing(slot, conn, now, fx);
         }
     }
 

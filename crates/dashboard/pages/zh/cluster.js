@@ -265,8 +265,10 @@ export const cluster = {
   "A tenant is at a limit": "租户已达限额",
   "Its clients are slowed or refused.": "其客户端被限速或拒绝。",
   "The ACL disconnects devices": "ACL 正在断开设备",
-  "They send a message that the ACL denies, and repeat it after each reconnect.": "它们发送被 ACL 拒绝的消息，并在每次重连后重发。",
-  "Add a rule that allows the topic, or set acl_deny_action to ignore.": "请添加允许该主题的规则，或将 acl_deny_action 设为 ignore。",
+  "They send a message that the ACL denies, and repeat it after each reconnect.":
+    "它们发送被 ACL 拒绝的消息，并在每次重连后重发。",
+  "Add a rule that allows the topic, or set acl_deny_action to ignore.":
+    "请添加允许该主题的规则，或将 acl_deny_action 设为 ignore。",
   "The ACL refuses devices": "ACL 正在拒绝设备连接",
   "It no longer allows a subscription of their sessions. Their messages wait.": "ACL 不再允许其会话中的某个订阅，消息仍在等待。",
   "Add a rule that allows the subscription, or end the session.": "请添加允许该订阅的规则，或结束该会话。",
@@ -494,8 +496,7 @@ export const cluster = {
   "Sessions are not replicated": "会话未被复制",
   "A member has not answered yet.": "有成员尚未响应。",
   "A node runs a release before 0.6": "有节点运行 0.6 之前的版本",
-  "It cannot be in a cluster with this version.":
-    "它无法与本版本组成集群。",
+  "It cannot be in a cluster with this version.": "它无法与本版本组成集群。",
   "Upgrade all nodes to 0.6 first, or stop all nodes and start them with this version.":
     "请先把所有节点升级到 0.6，或停止所有节点后再用本版本启动。",
   "A discovered node does not join": "发现的节点没有加入",

@@ -69,13 +69,13 @@ pub fn is_checked_at_subscribe(filter: ParsedFilter<'_>, zone: &config::Zone) ->
 /// Selects the rules that deny the topic or filter of a check (ADR 0163).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denials<'a> {
-    /// Those that cover it wholly.
+    /// The rules that cover it wholly.
     Covering,
-    /// Also those that share a topic with it. No later check could keep their messages from the client.
+    /// Also the rules that share a topic with it. No later check could keep their messages from the client.
     Overlapping,
-    /// Those that share a topic with it, and take only a part out of this filter, which the client has been granted.
+    /// The rules that share a topic with it, and take only a part out of this filter, which the client has been granted.
     Within(&'a str),
-    /// All that could take a part out of some filter. The topic of the check and the rules that allow do not count.
+    /// All rules that could take a part out of some filter. The topic of the check and the rules that allow do not count.
     Partial,
 }
 

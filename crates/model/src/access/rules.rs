@@ -135,6 +135,11 @@ impl Rule {
             && self.topics.iter().any(|topics| topics.matches(client, topic, self.verdict, self.operations))
     }
 
+    /// True if it allows an ordinary topic. A rule for `$` topics says nothing about the others.
+    pub fn is_allowing(&self) -> bool {
+        self.verdict == Verdict::Allow && !self.topics.iter().all(Topics::are_reserved)
+    }
+
     /// True for a rule such as `{deny, all}`, which only says what holds for the topics that no other rule names.
     pub fn is_fallback(&self) -> bool {
         let is_all = |topics: &Topics| match topics {
