@@ -97,6 +97,7 @@ fn a_change_that_listeners_do_not_follow_names_the_cause() {
     let mut node = Node::new();
     node.line("zone.external.allow_anonymous = true\nzone.external.bypass_auth_plugins = true");
     node.set("zone.external.acl_deny_action", "ignore");
+    fs::write(node.root.join("etc/acl.conf"), "{allow, all}.\n").unwrap();
     node.start();
     for (command, cause) in [
         (

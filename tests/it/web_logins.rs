@@ -175,7 +175,7 @@ fn the_rights_of_a_token_end_with_it() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let expired = token("s3cret", &format!(r#"{{"exp":{now}}}"#));
     assert_eq!(node.connect("a").login("joe", &expired).refused(), NOT_AUTHORIZED);
-    let claims = format!(r#"{{"exp":{},"acl":{{"pub":["p/%u"],"sub":["s/#"],"all":["a"]}}}}"#, now + 5);
+    let claims = format!(r#"{{"sub":"joe","exp":{},"acl":{{"pub":["p/%u"],"sub":["s/#"],"all":["a"]}}}}"#, now + 5);
     let mut joe = node.connect("b").login("joe", &token("s3cret", &claims)).open();
     for (topic, may_publish, may_subscribe) in
         [("p/joe", true, false), ("s/0", false, true), ("a", true, true), ("p/ann", false, false)]

@@ -97,6 +97,8 @@ fn values(path: &str, host: &Host, state: &State) -> Vec<(&'static str, String)>
             ("cluster.proto_dist", "inet_tls".into()),
             ("cluster.discovery", "static".into()),
             ("cluster.static.seeds", state.seeds(host)),
+            // A secure installation has no first test, so its own host needs a login from the start.
+            ("allow_anonymous", "false".into()),
             (STRICT_MODE[0], state.strict_mode[0].to_string()),
             (STRICT_MODE[1], state.strict_mode[1].to_string()),
             ("listener.tcp.external", local(1883)),
